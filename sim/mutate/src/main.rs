@@ -7,23 +7,23 @@
 //! cargo run --release -p tidelog-mutate -- score table.tsv
 //! ```
 
+mod files;
+mod jobs;
 mod judge;
 mod schemata;
 mod score;
 mod sites;
+mod table;
 
-use std::collections::BTreeSet;
-use std::fs::OpenOptions;
-use std::hash::Hasher as _;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Mutex;
 
 use clap::{Parser, Subcommand};
 use judge::Judges;
-use schemata::Copy;
-use score::{Judged, Name};
+use schemata::{Copy, Mutation};
+use table::{Judged, Name, Table};
 use twox_hash::XxHash64;
 
 /// Mutates the broker, and tells what notices.
@@ -41,6 +41,14 @@ enum Command {
     Judge(Judge),
     /// Tells how many of a table each judge caught.
     Score(Score),
+    /// Lists all mutations: number, place, how many tests and how many seeds meet it, change.
+    List {
+        /// Where the copy and the judges are.
+        #[arg(long)]
+        dir: PathBuf,
+    },
+    /// Judges the mutations of these numbers.
+    Try(Try),
 }
 
 #[derive(Debug, clap::Args)]
@@ -51,9 +59,12 @@ struct Build {
     /// The workspace.
     #[arg(long, default_value = ".")]
     from: PathBuf,
-    /// In how many seeds each mutation is looked for at most.
-    #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..))]
+    /// The budget of each mutation: so many seeds from 1 on. Fifty take about a minute of one core.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     seeds: u64,
+    /// How many run at the same time.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
 }
 
 #[derive(Debug, clap::Args)]
@@ -73,34 +84,54 @@ struct Judge {
     /// How many are judged at the same time.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
-    /// Only each N-th of the sample, from the I-th on.
-    #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = shard)]
+    /// Only each N-th of the sample, from the I-th on; the first is 0.
+    #[arg(long, value_name = "I/N", default_value = "0/1", value_parser = shard)]
     shard: (usize, usize),
+    /// Gives up after so many of the seeds that meet a mutation. The same command with more goes on from there.
+    #[arg(long)]
+    tries: Option<usize>,
+}
+
+#[derive(Debug, clap::Args)]
+struct Try {
+    /// Where the copy and the judges are.
+    #[arg(long)]
+    dir: PathBuf,
+    /// As `list` and `judge` tell them.
+    #[arg(required = true)]
+    numbers: Vec<usize>,
+    /// Oracles and faults that the simulator does without.
+    #[arg(long, value_delimiter = ',')]
+    without: Vec<String>,
+    /// Gives up after so many of the seeds that meet a mutation.
+    #[arg(long)]
+    tries: Option<usize>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Score {
-    /// What `judge` wrote.
+    /// What `judge` wrote: one table, or its shards.
     #[arg(required = true)]
     tables: Vec<PathBuf>,
-    /// Mutations that change nothing that could be noticed: lines as in a table, with the reason in the place of both judges.
-    #[arg(long)]
-    equivalent: Option<PathBuf>,
+    /// The workspace, which lists the equivalent mutations in sim/mutate/equivalent.tsv.
+    #[arg(long, default_value = ".")]
+    from: PathBuf,
 }
 
 fn shard(text: &str) -> Result<(usize, usize), String> {
     let numbers = text.split_once('/').and_then(|(nth, of)| Some((nth.parse().ok()?, of.parse().ok()?)));
-    let numbers = numbers.filter(|(nth, of)| (1..=*of).contains(nth));
-    numbers.ok_or_else(|| format!("`{text}` is not a part of a whole; try 1/4"))
+    numbers.filter(|(nth, of)| nth < of).ok_or_else(|| format!("there is no shard `{text}`; those of four are 0/4 to 3/4"))
 }
 
 fn main() -> ExitCode {
     let done = match Args::parse().command {
         Command::Build(build) => {
-            Copy::make(&build.from, &build.dir).and_then(|copy| Judges::build(copy, build.seeds)).map(drop)
+            Copy::make(&build.from, &build.dir).and_then(|copy| Judges::build(copy, build.seeds, build.jobs))
         }
         Command::Judge(judge) => sample(&judge),
         Command::Score(score) => tell(&score),
+        Command::List { dir } => Judges::load(&dir).and_then(|judges| list(&judges)),
+        Command::Try(args) => try_some(&args),
     };
     if let Err(error) = done {
         eprintln!("tidelog-mutate: {error}");
@@ -109,61 +140,70 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn read(path: &Path) -> Result<Vec<Judged>, String> {
-    let told = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|error| told(&error))?;
-    score::read(&text).map_err(|error| told(&error))
+fn say(text: &str) -> Result<(), String> {
+    std::io::stdout().write_all(text.as_bytes()).map_err(|error| format!("standard output: {error}"))
 }
 
-fn hash(draw: &str, name: &Name) -> u64 {
-    let mut hasher = XxHash64::with_seed(0);
-    let (file, change, nth, code) = name;
-    hasher.write(format!("{draw}\n{file}\n{change}\n{nth}\n{code}").as_bytes());
-    hasher.finish()
+fn say_judged(Mutation { number, line, name }: &Mutation, judged: &Judged) -> Result<(), String> {
+    let (tests, simulator) = (judged.tests.word(), judged.simulator.word());
+    say(&format!("{number}\t{}:{line}\t{tests}\t{simulator}\t{}\n", name.file, name.change))
 }
 
-/// Judges what was drawn and is not in the table yet.
+/// Where a mutation stands in a draw. An edit elsewhere does not move it, so a sample stays mostly the same from commit to commit.
+fn rank(draw: &str, Name { file, change, nth, code }: &Name) -> u64 {
+    XxHash64::oneshot(0, format!("{draw}\n{file}\n{change}\n{nth}\n{code}").as_bytes())
+}
+
+/// Judges what was drawn, as far as the table does not hold it yet.
 fn sample(args: &Judge) -> Result<(), String> {
-    let known: BTreeSet<Name> = match args.table.exists() {
-        true => read(&args.table)?.iter().map(Judged::name).collect(),
-        false => BTreeSet::new(),
-    };
-    let mut table = OpenOptions::new().create(true).append(true).open(&args.table);
-    let table = table.as_mut().map_err(|error| format!("{}: {error}", args.table.display()))?;
     let judges = Judges::load(&args.dir)?;
-    let names = score::names(&judges.mutations);
-    let mut drawn: Vec<_> = names.into_iter().zip(&judges.mutations).collect();
-    eprintln!("{} mutations", drawn.len());
-    drawn.sort_by_key(|(name, _)| hash(&args.draw, name));
-    drawn.truncate(args.sample);
-    let (nth, of) = args.shard;
-    let drawn: Vec<_> = drawn.into_iter().skip(nth - 1).step_by(of).filter(|(name, _)| !known.contains(name)).collect();
-    let left = Mutex::new(drawn.into_iter());
-    let work = || {
-        loop {
-            let next = left.lock().map_err(|_| "another job ended badly")?.next();
-            let Some((name, mutation)) = next else { return Ok(()) };
-            let tests = judges.tests(mutation.number)?.to_string();
-            let simulator = judges.simulator(mutation.number)?.to_string();
-            let (file, change, nth, code) = name;
-            eprintln!("{}:{} {change} [{}]: {tests}, {simulator}", file, mutation.line, mutation.number);
-            let line = Judged { file, change, nth, tests, simulator, code }.line();
-            // One write for a line: those of other jobs come before or after it.
-            (&*table).write_all(line.as_bytes()).map_err(|error| format!("{}: {error}", args.table.display()))?;
+    let mut drawn: Vec<&Mutation> = judges.mutations.iter().collect();
+    drawn.sort_by_cached_key(|mutation| rank(&args.draw, &mutation.name));
+    let drawn: Vec<_> = drawn.into_iter().take(args.sample).skip(args.shard.0).step_by(args.shard.1).collect();
+    let known = if args.table.exists() { table::load(&args.table)? } else { Table::new() };
+    if known.keys().any(|name| drawn.iter().all(|mutation| mutation.name != *name)) {
+        return Err(format!("{} is of another sample, or of other sources: name a new table", args.table.display()));
+    }
+    let table = Mutex::new(known.clone());
+    let judge = |mutation: &&Mutation| {
+        let before = known.get(&mutation.name);
+        let mut judged = before.cloned().map_or_else(|| judges.test(mutation.number), Ok)?;
+        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX), &[])?;
+        if before == Some(&judged) {
+            return Ok(());
         }
+        let mut table = table.lock().map_err(|_| "another job ended badly")?;
+        table.insert(mutation.name.clone(), judged.clone());
+        files::write(&args.table, &table::print(&table))?;
+        say_judged(mutation, &judged)
     };
-    std::thread::scope(|scope| {
-        let jobs: Vec<_> = (0..args.jobs).map(|_| scope.spawn(work)).collect();
-        jobs.into_iter().try_for_each(|job| job.join().map_err(|_| "a job ended badly".to_owned())?)
+    jobs::map(&drawn, args.jobs, judge).map(drop)
+}
+
+fn try_some(args: &Try) -> Result<(), String> {
+    let judges = Judges::load(&args.dir)?;
+    let without: Vec<String> = args.without.iter().map(|name| format!("--without={name}")).collect();
+    for number in &args.numbers {
+        let unknown = || format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
+        let mutation = judges.mutations.get(*number).ok_or_else(unknown)?;
+        let mut judged = judges.test(mutation.number)?;
+        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX), &without)?;
+        say_judged(mutation, &judged)?;
+    }
+    Ok(())
+}
+
+fn list(judges: &Judges) -> Result<(), String> {
+    judges.mutations.iter().try_for_each(|Mutation { number, line, name }| {
+        let [tests, seeds] = judges.meeting(*number);
+        say(&format!("{number}\t{}:{line}\t{tests}\t{seeds}\t{}\n", name.file, name.change))
     })
 }
 
 fn tell(args: &Score) -> Result<(), String> {
-    let mut judged = Vec::new();
-    for table in &args.tables {
-        judged.extend(read(table)?);
+    let mut all = Table::new();
+    for path in &args.tables {
+        all.extend(table::load(path)?);
     }
-    let equivalent = args.equivalent.as_deref().map_or_else(|| Ok(Vec::new()), read)?;
-    print!("{}", score::score(&judged, &equivalent.iter().map(Judged::name).collect()));
-    Ok(())
+    say(&score::score(&all, &table::equivalent(&args.from)?))
 }

@@ -1,7 +1,7 @@
 //! A copy of the broker in which all mutations are compiled in, each behind a number that is selected at run time (mutant schemata: Untch,
 //! Offutt and Harrold 1993).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,9 @@ use std::process::{Command, Stdio};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::files::{read, write};
 use crate::sites::{self, Site};
+use crate::table::Name;
 
 /// The rooms of the core whose mutations count: what brokers decide.
 pub(crate) const ROOMS: [&str; 10] =
@@ -25,86 +27,19 @@ const PACKAGES: [&str; 3] = ["core", "properties", "sim"];
 /// How often what does not compile is taken out.
 const ROUNDS: usize = 60;
 
-const SWITCH: &str = r#"//! Which mutation is selected, or that those are told which would make a difference.
-#![allow(unsafe_code, missing_docs)]
-
-use std::io::Write as _;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-
-const NONE: u32 = u32::MAX;
-const TELL: u32 = u32::MAX - 1;
-
-static SELECTED: AtomicU32 = AtomicU32::new(NONE);
-static TOLD: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
-
-extern "C" fn select() {
-    let number = match std::env::var("TIDELOG_MUTATION") {
-        Ok(word) if word == "tell" => Some(TELL),
-        word => word.ok().and_then(|number| number.parse().ok()),
-    };
-    SELECTED.store(number.unwrap_or(NONE), Ordering::Relaxed);
-}
-
-#[used]
-#[unsafe(link_section = ".init_array")]
-static SELECT: extern "C" fn() = select;
-
-#[cold]
-fn tell(number: u32) {
-    if !TOLD[number as usize].swap(true, Ordering::Relaxed) {
-        let _ = std::io::stderr().write_all(format!("mutation {number}\n").as_bytes());
-    }
-}
-
-/// Asked only where the mutation would make a difference.
-#[inline(always)]
-pub(crate) fn is(number: u32) -> bool {
-    let selected = SELECTED.load(Ordering::Relaxed);
-    if selected == TELL {
-        tell(number);
-    }
-    selected == number
-}
-
-#[inline(always)]
-pub(crate) fn instead(number: u32, other: bool, holds: bool) -> bool {
-    if other != holds && is(number) { other } else { holds }
-}
-
-#[inline(always)]
-pub(crate) fn condition(first: u32, holds: bool) -> bool {
-    let selected = SELECTED.load(Ordering::Relaxed);
-    if selected == TELL {
-        tell(first);
-        tell(first + 1 + holds as u32);
-    }
-    match selected.wrapping_sub(first) {
-        0 => !holds,
-        1 => true,
-        2 => false,
-        _ => holds,
-    }
-}
-"#;
+const SWITCH: &str = include_str!("../switch.rs");
 
 /// A change of one place.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Mutation {
     /// What selects it in the copy.
     pub(crate) number: u32,
-    pub(crate) room: String,
-    /// Below `core/src`.
-    pub(crate) file: String,
     pub(crate) line: usize,
-    /// What is done to what.
-    pub(crate) change: String,
-    /// The whole line, without the space around it.
-    pub(crate) code: String,
+    pub(crate) name: Name,
 }
 
 /// A source file with its sites.
 struct Source {
-    room: &'static str,
     file: String,
     text: String,
     sites: Vec<Site>,
@@ -123,6 +58,7 @@ impl Copy {
     /// Makes it in a directory of its own, from the workspace at `from`, and leaves out what does not compile.
     pub(crate) fn make(from: &Path, dir: &Path) -> Result<Self, String> {
         copy_workspace(from, dir)?;
+        let dir = &dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
         let mut sources = sources(&from.join("core/src"))?;
         let core = dir.join("core/src");
         let lib = read(&core.join("lib.rs"))?;
@@ -141,14 +77,6 @@ impl Copy {
         }
         Err(format!("the copy does not compile after {ROUNDS} rounds"))
     }
-}
-
-fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-fn write(path: &Path, text: &str) -> Result<(), String> {
-    fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Files below a directory, in order of their names.
@@ -193,6 +121,7 @@ fn copy_workspace(from: &Path, dir: &Path) -> Result<(), String> {
     let manifest: String = read(&from.join("Cargo.toml"))?.lines().map(line).collect();
     // Built once, run for hours; but with one unit for each crate the core alone would take a quarter of an hour.
     let manifest = manifest.replace("codegen-units = 1\n", "codegen-units = 16\n");
+    let manifest = manifest.replace("debug = \"line-tables-only\"\n", "");
     write(&dir.join("Cargo.toml"), &manifest)?;
     write(&dir.join("Cargo.lock"), &read(&from.join("Cargo.lock"))?)
 }
@@ -209,7 +138,7 @@ fn sources(core: &Path) -> Result<Vec<Source>, String> {
             let beside = path.parent().unwrap_or(core);
             tests.extend(found.tests.iter().map(|module| beside.join(format!("{module}.rs"))));
             let file = path.strip_prefix(core).unwrap_or(&path).display().to_string();
-            sources.push(Source { room, file, text, sites: found.sites, places: Vec::new() });
+            sources.push(Source { file, text, sites: found.sites, places: Vec::new() });
         }
     }
     sources.retain(|source| !tests.contains(&core.join(&source.file)));
@@ -223,6 +152,7 @@ fn put(sources: &mut [Source], core: &Path) -> Result<Vec<Mutation>, String> {
         let first = mutations.len() as u32;
         let mut number = first;
         let mut numbers = Vec::new();
+        let mut alike = BTreeMap::new();
         for site in &source.sites {
             numbers.push(number);
             for way in &site.ways {
@@ -231,7 +161,8 @@ fn put(sources: &mut [Source], core: &Path) -> Result<Vec<Mutation>, String> {
                 let piece = piece.chars().take(60).collect::<String>();
                 let change = format!("{piece}: {way}");
                 let file = source.file.clone();
-                mutations.push(Mutation { number, room: source.room.to_owned(), file, line: site.line, change, code });
+                let nth = *alike.entry((change.clone(), code.clone())).and_modify(|nth| *nth += 1).or_insert(1);
+                mutations.push(Mutation { number, line: site.line, name: Name { file, change, nth, code } });
                 number += 1;
             }
         }
