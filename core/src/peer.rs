@@ -332,8 +332,15 @@ impl Envelope {
         quiet && self.copies.is_empty() && self.formation.is_none() && self.quiescent.is_none()
     }
 
-    /// The envelope as several, in order, none with more than `bytes_max` of payload unless a single message has more.
-    pub fn split(self, bytes_max: usize) -> Vec<Self> {
+    /// Gives `send` the envelope as several, in order, none with more than `bytes_max` of payload unless a single message has more.
+    pub fn split(self, bytes_max: usize, mut send: impl FnMut(Self)) {
+        let of_message = |message: &GroupMessage| -> usize {
+            message.raft.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 16).sum()
+        };
+        let others = self.commands.iter().chain(self.copies.iter().filter_map(piece)).map(Bytes::len);
+        if self.messages.iter().map(of_message).chain(others).sum::<usize>() <= bytes_max {
+            return send(self);
+        }
         let Self { cluster, from, to, level, newest, .. } = self;
         let empty = || Self { cluster, from, to, level, newest, ..Self::default() };
         let (leading, formation, quiescent) = (self.leading, self.formation, self.quiescent);
@@ -347,8 +354,7 @@ impl Envelope {
             bytes += more;
         };
         for message in self.messages {
-            let more = message.raft.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 16).sum();
-            room(&mut parts, more);
+            room(&mut parts, of_message(&message));
             parts.last_mut().expect("there is one").messages.push(message);
         }
         for command in self.commands {
@@ -359,7 +365,7 @@ impl Envelope {
             room(&mut parts, piece(&copy).map_or(0, Bytes::len));
             parts.last_mut().expect("there is one").copies.push(copy);
         }
-        parts
+        parts.into_iter().for_each(send);
     }
 
     /// The bytes of the envelope behind a four-byte big-endian length; payloads are shared, not copied.
@@ -624,7 +630,8 @@ mod tests {
             commands: vec![Bytes::from(vec![1; 500])],
             ..Envelope::default()
         };
-        let parts = envelope.clone().split(1_000);
+        let mut parts = Vec::new();
+        envelope.clone().split(1_000, |part| parts.push(part));
         let sizes: Vec<usize> = parts.iter().map(|part| part.encode().iter().skip(1).map(Bytes::len).sum()).collect();
         assert_eq!(sizes, [900, 2_000, 510]);
         let whole = parts.into_iter().reduce(|mut all, part| {

@@ -15,7 +15,7 @@ impl Default for Digest {
 impl Digest {
     /// Chains a number.
     pub fn word(&mut self, word: u64) {
-        self.0 = mix(self.0.rotate_left(23) ^ word);
+        self.0 = (self.0.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 
     /// Chains bytes and their length. A checksum of them will do: it is compared with that of the same run, not searched for twins.
@@ -25,7 +25,7 @@ impl Digest {
 
     /// The hash so far.
     pub fn value(self) -> u64 {
-        self.0
+        mix(self.0)
     }
 }
 

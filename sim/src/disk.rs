@@ -71,6 +71,11 @@ struct Seen {
 
 impl Seen {
     fn insert(&mut self, id: u64) -> bool {
+        // Brokers count from 1.
+        if self.above.is_empty() && id == self.below.max(1) {
+            self.below = id + 1;
+            return true;
+        }
         if id < self.below || !self.above.insert(id) {
             return false;
         }
@@ -131,21 +136,30 @@ impl File {
         let start = at as usize;
         let end = start + bytes.len();
         for number in (start / SECTOR) as u32..=((end - 1) / SECTOR) as u32 {
-            let before = self.sector(number);
-            let keep = self.syncs > 0;
+            let mut before = (self.syncs > 0 || !self.dirty.contains_key(&number)).then(|| self.sector(number));
             let dirty = self.dirty.entry(number).or_insert_with(|| Dirty {
-                durable: before.clone(),
+                durable: before.take().expect("it was not dirty"),
                 written: 0,
                 versions: Vec::new(),
                 dropped: false,
             });
-            if keep && dirty.written > 0 {
-                dirty.versions.push((write - 1, before));
-            }
+            dirty.versions.extend(before.map(|before| (write - 1, before)));
             dirty.written = write;
             dirty.dropped = false;
         }
         self.cache[start..end].copy_from_slice(bytes);
+    }
+
+    /// Puts bytes, at least one, on the medium.
+    fn write_through(&mut self, at: u64, slices: &[Bytes]) {
+        let mut end = at as usize;
+        for slice in slices {
+            self.cache[end..end + slice.len()].copy_from_slice(slice);
+            end += slice.len();
+        }
+        for number in at as usize / SECTOR..end.div_ceil(SECTOR) {
+            self.dirty.remove(&(number as u32));
+        }
     }
 
     /// Makes durable what writes up to `upto` put into the sectors.
@@ -290,16 +304,12 @@ impl Disk {
                 self.writes += 1;
                 let write = self.writes;
                 let there = self.files.get_mut(&file).expect("checked when issued, and removal waits for writes");
-                let all = joined(&bytes);
-                there.write(at, &all, write);
-                if durable && !all.is_empty() {
-                    let first = (at as usize / SECTOR) as u32;
-                    let last = ((at as usize + all.len() - 1) / SECTOR) as u32;
-                    (first..=last).for_each(|number| {
-                        there.dirty.remove(&number);
-                    });
+                if !durable {
+                    there.write(at, &joined(&bytes), write);
+                } else if length(&bytes) > 0 {
+                    there.write_through(at, &bytes);
                     if file.kind() == FileKind::Journal {
-                        self.journal_written(Extent { file, from: at, to: at + all.len() as u64 });
+                        self.journal_written(Extent { file, from: at, to: at + length(&bytes) });
                     }
                 }
                 Ok(DiskOutput::Done)

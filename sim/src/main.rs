@@ -13,6 +13,10 @@ mod cli;
 
 use std::process::ExitCode;
 
+/// The system's allocator takes an eighth of a seed's time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     cli::main()
 }

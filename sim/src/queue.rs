@@ -1,57 +1,45 @@
 //! The event queue: what happens next, by virtual time, then by the order in which it was asked for.
 
-use std::cmp::Ordering;
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+
+/// So many of the low bits of a key are its slot.
+const SLOT_BITS: u32 = 26;
 
 /// A queue of things to come, in microseconds of virtual time.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    heap: BinaryHeap<Entry<T>>,
+    /// Moment, sequence and slot in one number: the things themselves are large, and do not move.
+    keys: BinaryHeap<Reverse<u128>>,
+    slots: Vec<Option<T>>,
+    free: Vec<usize>,
     sequence: u64,
-}
-
-#[derive(Debug)]
-struct Entry<T> {
-    at: u64,
-    sequence: u64,
-    what: T,
-}
-
-impl<T> PartialEq for Entry<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.sequence == other.sequence
-    }
-}
-
-impl<T> Eq for Entry<T> {}
-
-impl<T> PartialOrd for Entry<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> Ord for Entry<T> {
-    /// Reversed, since the heap gives its largest first.
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.sequence).cmp(&(self.at, self.sequence))
-    }
 }
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
-        Self { heap: BinaryHeap::new(), sequence: 0 }
+        Self { keys: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), sequence: 0 }
     }
 
     /// Plans `what` for the moment `at`.
+    #[inline]
     pub(crate) fn push(&mut self, at: u64, what: T) {
-        self.sequence += 1;
-        self.heap.push(Entry { at, sequence: self.sequence, what });
+        let slot = self.free.pop().unwrap_or_else(|| {
+            assert!(self.slots.len() < 1 << SLOT_BITS, "what is to come is bounded");
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(what);
+        self.sequence += 1 << SLOT_BITS;
+        self.keys.push(Reverse(u128::from(at) << 64 | u128::from(self.sequence | slot as u64)));
     }
 
     /// The next thing and its moment.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
-        self.heap.pop().map(|entry| (entry.at, entry.what))
+        let Reverse(key) = self.keys.pop()?;
+        let slot = key as usize % (1 << SLOT_BITS);
+        self.free.push(slot);
+        Some(((key >> 64) as u64, self.slots[slot].take().expect("a key has its slot")))
     }
 }
 

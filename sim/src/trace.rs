@@ -2,6 +2,7 @@
 //!
 //! The hash covers the wire form of messages and the fields of events; `Debug` text is made only for `--trace`.
 
+use tidelog_core::peer::{Envelope, GroupMessage};
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::effect::Input;
 use tidelog_core::event::{Event, Fate};
@@ -53,6 +54,18 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
         Input::Stop => words(&[8]),
         Input::Lost { node } => words(&[9, u64::from(node.0)]),
         Input::Flushed { conn } => words(&[10, conn.0]),
+    }
+}
+
+/// Chains an envelope of appends and heartbeats. What entries hold is chained when they are appended.
+pub(crate) fn routine(digest: &mut Digest, envelope: &Envelope) {
+    let mut words = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
+    words(&[envelope.to.0.into(), envelope.leading.len() as u64]);
+    for (group, term) in envelope.leading.iter().chain(envelope.quiescent.iter().flatten()) {
+        words(&[group.0, term.0]);
+    }
+    for GroupMessage { group, raft, .. } in &envelope.messages {
+        words(&[group.0, raft.kind as u64, raft.term.0, raft.index.0, raft.commit.0, raft.entries.len() as u64]);
     }
 }
 

@@ -11,12 +11,13 @@ mod epilogue;
 mod finish;
 mod full;
 mod hoard;
+mod peers;
 mod strike;
 mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
+use tidelog_core::peer::Envelope;
 use tidelog_core::broker::Status;
 use tidelog_core::client;
 use tidelog_core::compute::Output;
@@ -66,8 +67,8 @@ enum SimEvent {
     Turn { place: u32, life: u64, at: u64 },
     Wake { place: u32, life: u64, at: u64 },
     DiskDone { place: u32, life: u64, op: OpId },
-    Computed { place: u32, life: u64, job: JobId, output: Output },
-    Peer { sent: u64, from: u32, to: u32, frame: Bytes, how: How },
+    Computed { place: u32, life: u64, job: JobId, output: Box<Output> },
+    Peer { sent: u64, from: u32, to: u32, envelope: Box<Envelope>, how: How },
     Lost { from: u32, to: u32 },
     Accept { wire: u64 },
     Connected { wire: u64 },
@@ -317,9 +318,9 @@ impl World {
             SimEvent::Wake { place, life, at } => self.wake(place, life, at),
             SimEvent::DiskDone { place, life, op } => self.disk_done(place, life, op),
             SimEvent::Computed { place, life, job, output } => {
-                self.deliver(place, life, tidelog_core::effect::Input::Computed { job, output });
+                self.deliver(place, life, tidelog_core::effect::Input::Computed { job, output: *output });
             }
-            SimEvent::Peer { sent, from, to, frame, how } => self.peer_arrives(sent, (from, to), frame, how),
+            SimEvent::Peer { sent, from, to, envelope, how } => self.peer_arrives(sent, (from, to), *envelope, how),
             SimEvent::Lost { from, to } => self.peer_lost(from, to),
             SimEvent::Accept { wire } => self.accept(wire),
             SimEvent::Connected { wire } => self.connected(wire),

@@ -47,6 +47,8 @@ struct Spent {
     cpu: Duration,
     wall: Duration,
     steps: u64,
+    /// Records that were acknowledged, and judged.
+    acked: u64,
 }
 
 fn main() -> ExitCode {
@@ -85,6 +87,7 @@ fn compare(args: &Args) -> Result<(), Box<dyn Error>> {
                 spent[which].cpu += took.cpu;
                 spent[which].wall += took.wall;
                 spent[which].steps += took.steps;
+                spent[which].acked += took.acked;
             }
         }
         let [old, new] = spent;
@@ -103,6 +106,12 @@ fn compare(args: &Args) -> Result<(), Box<dyn Error>> {
     show("CPU time", &rounds, |spent| spent.cpu.as_secs_f64());
     show("wall time", &rounds, |spent| spent.wall.as_secs_f64());
     show("steps", &rounds, |spent| spent.steps as f64);
+    for (which, name) in ["old", "new"].into_iter().enumerate() {
+        let cpu: f64 = rounds.iter().map(|spent| spent[which].cpu.as_secs_f64()).sum();
+        let acked: u64 = rounds.iter().map(|spent| spent[which].acked).sum();
+        let (seeds, acked) = ((rounds.len() * files.len() * 60) as f64 / cpu, acked as f64 / cpu);
+        println!("{name}: {seeds:.1} seeds a minute on one core, {acked:.0} acknowledged records judged per CPU-second");
+    }
     println!("{} at the end", load());
     Ok(())
 }
@@ -132,10 +141,12 @@ fn replay(program: &Path, file: &Path) -> Result<Spent, Box<dyn Error>> {
         return Err(format!("{} replay {}: {}\n{said}", program.display(), file.display(), output.status).into());
     }
     let words: Vec<&str> = said.split_whitespace().collect();
-    let steps =
-        words.windows(2).find(|pair| pair[1].trim_end_matches(',') == "steps").and_then(|pair| pair[0].parse().ok());
-    let steps = steps.ok_or_else(|| format!("{} does not say how many steps it took: {said}", program.display()))?;
-    Ok(Spent { cpu, wall, steps })
+    let count = |what: &str| {
+        let pair = words.windows(2).find(|pair| pair[1].trim_end_matches(',') == what);
+        let count = pair.and_then(|pair| pair[0].parse().ok());
+        count.ok_or_else(|| format!("{} does not count its {what}: {said}", program.display()))
+    };
+    Ok(Spent { cpu, wall, steps: count("steps")?, acked: count("records")? })
 }
 
 /// The CPU time of all children that have ended: fields 16 and 17 of `/proc/self/stat` (proc(5)).

@@ -321,8 +321,7 @@ impl Broker {
             let to = envelope.to;
             // The replica on a former disk of this broker may still be a member: messages to it have no receiver.
             if !envelope.is_empty() && to != self.config.node {
-                let parts = envelope.split(ENVELOPE_PAYLOAD_BYTES_MAX).into_iter();
-                out.effects.extend(parts.map(|envelope| Effect::Send { to, envelope }));
+                envelope.split(ENVELOPE_PAYLOAD_BYTES_MAX, |envelope| out.push(Effect::Send { to, envelope }));
             }
         }
         self.ask_for_wake(running, out);

@@ -93,11 +93,9 @@ impl Delivery {
         }
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
         let mut by_leader: BTreeMap<Node, Vec<Place>> = BTreeMap::new();
-        for place in self.producer.places() {
-            if self.producer.is_due(now, &place)
-                && let Some((leader, _)) = metadata.leader(now, &place.0, place.1)
-            {
-                by_leader.entry(leader).or_default().push(place);
+        for place in self.producer.due(now) {
+            if let Some((leader, _)) = metadata.leader(now, &place.0, place.1) {
+                by_leader.entry(leader).or_default().push(place.clone());
             }
         }
         self.identity_wanted = None;

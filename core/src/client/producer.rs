@@ -269,14 +269,10 @@ impl Producer {
         })
     }
 
-    /// The partitions with something to send, or to wait for.
-    pub(super) fn places(&self) -> Vec<Place> {
-        self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty()).map(|(place, _)| place.clone()).collect()
-    }
-
-    /// Whether the partition waits for nothing but its leader and, maybe, a producer id.
-    pub(super) fn is_due(&self, now: Instant, place: &Place) -> bool {
-        self.queues.get(place).is_some_and(|queue| queue.due(now, &self.config, self.in_flight_max).is_some())
+    /// The partitions that wait for nothing but their leader and, maybe, a producer id.
+    pub(super) fn due(&self, now: Instant) -> impl Iterator<Item = &Place> {
+        let due = move |queue: &Queue| queue.due(now, &self.config, self.in_flight_max).is_some();
+        self.queues.iter().filter(move |(_, queue)| due(queue)).map(|(place, _)| place)
     }
 
     /// The next batch of the partition for its leader, which from here on is in flight.

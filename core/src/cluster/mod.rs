@@ -219,8 +219,8 @@ impl Cluster {
         Envelope { from: config.node, to, level, newest, ..Envelope::default() }
     }
 
-    pub(crate) fn take_outbox(&mut self) -> Vec<Envelope> {
-        std::mem::take(&mut self.outbox)
+    pub(crate) fn take_outbox(&mut self) -> impl Iterator<Item = Envelope> {
+        self.outbox.drain(..)
     }
 
     /// The other brokers of the cluster.

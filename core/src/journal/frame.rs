@@ -135,7 +135,7 @@ fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
 impl Draft {
     /// Prepares a frame.
     pub(super) fn new(group: GroupId, append: u64, body: &Body) -> Self {
-        let (mut flags, mut meta, mut payload) = (0, Vec::new(), Vec::new());
+        let (mut flags, mut meta, mut payload) = (0, Vec::with_capacity(FRAME_HEADER_BYTES as usize), Vec::new());
         let kind = match body {
             Body::Directory(groups) => {
                 put_groups(&mut meta, groups);

@@ -16,6 +16,11 @@ pub(super) struct Gather {
 }
 
 impl Gather {
+    /// With room for a small block.
+    pub(super) fn new() -> Self {
+        Self { tail: Vec::with_capacity(SHARED_BYTES_MIN), ..Self::default() }
+    }
+
     /// How many bytes are gathered.
     pub(super) fn len(&self) -> u64 {
         self.len

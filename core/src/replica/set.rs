@@ -200,8 +200,8 @@ impl Replicas {
     }
 
     /// What is to be sent to other brokers, in order.
-    pub(crate) fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
-        std::mem::take(&mut self.messages)
+    pub(crate) fn take_messages(&mut self) -> impl Iterator<Item = (NodeId, Message)> {
+        self.messages.drain(..)
     }
 
     /// Why this version cannot go on, in half a sentence, if it cannot.
@@ -271,7 +271,7 @@ impl Replicas {
         let mut commands = Vec::new();
         let mut wanted = Vec::new();
         let tail_bytes = config.settings.tail_bytes / (self.running.len() as u64).max(1);
-        for group in std::mem::take(&mut self.disk_pending) {
+        while let Some(group) = self.disk_pending.pop_first() {
             let log = if let Some(replica) = self.running.get_mut(&group) {
                 self.ticking.insert(group);
                 replica.transfer.commands(files, &mut wanted);

@@ -365,7 +365,7 @@ impl Requests {
 
     /// When the first deadline of a request is.
     pub(crate) fn first_deadline(&self) -> Option<Instant> {
-        self.deadlines().into_iter().flatten().min().map(|(at, _)| at)
+        self.deadlines().iter().flatten().map(|(at, _)| *at).min()
     }
 
     fn deadlines(&self) -> [Option<(Instant, Key)>; 10] {

@@ -114,7 +114,8 @@ impl<T: Debug> Table<T> {
     }
 
     pub(super) fn first_deadline(&self) -> Option<(Instant, Key)> {
-        self.deadlines.first().copied()
+        // Asked twice in each step, and mostly of none: the length is at hand, the tree is not.
+        if self.deadlines.is_empty() { None } else { self.deadlines.first().copied() }
     }
 
     /// Its deadline has come: it gets no second one unless its handler sets it.

@@ -9,8 +9,6 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, GroupId, NodeId, OpId, ReplicaId, Term};
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::level::FeatureLevel;
-use tidelog_core::limits;
-use tidelog_core::peer::{BadEnvelope, Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Now, Timestamp};
 
@@ -18,7 +16,6 @@ use super::concern::{Cause, Work};
 use super::door::Asked;
 use super::hoard::Kind;
 use super::{CHECK_EVERY, SimEvent, World};
-use crate::net::How;
 use crate::scenario::SECOND;
 use crate::space;
 use crate::table;
@@ -383,11 +380,11 @@ impl World {
                 Effect::Flush { conn } => self.flush(place, life, at, conn),
                 Effect::Mute { conn } => self.set_muted(place, life, conn, true),
                 Effect::Unmute { conn } => self.set_muted(place, life, conn, false),
-                Effect::Send { to, envelope } => self.peer_sends(place, at, to, &envelope),
+                Effect::Send { to, envelope } => self.peer_sends(place, at, to, envelope),
                 Effect::Disk { op, command } => self.disk(place, life, at, op, command),
                 Effect::Compute { job, job_input } => {
                     self.digest.word(job.0);
-                    let output = job_input.run();
+                    let output = Box::new(job_input.run());
                     self.queue.push(at + COMPUTE_MICROS, SimEvent::Computed { place, life, job, output });
                 }
                 Effect::WakeAt(moment) => {
@@ -406,73 +403,6 @@ impl World {
                     return;
                 }
             }
-        }
-    }
-
-    fn peer_sends(&mut self, place: u32, at: u64, to: NodeId, envelope: &Envelope) {
-        let bytes = joined(envelope.encode());
-        self.digest.word(u64::from(to.0));
-        self.digest.bytes(&bytes);
-        assert!(
-            to.0 >= 1 && to.0 <= self.scenario.brokers && to.0 != place + 1,
-            "broker {} sends to broker {}, which is not another broker",
-            place + 1,
-            to.0
-        );
-        for message in &envelope.messages {
-            if message.raft.kind == MessageKind::TimeoutNow {
-                self.oracle.hands_over(message.group, message.raft.term);
-            }
-            if !matches!(message.raft.kind, MessageKind::PreVote | MessageKind::PreVoteResponse) {
-                self.oracle.spoke(self.now, NodeId(place + 1), message.group, message.raft.term);
-            }
-        }
-        let target = to.0 - 1;
-        let Some((length, body)) = bytes.split_at_checked(4) else { panic!("an envelope without a length") };
-        assert_eq!(length, (body.len() as u32).to_be_bytes(), "the length before an envelope is right");
-        assert!(body.len() as u64 <= u64::from(limits::ENVELOPE_BYTES_MAX), "an envelope is bounded");
-        let frame = bytes.slice(4..);
-        let fate = self.net.fate(place, target);
-        if self.trace.is_some() {
-            self.line(Some(place), || format!("  send to {to:?}: {fate:?} {envelope:?}"));
-        }
-        self.hoard(place, target, envelope, &frame);
-        for (delay, how) in fate.into_iter().flatten() {
-            let frame = frame.clone();
-            self.queue.push(at + delay, SimEvent::Peer { sent: at, from: place, to: target, frame, how });
-        }
-    }
-
-    /// The end of a broker's process is noticed by another, wherever that is not too late: it may be back.
-    pub(super) fn peer_lost(&mut self, from: u32, to: u32) {
-        let host = &self.hosts[to as usize];
-        if !self.net.is_cut(from, to) && host.process.is_some() {
-            self.deliver(to, host.life, Input::Lost { node: NodeId(from + 1) });
-        }
-    }
-
-    pub(super) fn peer_arrives(&mut self, sent: u64, (from, to): (u32, u32), frame: Bytes, how: How) {
-        if self.net.is_cut(from, to) {
-            return;
-        }
-        let host = &self.hosts[to as usize];
-        let life = host.life;
-        let Some(process) = &host.process else {
-            return;
-        };
-        if sent < process.born {
-            self.oracle.misled(NodeId(to + 1));
-        }
-        if how != How::Plain {
-            self.tally.stray_messages += 1;
-            self.tally.fault(if how == How::Late { "late_message" } else { "duplicate_message" });
-        }
-        let newest = host.runs;
-        match Envelope::decode(frame, newest) {
-            Ok(envelope) => self.deliver(to, life, Input::Peer { from: NodeId(from + 1), envelope }),
-            // An older version that came back is refused by the others, and refuses them.
-            Err(BadEnvelope::Version(_)) if newest < self.level => {}
-            Err(error) => panic!("broker {} cannot read what broker {} wrote: {error}", to + 1, from + 1),
         }
     }
 

@@ -5,7 +5,6 @@
 //! changed, a message about the members of the cluster once the disk of its sender is gone, or its receiver was started again. The
 //! same budget serves power losses at marks of groups whose configuration is not settled.
 
-use bytes::Bytes;
 use tidelog_core::id::{GroupId, NodeId};
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
@@ -40,7 +39,7 @@ struct Kept {
     kind: Kind,
     from: u32,
     to: u32,
-    frame: Bytes,
+    envelope: Box<Envelope>,
     /// The disk of its sender is gone: no later word takes its place.
     last: bool,
 }
@@ -66,7 +65,7 @@ impl Hoard {
     }
 
     /// Keeps a copy, perhaps, of what a broker says.
-    fn note(&mut self, from: u32, to: u32, envelope: &Envelope, frame: &Bytes) {
+    fn note(&mut self, from: u32, to: u32, envelope: &Envelope) {
         if self.left == 0 {
             return;
         }
@@ -74,7 +73,7 @@ impl Hoard {
         if !self.rng.per_mille(odds) {
             return;
         }
-        let kept = Kept { kind, from, to, frame: frame.clone(), last: false };
+        let kept = Kept { kind, from, to, envelope: Box::new(envelope.clone()), last: false };
         let same = |old: &Kept| (old.kind, old.from, old.to, old.last) == (kind, from, to, false);
         match self.kept.iter().position(same) {
             Some(at) => self.kept[at] = kept,
@@ -121,9 +120,9 @@ fn kind(envelope: &Envelope) -> Option<(Kind, u64)> {
 
 impl World {
     /// A broker speaks to another.
-    pub(super) fn hoard(&mut self, from: u32, to: u32, envelope: &Envelope, frame: &Bytes) {
+    pub(super) fn hoard(&mut self, from: u32, to: u32, envelope: &Envelope) {
         if self.phase == Phase::Chaos {
-            self.hoard.note(from, to, envelope, frame);
+            self.hoard.note(from, to, envelope);
         }
     }
 
@@ -131,10 +130,10 @@ impl World {
         if self.phase != Phase::Chaos {
             return;
         }
-        if let Some(Kept { from, to, frame, .. }) = self.hoard.take(odds, fits) {
+        if let Some(Kept { from, to, envelope, .. }) = self.hoard.take(odds, fits) {
             let at = self.now + delay(&mut self.hoard.rng);
             self.tally.fault("kept_message");
-            self.queue.push(at, SimEvent::Peer { sent: 0, from, to, frame, how: How::Late });
+            self.queue.push(at, SimEvent::Peer { sent: 0, from, to, envelope, how: How::Late });
         }
     }
 

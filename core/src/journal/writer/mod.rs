@@ -425,7 +425,7 @@ impl Writer {
         let draft = BlockDraft::new(drafts, sector);
         let block = self.next_block;
         self.next_block += 1;
-        let mut gather = Gather::default();
+        let mut gather = Gather::new();
         if let Some((slot, _)) = &opens {
             let sequence = self.next_sequence;
             self.next_sequence += 1;

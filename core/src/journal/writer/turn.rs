@@ -117,8 +117,8 @@ impl Writer {
 
     /// The free files beside those.
     pub(super) fn beyond(&self) -> impl Iterator<Item = Slot> + '_ {
-        let spares: BTreeSet<FileId> = self.spares().into_iter().map(|slot| slot.file).collect();
-        self.free.iter().filter(move |slot| !spares.contains(&slot.file)).copied()
+        let spares = self.spares();
+        self.free.iter().filter(move |slot| !spares.contains(slot)).copied()
     }
 
     /// The longest free file beside the spares that can be opened, if it is at least so long.
