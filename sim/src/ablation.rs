@@ -5,14 +5,65 @@ use std::collections::BTreeSet;
 use crate::plan::Plan;
 use crate::scenario::Scenario;
 
-/// What is left out of a run, by name: kinds of faults ([`crate::plan::Fault::kind`]), and promises that are not held to.
+/// The kinds of faults: those of plans ([`crate::plan::Fault::kind`]), and two that strike when something happens.
+const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
+         rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message";
+
+/// The oracles, each with its rules.
+const ORACLES: &[(&str, &str)] = &[
+    ("consensus", "applied-other-entry applied-out-of-order commit-without-quorum divergence offset-went-back snapshot-regress \
+         configuration-forgotten configuration-jump configuration-split elected-without-votes leader-incomplete \
+         term-went-back two-leaders vote-twice checkpoint-ahead checkpoint-lost committed-dropped durable-lost \
+         log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
+         unexplained"),
+    ("identity", "charters-overlap identity-reused founded-on-nothing"),
+    ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small offsets-thin"),
+    ("housekeeping", "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept"),
+    ("disks", "damage-made durable-early restart went-on full-start"),
+    ("history", "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \
+         nonmonotonic-send order real-time-order nonmonotonic-poll poll-skip latest-goes-back false-out-of-range \
+         retention deletion-forgotten time-lookup"),
+    ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
+    ("fields", "wrong-field"),
+    ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
+    ("sequences", "called-out-of-order"),
+    ("timestamps", "misdated"),
+    ("readiness", "ready-early"),
+    ("groups", "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
+         group-skip pause-blamed static-missed"),
+    ("tables", "deleted-record lost-key table-disorder undeleted-key"),
+    ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
+    ("progress", "stuck lost-leader-awaited"),
+    ("acts", "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
+         not-at-rest not-handed-over producers-stand ready-late slept stopped-late"),
+];
+
+/// What is left out of a run, by name: kinds of faults, and rules that brokers are not held to.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Without(BTreeSet<String>);
+pub struct Without(BTreeSet<&'static str>);
 
 impl Without {
-    /// Without these.
-    pub fn new(names: impl IntoIterator<Item = String>) -> Self {
-        Self(names.into_iter().collect())
+    /// Without these faults, oracles and rules.
+    ///
+    /// # Errors
+    /// A sentence, if nothing has one of the names.
+    pub fn new(names: &[impl AsRef<str>]) -> Result<Self, String> {
+        let mut without = BTreeSet::new();
+        for name in names.iter().map(AsRef::as_ref) {
+            let mut single = FAULTS.split(' ').chain(ORACLES.iter().flat_map(|(_, rules)| rules.split(' ')));
+            let rules = ORACLES.iter().find(|(oracle, _)| *oracle == name).map(|(_, rules)| *rules);
+            let Some(meant) = rules.or_else(|| single.find(|known| *known == name)) else {
+                let known = Self::names().collect::<Vec<_>>().join(", ");
+                return Err(format!("`{name}` can not be left out; name a rule that a failure shows, or one of {known}"));
+            };
+            without.extend(meant.split(' '));
+        }
+        Ok(Self(without))
+    }
+
+    /// All oracles, and all kinds of faults.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        ORACLES.iter().map(|(oracle, _)| *oracle).chain(FAULTS.split(' '))
     }
 
     /// Whether a promise is held to.
@@ -49,9 +100,17 @@ mod tests {
         let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();
         let mut left = kinds(&plan);
         let gone = left.pop_first().expect("seed 1 has faults");
-        let without = Without::new([gone.to_owned(), "stuck".to_owned()]);
+        let without = Without::new(&[gone, "stuck", "tables"]).expect("there are such");
         without.thin(&mut scenario, &mut plan);
         assert_eq!(kinds(&plan), left);
-        assert!(!without.judges("stuck") && without.judges("lost-write"));
+        assert!(!without.judges("stuck") && !without.judges("lost-key") && without.judges("lost-write"));
+        assert!(Without::new(&["stuk"]).is_err());
+    }
+
+    #[test]
+    fn every_fault_that_is_drawn_and_every_rule_that_catches_a_planted_bug_can_be_left_out() {
+        let faults = (1..100).flat_map(|seed| Plan::draw(&Scenario::draw(seed)).faults).map(|timed| timed.fault.kind());
+        let rules = include_str!("../planted.tsv").lines().filter_map(|line| line.rsplit('\t').next());
+        Without::new(&faults.chain(rules.filter(|rule| *rule != "no-panic")).collect::<Vec<_>>()).unwrap();
     }
 }

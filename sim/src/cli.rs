@@ -3,6 +3,8 @@
 #[macro_use]
 mod out;
 
+#[cfg(feature = "mutants")]
+mod ablate;
 mod args;
 mod campaign;
 mod fuzz;

@@ -86,6 +86,11 @@ impl Oracle {
         found && (self.without.is_nothing() || self.found().next().is_some())
     }
 
+    /// Whether nothing is left out.
+    pub(crate) fn judges_all(&self) -> bool {
+        self.without.is_nothing()
+    }
+
     fn is_clean_inside(&self) -> bool {
         let doors = self.responses.is_clean() && self.sequences.is_clean() && self.producers.is_clean();
         self.whitebox.is_clean() && doors && self.fields.is_clean() && self.groups.is_clean()

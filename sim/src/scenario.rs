@@ -115,6 +115,11 @@ pub struct Turn {
     pub nth: u64,
 }
 
+impl Turn {
+    /// One that nobody takes: a list of it alone has no client act.
+    pub const NONE: Self = Self { client: 0, nth: 0 };
+}
+
 /// A topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

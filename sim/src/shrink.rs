@@ -1,321 +1,220 @@
 //! Makes a run that fails small: fewer faults, clients, turns of clients and brokers, calmer surroundings, less time.
 //!
-//! What is left out is tried in halves first and one by one at last (delta debugging: Zeller and Hildebrandt 2002), again and again until
-//! no single thing can go: whichever fault or turn is left out then, the run passes, or fails in another way. One turn is always left, since
-//! without any in the list clients act whenever they like.
+//! Whatever is left out of a run moves all that follows, so a failure that owes something to luck does not survive being cut down. So it is
+//! first looked for anew, in *sketches*: shorter and thinner runs of the same kind under other seeds, as long as that is cheaper than the
+//! second way. That is delta debugging (Zeller and Hildebrandt 2002): halves are left out, and single *entries* at last (faults, acts after
+//! the heal, turns of clients), until without any one of them the run passes, or fails in another way.
+//!
+//! Effort is counted in steps of brokers, so the same run shrinks to the same on every machine.
+
+mod case;
+mod fingerprint;
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+pub use case::Case;
+pub use fingerprint::Fingerprint;
 use tidelog_core::rng::Rng;
 
-use crate::digest::Digest;
-use crate::failure;
-use crate::plan::Plan;
-use crate::scenario::{SECOND, Scenario, Turn};
-use crate::streams;
-use crate::verdict::{Outcome, Verdict};
-use crate::words;
+use crate::scenario::{SECOND, Turn};
+use crate::{failure, streams};
 
-/// All that makes a run.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Case {
-    /// Brokers, clients, surroundings.
-    pub scenario: Scenario,
-    /// Timed faults.
-    pub plan: Plan,
+/// The most steps of sketches without a gain: about twenty seconds.
+const SKETCH_STEPS_MAX: u64 = 2_500_000;
+
+/// A run costs as much as so many steps besides its own.
+const OVERHEAD: u64 = 500;
+
+/// Of so few entries no sketch is made.
+const FEW: usize = 24;
+
+/// What came of running a case.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    /// Whether it failed in the way that is looked for.
+    pub fails: bool,
+    /// Of all brokers.
+    pub steps: u64,
+    /// When it ended, in virtual microseconds.
+    pub micros: u64,
+    /// Those that clients took.
+    pub turns: Vec<Turn>,
 }
 
-impl Case {
-    fn digest(&self) -> u64 {
-        let mut digest = Digest::default();
-        digest.bytes(failure::write(&self.scenario, &self.plan).as_bytes());
-        digest.value()
+/// Runs a case, for so many steps at most. `None` says that time is up.
+pub type Runner<'a> = dyn FnMut(&Case, u64) -> Option<Attempt> + 'a;
+
+/// A case that fails, and how it ran.
+#[derive(Clone, Debug)]
+pub struct Failing {
+    /// What was run.
+    pub case: Case,
+    /// What came of it.
+    pub attempt: Attempt,
+}
+
+impl Failing {
+    /// Its faults, acts after the heal, and turns of clients.
+    pub fn entries(&self) -> usize {
+        self.case.plan.faults.len() + self.case.scenario.ending.len() + self.attempt.turns.len()
+    }
+
+    /// What it would take to leave out each entry once, in steps.
+    fn weight(&self) -> u64 {
+        (self.entries() as u64 + 1) * (self.attempt.steps + OVERHEAD)
     }
 }
 
-/// By what a failure is known again when its run was changed: the promise that was broken, and of what kind of thing.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fingerprint {
-    verdict: Verdict,
-    property: String,
-    /// `controller`, `partition`, `broker`, or nothing; of a panic, its place in the source.
-    of: String,
+/// A small run that fails as `whole` does, and whether it is 1-minimal: it is, unless time was up.
+pub fn shrink(whole: Failing, run: &mut Runner<'_>) -> (Failing, bool) {
+    let rng = Rng::stream(whole.case.scenario.seed, &[streams::SKETCH]);
+    let mut shrinker = Shrinker { best: whole, run, rng, passed: BTreeSet::new(), spent: 0, over: false };
+    if shrinker.best.case.scenario.turns.is_empty() {
+        while shrinker.sketch() {}
+        // What is needed is known better once the rest is gone.
+        while shrinker.outline() && shrinker.sketch() {
+            while shrinker.sketch() {}
+        }
+    }
+    // From now on clients stay, and act only when it matters.
+    shrinker.list_turns();
+    shrinker.change(Case::forget_rates);
+    shrinker.entries();
+    if shrinker.sooner() {
+        shrinker.entries();
+    }
+    (shrinker.best, !shrinker.over)
 }
 
-impl Fingerprint {
-    /// Of the gravest finding; none if the run did not fail.
-    pub fn of(outcome: &Outcome) -> Option<Self> {
-        if matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous) {
+/// The smallest run that is known to fail, and what is tried with it. Each way says whether it came to anything.
+struct Shrinker<'a, 'b> {
+    best: Failing,
+    run: &'a mut Runner<'b>,
+    rng: Rng,
+    /// Digests of cases that did not fail so: none is run twice.
+    passed: BTreeSet<u64>,
+    /// Steps.
+    spent: u64,
+    over: bool,
+}
+
+impl Shrinker<'_, '_> {
+    fn attempt(&mut self, case: Case) -> Option<Failing> {
+        self.spent += OVERHEAD;
+        if self.over || !failure::can_run(&case.scenario, &case.plan) || self.passed.contains(&case.digest()) {
             return None;
         }
-        let finding = outcome.findings.first();
-        let of = finding.map_or("", |finding| match outcome.verdict {
-            Verdict::Panic => finding.sentence.rsplit(" (").next().unwrap_or_default().trim_end_matches(')'),
-            _ => words::kind_of(&finding.about),
-        });
-        let property = finding.map_or_else(|| outcome.verdict.name().to_owned(), |finding| finding.property.clone());
-        Some(Self { verdict: outcome.verdict, property, of: of.to_owned() })
-    }
-}
-
-impl std::fmt::Display for Fingerprint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.of.as_str() {
-            "" => f.write_str(&self.property),
-            of => write!(f, "{} of {of}", self.property),
+        // Some bugs have brokers talk for ever.
+        let attempt = (self.run)(&case, 2 * self.best.attempt.steps + 50_000);
+        self.over = attempt.is_none();
+        let attempt = attempt?;
+        self.spent += attempt.steps;
+        if !attempt.fails {
+            self.passed.insert(case.digest());
         }
+        attempt.fails.then_some(Failing { case, attempt })
     }
-}
 
-/// So many other seeds are tried where much of a small run is left out.
-const LUCK: usize = 12;
-
-/// So many small runs are tried instead of a large one.
-const SKETCHES: u64 = 80;
-
-/// Whether a run still fails in the same way.
-pub type Fails<'a> = dyn FnMut(&Case) -> bool + 'a;
-
-/// A small run that `fails`, made of one that does `after` so many microseconds. `turns` are those that clients took in a run.
-pub fn shrink(run: Case, after: u64, fails: &mut Fails<'_>, turns: &dyn Fn(&Case) -> Vec<Turn>) -> Case {
-    let mut fails = |run: &Case| failure::can_run(&run.scenario, &run.plan) && fails(run);
-    let mut smaller = Smaller { run, fails: &mut fails, tried: BTreeSet::new(), luck: 0 };
-    // What the faults are that it takes is known better once the others are gone.
-    let small = smaller.sketches(after) || smaller.faults() && smaller.sketches(after);
-    smaller.luck = if small { LUCK } else { 0 };
-    while smaller.sooner() | smaller.faults() | smaller.clients() | smaller.brokers() | smaller.calmer() {}
-    // From now on clients stay, and act only when it matters.
-    if smaller.run.scenario.turns.is_empty() {
-        let mut listed = smaller.run.clone();
-        listed.scenario.turns = turns(&listed);
-        smaller.take(listed);
-    }
-    while smaller.turns() | smaller.faults() | smaller.sooner() | smaller.calmer() {}
-    smaller.run
-}
-
-/// A run that fails, and what is tried with it. Each attempt says whether it came to anything.
-struct Smaller<'a, 'b> {
-    run: Case,
-    fails: &'a mut Fails<'b>,
-    /// Digests of runs that did not fail so: none is run twice.
-    tried: BTreeSet<u64>,
-    /// So many other seeds are tried where all of a list is left out; of a part of it, such a part.
-    luck: usize,
-}
-
-impl Smaller<'_, '_> {
-    /// Takes a run instead of what there is, if it fails, too.
-    fn take(&mut self, other: Case) -> bool {
-        // Without any turn in the list, clients act whenever they like.
-        let unbound = other.scenario.turns.is_empty() && !self.run.scenario.turns.is_empty();
-        if unbound || other == self.run || !self.tried.insert(other.digest()) {
+    /// Keeps a change if the run still fails.
+    fn change(&mut self, change: impl FnOnce(&mut Case)) -> bool {
+        let mut case = self.best.case.clone();
+        change(&mut case);
+        if case.scenario.turns.is_empty() && !self.best.case.scenario.turns.is_empty() {
+            case.scenario.turns.push(Turn::NONE);
+        }
+        if case == self.best.case {
             return false;
         }
-        let better = (self.fails)(&other);
-        if better {
-            self.run = other;
+        self.attempt(case).map(|failing| self.best = failing).is_some()
+    }
+
+    /// Looks for a sketch that fails, and is clearly lighter. Each length gets its share of the steps (Levin 1973).
+    fn sketch(&mut self) -> bool {
+        if self.best.entries() <= FEW {
+            return false;
         }
-        better
-    }
-
-    /// Takes a run that is without so many of this many things. The more is left out, the more differs in all that follows: what the failure
-    /// owes to luck is looked for with other seeds.
-    fn take_without(&mut self, other: Case, some: usize, of: usize) -> bool {
-        let seed = other.scenario.seed;
-        let others = (self.luck * some / of) as u64;
-        (0..=others).any(|nth| {
-            let mut lucky = other.clone();
-            lucky.scenario.seed = seed.wrapping_add(nth);
-            self.take(lucky)
-        })
-    }
-
-    /// Draws small runs from what makes this one, until one fails so, too.
-    fn sketches(&mut self, after: u64) -> bool {
-        let mut whole = self.run.clone();
-        whole.plan.faults.retain(|timed| timed.at <= after);
-        (0..SKETCHES).any(|nth| self.take(sketch(&whole, nth)))
-    }
-
-    /// Leaves out what it can of a list.
-    fn thin<T: Clone>(&mut self, list: fn(&mut Case) -> &mut Vec<T>) -> bool {
-        let mut thinned = false;
-        let mut size = list(&mut self.run).len();
-        while size > 0 {
-            let (mut at, mut some) = (0, false);
-            while at < list(&mut self.run).len() {
-                let mut fewer = self.run.clone();
-                let items = list(&mut fewer);
-                let all = items.len();
-                items.drain(at..(at + size).min(all));
-                match self.take_without(fewer, size, all) {
-                    true => some = true,
-                    false => at += size,
-                }
+        let mut model = self.best.case.clone();
+        if self.best.attempt.micros < model.scenario.chaos {
+            model.heal_at(model.scenario.chaos.min(self.best.attempt.micros + SECOND));
+            model.scenario.ending.clear();
+        }
+        let halves = std::iter::successors(Some(model.scenario.chaos), |chaos| (*chaos > 3 * SECOND).then_some(chaos / 2));
+        let mut lengths: Vec<(u64, u64)> = halves.map(|chaos| (chaos / 1_000, chaos)).collect();
+        let until = self.spent + (self.best.weight() / 8).min(SKETCH_STEPS_MAX);
+        while self.spent < until && !self.over {
+            let (spent, chaos) = lengths.iter_mut().min().expect("there is its own length");
+            let (sketch, before) = (model.sketch(*chaos, &mut self.rng), self.spent);
+            if let Some(lighter) = self.attempt(sketch).filter(|it| it.weight() < self.best.weight() * 4 / 5) {
+                self.best = lighter;
+                return true;
             }
-            thinned |= some;
-            // One that is needed no longer may have been needed by what is gone now.
-            size = if size == 1 && some { 1 } else { size / 2 };
+            *spent += self.spent - before;
+        }
+        false
+    }
+
+    /// Leaves out faults, clients, brokers and what else there is. Whether that made the run clearly lighter.
+    fn outline(&mut self) -> bool {
+        let before = self.best.weight();
+        self.thin(|case| &mut case.scenario.ending);
+        self.sooner();
+        self.thin(|case| &mut case.plan.faults);
+        self.thin(|case| &mut case.scenario.consumers);
+        self.thin(|case| &mut case.scenario.groups);
+        self.thin(|case| &mut case.scenario.raw);
+        self.thin(|case| &mut case.scenario.producers);
+        for simpler in case::SIMPLER {
+            self.change(|case| simpler(&mut case.scenario));
+        }
+        self.thin(|case| &mut case.scenario.topics);
+        for brokers in [1, 3] {
+            self.change(|case| case.keep_brokers(brokers));
+        }
+        self.best.weight() < before * 2 / 3
+    }
+
+    /// The heal comes with the failure, or after the last fault, or everything in half the time.
+    fn sooner(&mut self) -> bool {
+        let before = self.best.case.scenario.chaos;
+        let last = self.best.case.plan.faults.last().map_or(0, |timed| timed.at);
+        for at in [last + SECOND, self.best.attempt.micros + 1] {
+            self.change(|case| case.heal_at(at.min(case.scenario.chaos)));
+        }
+        while self.best.case.scenario.chaos > 2 * SECOND && self.change(|case| case.compress(case.scenario.chaos / 2)) {}
+        self.best.case.scenario.chaos < before
+    }
+
+    /// Lists the turns that were taken, which changes nothing.
+    fn list_turns(&mut self) {
+        let taken = &self.best.attempt.turns;
+        self.best.case.scenario.turns = if taken.is_empty() { vec![Turn::NONE] } else { taken.clone() };
+    }
+
+    /// Leaves out entries, until a whole round finds that each is needed.
+    fn entries(&mut self) {
+        loop {
+            self.list_turns();
+            let turns = self.thin(|case| &mut case.scenario.turns);
+            if !(turns | self.thin(|case| &mut case.plan.faults) | self.thin(|case| &mut case.scenario.ending)) {
+                return;
+            }
+        }
+    }
+
+    /// Leaves out what it can of a list, from its end: what comes late moves least.
+    fn thin<T>(&mut self, list: fn(&mut Case) -> &mut Vec<T>) -> bool {
+        let mut thinned = false;
+        let mut size = list(&mut self.best.case).len();
+        while size > 0 && !self.over {
+            let mut end = list(&mut self.best.case).len();
+            while end > 0 {
+                let start = end.saturating_sub(size);
+                thinned |= self.change(|case| drop(list(case).drain(start..end)));
+                end = start;
+            }
+            size = if size == 1 { 0 } else { size.div_ceil(3) };
         }
         thinned
-    }
-
-    fn faults(&mut self) -> bool {
-        self.thin(|run| &mut run.plan.faults)
-    }
-
-    fn turns(&mut self) -> bool {
-        self.thin(|run| &mut run.scenario.turns)
-    }
-
-    fn clients(&mut self) -> bool {
-        self.thin(|run| &mut run.scenario.ending)
-            | self.thin(|run| &mut run.scenario.raw)
-            | self.thin(|run| &mut run.scenario.groups)
-            | self.thin(|run| &mut run.scenario.consumers)
-            | self.thin(|run| &mut run.scenario.producers)
-            | self.thin(|run| &mut run.scenario.topics)
-    }
-
-    fn brokers(&mut self) -> bool {
-        let mut fewer = self.run.clone();
-        fewer.scenario.brokers -= 1;
-        fewer.scenario.voters = fewer.scenario.voters.min(fewer.scenario.brokers);
-        for topic in &mut fewer.scenario.topics {
-            topic.replication = topic.replication.min(fewer.scenario.brokers);
-            topic.min_insync = topic.min_insync.min(topic.replication);
-        }
-        fewer.scenario.brokers > 0 && self.take_without(fewer, 1, 2)
-    }
-
-    /// The heal comes soon after the last fault, or earlier still with all that is before it.
-    fn sooner(&mut self) -> bool {
-        let last = self.run.plan.faults.last().map_or(0, |timed| timed.at);
-        let mut short = self.run.clone();
-        short.scenario.chaos = last + SECOND;
-        if short.scenario.chaos < self.run.scenario.chaos && self.take(short) {
-            return true;
-        }
-        (1..=3).any(|quarters| {
-            let mut quick = self.run.clone();
-            quick.scenario.chaos = self.run.scenario.chaos * quarters / 4;
-            quick.plan.faults.iter_mut().for_each(|timed| timed.at = timed.at * quarters / 4);
-            begin_by(&mut quick.scenario);
-            quick.scenario.chaos > SECOND && self.take_without(quick, 4 - quarters as usize, 4)
-        })
-    }
-
-    /// Every number and switch of the scenario is what it is in a calm run, as many at a time as can be.
-    fn calmer(&mut self) -> bool {
-        let mut left = self.restless();
-        let (mut size, mut calmed, all) = (left.len(), false, left.len());
-        while size > 0 {
-            let mut at = 0;
-            while at < left.len() {
-                let some = at..(at + size).min(left.len());
-                let mut fields = fields_of(&self.run.scenario);
-                for (path, value) in &left[some.clone()] {
-                    if let Some(place) = fields.pointer_mut(path) {
-                        place.clone_from(value);
-                    }
-                }
-                let scenario = serde_json::from_value(fields).ok();
-                let calmer = scenario.map(|scenario| Case { scenario, plan: self.run.plan.clone() });
-                if calmer.is_some_and(|calmer| self.take_without(calmer, size, all)) {
-                    left.drain(some);
-                    calmed = true;
-                } else {
-                    at += size;
-                }
-            }
-            size /= 2;
-        }
-        calmed
-    }
-
-    /// What is not as in a calm run, by its path, and what it is there.
-    fn restless(&self) -> Vec<(String, Value)> {
-        let (calm, fields) = (fields_of(&Scenario::calm(self.run.scenario.seed)), fields_of(&self.run.scenario));
-        let leaves = leaves(&fields, "").into_iter().filter(|(path, _)| !ELSEWHERE.contains(&path.as_str()));
-        let calmer = |(path, now): (String, Value)| {
-            let item = path.split('/').any(|word| word.parse::<usize>().is_ok());
-            let value = match (calm.pointer(&path), &now) {
-                (Some(value), _) if !item => value.clone(),
-                (_, Value::Bool(_)) => Value::from(false),
-                (_, Value::Number(_)) if !KEPT.iter().any(|kept| path.ends_with(kept)) => Value::from(0),
-                _ => return None,
-            };
-            (value != now).then_some((path, value))
-        };
-        leaves.filter_map(calmer).collect()
-    }
-}
-
-/// Brokers, topics and clients begin before faults end.
-fn begin_by(scenario: &mut Scenario) {
-    scenario.spread = scenario.spread.min(scenario.chaos);
-    scenario.late = scenario.late.min(scenario.chaos);
-    for topic in &mut scenario.topics {
-        topic.late = topic.late.min(scenario.chaos);
-    }
-}
-
-/// A short run with some of a long one's clients, and its last faults, or any few of them at other times. Later ones are longer.
-fn sketch(whole: &Case, nth: u64) -> Case {
-    let mut rng = Rng::stream(whole.scenario.seed, &[streams::SKETCH, nth]);
-    let Case { mut scenario, plan: Plan { mut faults } } = whole.clone();
-    scenario.seed = rng.next_u64();
-    scenario.chaos = scenario.chaos.min(2 * SECOND + nth * SECOND / 8);
-    begin_by(&mut scenario);
-    let last = faults.last().map_or(0, |timed| timed.at);
-    if nth.is_multiple_of(2) {
-        // They keep their distances, and the last strikes at the end.
-        let earlier = last.saturating_sub(scenario.chaos - SECOND / 2);
-        faults.retain(|timed| timed.at >= earlier);
-        faults.iter_mut().for_each(|timed| timed.at -= earlier);
-    } else {
-        faults = some(&faults, rng.between(1, 4), &mut rng);
-        faults.iter_mut().for_each(|timed| timed.at = rng.below(scenario.chaos));
-        faults.sort_by_key(|timed| timed.at);
-    }
-    scenario.producers = some(&scenario.producers, rng.between(1, 2), &mut rng);
-    scenario.consumers = some(&scenario.consumers, rng.below(2), &mut rng);
-    scenario.raw = some(&scenario.raw, rng.below(2), &mut rng);
-    scenario.groups = some(&scenario.groups, rng.below(2), &mut rng);
-    Case { scenario, plan: Plan { faults } }
-}
-
-/// So many of a list, if it has them, in their order.
-fn some<T: Clone>(list: &[T], count: u64, rng: &mut Rng) -> Vec<T> {
-    let mut left = list.to_vec();
-    while left.len() as u64 > count {
-        left.remove(rng.below(left.len() as u64) as usize);
-    }
-    left
-}
-
-/// What is made smaller by other means.
-const ELSEWHERE: [&str; 3] = ["/brokers", "/voters", "/chaos"];
-
-/// Numbers of topics and clients that are no trouble, whatever they are.
-const KEPT: [&str; 7] = ["/pause", "/acks", "/partitions", "/replication", "/min_insync", "/client", "/nth"];
-
-fn fields_of(scenario: &Scenario) -> Value {
-    serde_json::to_value(scenario).expect("a scenario is plain data")
-}
-
-/// Everything in a value that is no list and no object, by its path (RFC 6901).
-fn leaves(value: &Value, path: &str) -> Vec<(String, Value)> {
-    match value {
-        Value::Object(fields) => {
-            fields.iter().flat_map(|(name, value)| leaves(value, &format!("{path}/{name}"))).collect()
-        }
-        Value::Array(items) => {
-            items.iter().enumerate().flat_map(|(nth, value)| leaves(value, &format!("{path}/{nth}"))).collect()
-        }
-        _ => vec![(path.to_owned(), value.clone())],
     }
 }
 
@@ -323,23 +222,36 @@ fn leaves(value: &Value, path: &str) -> Vec<(String, Value)> {
 mod tests {
     use super::*;
 
-    /// A run that fails while two faults and a turn are there needs just those.
+    /// Shrinks a run that fails while two of its faults and these turns are there, in so many runs at most.
+    fn shrunk(needed: &[Turn], mut runs: u32) -> (Failing, bool) {
+        let case = Case::draw(7);
+        let faults = [case.plan.faults[1].fault.clone(), case.plan.faults[4].fault.clone()];
+        let mut run = |case: &Case, _| {
+            runs = runs.checked_sub(1)?;
+            let all = (1..=4).flat_map(|client| (1..100).map(move |nth| Turn { client, nth }));
+            let listed = &case.scenario.turns;
+            let turns: Vec<Turn> = all.filter(|turn| listed.is_empty() || listed.contains(turn)).collect();
+            let struck = faults.iter().all(|fault| case.plan.faults.iter().any(|timed| timed.fault == *fault));
+            let fails = struck && needed.iter().all(|turn| turns.contains(turn));
+            Some(Attempt { fails, steps: 1_000, micros: case.scenario.chaos, turns })
+        };
+        let attempt = run(&case, 0).expect("there is time for one");
+        shrink(Failing { case, attempt }, &mut run)
+    }
+
     #[test]
     fn what_is_left_can_not_be_left_out() {
-        let scenario = Scenario::draw(7);
-        let plan = Plan::draw(&scenario);
-        let needed = [plan.faults[1].fault.clone(), plan.faults[4].fault.clone()];
-        let turns = |_: &Case| (1..=4).flat_map(|client| (1..100).map(move |nth| Turn { client, nth })).collect();
-        let mut tried = 0;
-        let mut fails = |run: &Case| {
-            tried += 1;
-            let acts = run.scenario.turns.is_empty() || run.scenario.turns.contains(&Turn { client: 2, nth: 17 });
-            acts && needed.iter().all(|fault| run.plan.faults.iter().any(|timed| timed.fault == *fault))
-        };
-        let small = shrink(Case { scenario, plan }, u64::MAX, &mut fails, &turns);
-        assert_eq!(small.plan.faults.len(), 2);
-        assert_eq!(small.scenario.turns, [Turn { client: 2, nth: 17 }]);
-        assert_eq!((small.scenario.producers.len(), small.scenario.rates.kill), (0, 0));
-        assert!(tried < 500, "{tried} runs");
+        for needed in [&[Turn { client: 2, nth: 17 }, Turn { client: 4, nth: 3 }][..], &[]] {
+            let (small, minimal) = shrunk(needed, 500);
+            assert!(minimal);
+            assert_eq!((small.entries(), &small.attempt.turns[..]), (2 + needed.len(), needed));
+            assert_eq!((small.case.scenario.producers.len(), small.case.scenario.rates.kill), (0, 0));
+        }
+    }
+
+    #[test]
+    fn what_there_is_when_time_is_up_is_not_called_minimal() {
+        let (small, minimal) = shrunk(&[], 5);
+        assert!(small.attempt.fails && !minimal);
     }
 }

@@ -77,5 +77,5 @@ pub(crate) const CHANGES: u64 = 50;
 pub(crate) const TABLES: u64 = 51;
 /// Which runs have connectors: `[CONNECT]`; and what becomes of their worker: `[CONNECT, 1]`.
 pub(crate) const CONNECT: u64 = 52;
-/// Small runs drawn from a large one: `[SKETCH, nth]`.
+/// Small runs drawn from a large one: `[SKETCH]`.
 pub(crate) const SKETCH: u64 = 48;

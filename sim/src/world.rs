@@ -304,8 +304,10 @@ impl World {
             };
             debug_assert!(at >= self.now, "time does not go back");
             self.now = at;
+            // Sorting out what was found by rules that are left out takes long.
+            let looks = self.oracle.judges_all() || matches!(what, SimEvent::Strike { .. } | SimEvent::Check);
             self.happen(what);
-            if self.oracle.broken() || self.was_cut_short() {
+            if (looks && self.oracle.broken()) || self.was_cut_short() {
                 self.phase = Phase::Done;
             }
         }
@@ -403,7 +405,8 @@ impl World {
     /// The turns that clients took so far, of those that may let one pass.
     pub fn turns(&self) -> Vec<Turn> {
         let takes = self.clients.iter().zip(0..).filter(|(client, _)| client.program.pause().is_some());
-        takes.flat_map(|(client, number)| (1..=client.turns).map(move |nth| Turn { client: number, nth })).collect()
+        let had = takes.flat_map(|(client, number)| (1..=client.turns).map(move |nth| Turn { client: number, nth }));
+        had.filter(|turn| self.turns.is_empty() || self.turns.contains(turn)).collect()
     }
 
     /// The scenario and plan that run.

@@ -70,7 +70,7 @@ impl Run {
         command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
         let output = command.output().map_err(|error| format!("{}: {error}", self.program.display()))?;
         // Wrong flags, no such program, interrupted, killed, terminated: none of these is the mutation's doing.
-        if matches!(output.status.code(), None | Some(2 | 126 | 127 | 130 | 137 | 143)) {
+        if matches!(output.status.code(), None | Some(1 | 126 | 127 | 130 | 137 | 143)) {
             let said = String::from_utf8_lossy(&output.stderr);
             let said = said.lines().next().unwrap_or_default();
             return Err(format!("{} gave no verdict ({}): {said}", self.program.display(), output.status));

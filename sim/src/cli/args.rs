@@ -119,7 +119,7 @@ pub(crate) struct Run {
     /// Write scenario and plan of the failing run (or of the first) to this file.
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
-    /// Leave out this kind of fault, or do not hold brokers to this promise; may be given several times.
+    /// Leave out this kind of fault, this oracle, or this rule of one; may be given several times.
     #[arg(long, value_name = "NAME", conflicts_with = "save")]
     pub(crate) without: Vec<String>,
     /// Make the failing run small before it is written (see `shrink`).
@@ -214,7 +214,7 @@ pub(crate) struct Shrink {
     /// Make a Rust test of it.
     #[arg(long)]
     pub(crate) test: bool,
-    /// Stop after so long, with what there is by then: 30s, 5m.
+    /// Stop after so much of the processor's time, with what there is by then: 30s, 5m.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) limit: Option<Duration>,
     #[command(flatten)]
@@ -250,9 +250,9 @@ pub(crate) struct Scoreboard {
     /// Run each only at the seed at which it is written down to be caught; changes that are no bugs at 15 seeds.
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
     pub(crate) committed: bool,
-    /// As `--committed`, but without the oracle that is written down for each: tells which bugs need it.
-    #[arg(long, conflicts_with_all = ["starts", "budget", "write", "committed", "list", "json", "shrink"])]
-    pub(crate) ablate: bool,
+    /// For each oracle or fault of this table (sim/ablation.tsv): its bug is caught with it, and escapes `--budget` seeds without.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["starts", "write", "committed", "list", "json", "shrink"])]
+    pub(crate) ablate: Option<PathBuf>,
     /// Run nothing: what there is, and where it is written down to be caught.
     #[arg(long, conflicts_with_all = ["committed", "write"])]
     pub(crate) list: bool,

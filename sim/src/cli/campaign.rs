@@ -4,7 +4,6 @@
 //! is the same.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -130,19 +129,7 @@ impl Campaign {
 
     /// Writes it to a file, which holds what it held before until all is written.
     pub(crate) fn save(&self, file: &Path) -> Result<(), String> {
-        let mut beside = file.as_os_str().to_owned();
-        beside.push(".new");
-        let write = || {
-            let mut new = std::fs::File::create(&beside)?;
-            new.write_all(self.text().as_bytes())?;
-            new.sync_all()?;
-            std::fs::rename(&beside, file)
-        };
-        write().map_err(|error: std::io::Error| {
-            // What there is of it would only be in the way; that it can not be removed says no more than the error.
-            let _ = std::fs::remove_file(&beside);
-            format!("{}: {error}", file.display())
-        })
+        super::out::write(file, &self.text())
     }
 
     /// As it stands in the file.

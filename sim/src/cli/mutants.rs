@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
 use tidelog_sim::shrink::Case;
-use tidelog_sim::{Outcome, Plan, Scenario, Without};
+use tidelog_sim::Outcome;
 
 use super::args::{self, Plant, Scoreboard};
-use super::pool::{self, Variant};
-use super::{report, shrink};
+use super::{out, pool, report, shrink};
 
 /// Starts of one bug lie so far apart, or as far as each goes.
 const APART: u64 = 1_000;
@@ -25,13 +24,8 @@ const CONTROL_SEEDS: u64 = 20;
 /// How many, if bugs are only looked for where they are written down.
 const CONTROL_SEEDS_COMMITTED: u64 = 15;
 
-/// A run is made small soon enough if it takes no longer.
+/// A run is made small soon enough if it takes no more of the processor, and is left as it is by then.
 const QUICK: Duration = Duration::from_secs(60);
-/// And is left as it is by then.
-const LIMIT: Duration = Duration::from_secs(90);
-
-/// A run that nobody stops takes no more steps: some bugs have brokers talk for ever.
-const STEPS_MAX: u64 = 400_000;
 
 /// Where bugs were written down to be caught when this was built.
 const TABLE: &str = include_str!("../../planted.tsv");
@@ -124,8 +118,8 @@ pub(crate) fn scoreboard(args: &Scoreboard) -> Result<u8, String> {
     if let Some(dir) = &args.shrink {
         return make_small(&bugs, dir);
     }
-    if args.ablate {
-        return ablate(&bugs);
+    if let Some(file) = &args.ablate {
+        return super::ablate::ablate(file, args.budget, &|name| Some(table.get(name)?.seed).filter(|_| asked(name)));
     }
     if args.list {
         match args.json {
@@ -175,59 +169,29 @@ fn make_small(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
     let known: Vec<(&Bug, u64)> = bugs.iter().filter_map(|bug| Some((bug, bug.committed.as_ref()?.seed))).collect();
     let work = |nth: u64| {
         let (bug, seed) = known[nth as usize];
-        let scenario = Scenario::draw(seed);
-        let whole = Case { plan: Plan::draw(&scenario), scenario };
-        let started = Instant::now();
-        let small = shrink::small(&whole, &Plant { mutant: Some(bug.name.to_owned()) }, Some(LIMIT));
-        (bug.name, small, started.elapsed())
+        let started = shrink::processor_time();
+        let small = shrink::small(&Case::draw(seed), &Plant { mutant: Some(bug.name.to_owned()) }, Some(QUICK));
+        (bug.name, small, shrink::processor_time() - started)
     };
-    println!("{:<28} {:>7} {:>9}  made small", "mutant", "entries", "wall ms");
+    println!("{:<28} {:>7} {:>9}  made small", "mutant", "entries", "CPU ms");
     let (mut entries, mut quick, mut failed) = (Vec::new(), 0, None);
     pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, small, took)| match small {
         Ok(Some(small)) => {
-            println!("{name:<28} {:>7} {:>9}  {}", small.entries(), took.as_millis(), small.proof.what);
-            entries.push(small.entries());
-            quick += usize::from(took <= QUICK);
-            let text = shrink::text(&small.case, Some(&small.proof));
-            failed = shrink::write(&dir.join(format!("{name}.txt")), &text).err().or(failed.take());
+            println!("{name:<28} {:>7} {:>9}  {}", small.entries, took.as_millis(), small.proof.what);
+            entries.push(small.entries);
+            quick += usize::from(small.minimal && took <= QUICK);
+            if small.minimal {
+                let text = shrink::text(&small.case, Some(&small.proof));
+                failed = out::write(&dir.join(format!("{name}.txt")), &text).err().or(failed.take());
+            }
         }
         Ok(None) => println!("{name:<28} is not caught where it is written down to be"),
         Err(error) => failed = Some(error),
     });
     entries.sort_unstable();
     let median = entries.get(entries.len() / 2).copied().unwrap_or_default();
-    println!("{} made small: median {median} entries, {quick} of them within {} s", entries.len(), QUICK.as_secs());
+    println!("{} made small: median {median} entries, {quick} of them 1-minimal within {} s", entries.len(), QUICK.as_secs());
     failed.map_or(Ok(0), Err)
-}
-
-/// Runs each bug where it is written down to be caught, without the oracle that caught it. Prints which bugs need which oracle.
-fn ablate(bugs: &[Bug]) -> Result<u8, String> {
-    let known: Vec<(&str, &Place)> = bugs.iter().filter_map(|bug| Some((bug.name, bug.committed.as_ref()?))).collect();
-    let work = |nth: u64| {
-        let (name, place) = known[nth as usize];
-        let without = Without::new([place.oracle.clone()]);
-        let until = Some(STEPS_MAX);
-        let outcome = args::planted(name).map(|mutants| pool::one(place.seed, &Variant { mutants, without, until }));
-        (name, &place.oracle, outcome)
-    };
-    let mut needed: BTreeMap<&str, (Vec<&str>, Vec<String>)> = BTreeMap::new();
-    let mut wrong = None;
-    pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, oracle, outcome)| match outcome {
-        Ok(outcome) => {
-            let (alone, with_others) = needed.entry(oracle).or_default();
-            match caught(&outcome) {
-                Some(other) => with_others.push(format!("{name} ({})", other.oracle)),
-                None => alone.push(name),
-            }
-        }
-        Err(error) => wrong = Some(error),
-    });
-    for (oracle, (mut alone, mut with_others)) in needed {
-        alone.sort_unstable();
-        with_others.sort_unstable();
-        println!("{oracle}\n  needed for: {}\n  others find: {}", alone.join(", "), with_others.join(", "));
-    }
-    wrong.map_or(Ok(0), Err)
 }
 
 /// Looks for each bug at the one seed at which it is written down to be caught.
@@ -398,7 +362,7 @@ fn read(text: &str) -> Result<Table, String> {
 
 fn write(file: &Path, table: &Table) -> Result<(), String> {
     let rows = table.iter().map(|(name, place)| format!("{name}\t{:#x}\t{}\n", place.seed, place.oracle));
-    std::fs::write(file, rows.collect::<String>()).map_err(|error| format!("{}: {error}", file.display()))
+    out::write(file, &rows.collect::<String>())
 }
 
 /// Puts what was found of a bug into the table. One that was not caught is in it no longer.

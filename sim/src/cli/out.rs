@@ -3,6 +3,8 @@
 //! The standard library's `println!` panics where it cannot print. The macros of these names that this module gives to all of `cli`
 //! end the process instead, as SIGPIPE ends other programs: quietly, with 141, if the output is not read; with a sentence else.
 
+use std::fs;
+use std::path::Path;
 use std::fmt;
 use std::io::{self, Write};
 use std::process;
@@ -29,6 +31,20 @@ pub(crate) fn lost(error: &io::Error) -> ! {
     }
     complain(format_args!("tidelog-sim: could not write to stdout ({error}): repair that and run the command again\n"));
     process::exit(super::USAGE.into());
+}
+
+/// Writes a file, which holds what it held before until all is written. A device, a pipe or a link is written to as it is.
+pub(crate) fn write(file: &Path, text: &str) -> Result<(), String> {
+    let mut beside = file.as_os_str().to_owned();
+    beside.push(".new");
+    let replace = || {
+        let mut new = fs::File::create(&beside)?;
+        let written = new.write_all(text.as_bytes()).and_then(|()| new.sync_all());
+        // What there is of it would only be in the way; that it can not be removed says no more than the error.
+        written.and_then(|()| fs::rename(&beside, file)).inspect_err(|_| drop(fs::remove_file(&beside)))
+    };
+    let special = fs::symlink_metadata(file).is_ok_and(|there| !there.is_file());
+    if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", file.display()))
 }
 
 macro_rules! print {

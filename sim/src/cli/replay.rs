@@ -47,8 +47,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
         None => report::replay_command(scenario.seed, &plant),
     };
     if let Some(file) = &args.save {
-        std::fs::write(file, failure::write(&scenario, &plan))
-            .map_err(|error| format!("{}: {error}", file.display()))?;
+        out::write(file, &failure::write(&scenario, &plan))?;
     }
     if let Some(file) = &args.history {
         // A file that cannot be written is known before anything is run for it.
@@ -94,13 +93,13 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
 fn otherwise(proof: &Proof, outcome: &Outcome, world: &World) -> Option<String> {
     let now = Fingerprint::of(outcome).map(|now| now.to_string());
     let from = match proof.deviation(world.course()) {
-        Some(step) => format!("it takes another course from step {step} on"),
-        None => "its first steps are the same".to_owned(),
+        Some(step) => format!("first deviation at event {step}"),
+        None => format!("no deviation in the {} events that were saved", proof.course.len()),
     };
     match now {
         Some(now) if now == proof.what => None,
         Some(_) => Some(format!("it failed by {} when it was saved: {from}", proof.what)),
-        None => Some(format!("it no longer fails, by {} when it was saved: {from}", proof.what)),
+        None => Some(format!("it no longer fails, {from} (it failed by {} when it was saved)", proof.what)),
     }
 }
 

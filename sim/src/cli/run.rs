@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tidelog_sim::shrink::Case;
-use tidelog_sim::{Outcome, Plan, Scenario, Without};
+use tidelog_sim::{Outcome, Without};
 
 use super::args::{Plant, Run};
 use super::pool::{self, Variant};
@@ -15,7 +15,7 @@ use super::report::{self, Summary};
 use super::{seed, shrink};
 
 pub(crate) fn run(args: &Run) -> Result<u8, String> {
-    let variant = Variant { mutants: args.plant.mutants()?, without: Without::new(args.without.clone()), until: None };
+    let variant = Variant { mutants: args.plant.mutants()?, without: Without::new(&args.without)?, until: None };
     let first = first_seed(args)?;
     let count = match (args.seeds, args.for_) {
         (Some(count), _) => count,
@@ -100,8 +100,7 @@ fn print(summary: &Summary, args: &Run, interrupted: bool) {
 
 /// Writes the scenario and plan of a seed to a file; made small, if it is to be run with a planted bug, or with none, for that.
 fn save(file: &Path, seed: u64, small: Option<&Plant>) -> Result<(), String> {
-    let scenario = Scenario::draw(seed);
-    let run = Case { plan: Plan::draw(&scenario), scenario };
+    let run = Case::draw(seed);
     let small = small.map(|plant| shrink::small(&run, plant, None)).transpose()?.flatten();
     if let Some(small) = &small {
         eprintln!("{}", small.said);
@@ -110,7 +109,7 @@ fn save(file: &Path, seed: u64, small: Option<&Plant>) -> Result<(), String> {
         Some(small) => shrink::text(&small.case, Some(&small.proof)),
         None => shrink::text(&run, None),
     };
-    shrink::write(file, &text)
+    super::out::write(file, &text)
 }
 
 /// One line that is written over and over, on a terminal only.

@@ -1,18 +1,16 @@
 //! `shrink`: a run that fails, made small.
 
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use tidelog_core::mutants::Mutants;
 use tidelog_sim::failure::{self, Proof};
-use tidelog_sim::shrink::{self, Case, Fingerprint};
-use tidelog_sim::{Options, Outcome, Verdict, World};
+use tidelog_sim::shrink::{self, Attempt, Case, Failing, Fingerprint};
+use tidelog_sim::{Options, Outcome, World};
 
 use super::args::{Plant, Shrink};
+use super::out::write;
 use super::{pool, replay, report};
-
-/// Of what broke inside the cluster, a smaller run shows it in so many steps more at most, or it counts as one that does not.
-const MORE_STEPS: u64 = 2_000;
 
 fn run(run: &Case, mutants: Mutants, until: Option<u64>) -> (Outcome, World) {
     let options = Options { mutants, until, course: true, ..Options::default() };
@@ -24,7 +22,7 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
     let (scenario, plan, file) = replay::load(&args.what)?;
     let plant = args.plant.clone().or_of(file.as_ref().and_then(|file| file.proof.as_ref()));
     let whole = Case { scenario, plan };
-    if let Some(file) = &args.output {
+    if let Some(file) = args.output.as_ref().filter(|file| !file.exists()) {
         // A file that can not be written is known before anything is run for it.
         write(file, &text(&whole, None))?;
     }
@@ -46,72 +44,63 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
 }
 
 /// A run that was made small.
+#[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "only the table of planted bugs counts"))]
 pub(super) struct Small {
     pub(super) case: Case,
-    /// How many turns clients take.
-    #[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "only the table of planted bugs counts"))]
-    turns: usize,
+    pub(super) entries: usize,
+    /// Each entry is needed.
+    pub(super) minimal: bool,
     pub(super) proof: Proof,
     /// How small, and how it fails.
     pub(super) said: String,
 }
 
-/// A small run that fails as this one does, if it does. After `limit` what there is by then.
+/// Of the processor, by this thread: how busy the machine is shall not decide how small a run becomes.
+pub(super) fn processor_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("no thread has run for less than no time")
+}
+
+/// A small run that fails as this one does, if it does. After `limit` of the processor's time, what there is by then.
 pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Result<Option<Small>, String> {
-    let started = Instant::now();
+    let started = processor_time();
     let mutants = plant.mutants()?;
     let (outcome, world) = run(whole, mutants, None);
     let Some(fingerprint) = Fingerprint::of(&outcome) else { return Ok(None) };
-    let turns_before = world.turns().len();
-    let (mut runs, mut over) = (1, false);
-    let at_once = matches!(outcome.verdict, Verdict::Invariant | Verdict::Panic);
-    let mut until = at_once.then_some(outcome.steps + MORE_STEPS);
-    let mut fails = |small: &Case| {
-        over |= limit.is_some_and(|limit| started.elapsed() >= limit);
-        if over {
-            return false;
+    let attempt = |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
+    let whole = Failing { case: whole.clone(), attempt: attempt(true, world) };
+    let (before, mut runs) = (size(&whole), 1);
+    let (small, minimal) = shrink::shrink(whole, &mut |case, steps| {
+        if limit.is_some_and(|limit| processor_time() - started >= limit) {
+            return None;
         }
         runs += 1;
-        let (outcome, _) = run(small, mutants, until);
+        let (outcome, world) = run(case, mutants, Some(steps));
         // What fails without the planted bug, too, says nothing of it: no cluster survives everything that can be written down.
-        let by_itself = || plant.mutant.is_some() && Fingerprint::of(&run(small, Mutants::default(), None).0).is_some();
-        let fails = Fingerprint::of(&outcome).as_ref() == Some(&fingerprint) && !by_itself();
-        if fails {
-            until = until.map(|until| until.min(outcome.steps + MORE_STEPS));
-        }
-        fails
+        let by_itself = || plant.mutant.is_some() && report::failed(&run(case, Mutants::default(), None).0);
+        let same = Fingerprint::of(&outcome).as_ref() == Some(&fingerprint) && !world.was_cut_short();
+        Some(attempt(same && !by_itself(), world))
+    });
+    let (outcome, world) = run(&small.case, mutants, None);
+    if Fingerprint::of(&outcome).as_ref() != Some(&fingerprint) {
+        return Err("the small run does not fail a second time: the simulator is not deterministic".to_owned());
+    }
+    let entries = small.entries();
+    let least = match minimal {
+        true => format!("1-minimal: it was run without each of its {entries} entries, and did not fail so"),
+        false => "time was up, and more may be left out".to_owned(),
     };
-    let case =
-        shrink::shrink(whole.clone(), outcome.sim_micros, &mut fails, &|small| run(small, mutants, None).1.turns());
-    let count = |of: &Case, turns: usize| {
-        let clients = of.scenario.producers.len() + of.scenario.consumers.len() + of.scenario.raw.len();
-        format!("{} brokers, {} faults, {clients} clients, {turns} turns", of.scenario.brokers, of.plan.faults.len())
-    };
-    let (outcome, world) = run(&case, mutants, None);
-    // Where none is listed, clients take all of theirs.
-    let turns = if case.scenario.turns.is_empty() { world.turns().len() } else { case.scenario.turns.len() };
-    let (before, after) = (count(whole, turns_before), count(&case, turns));
-    let least = match over {
-        true => "time was up, and more may be left out",
-        false => "without any one of these faults or turns it does not fail so",
-    };
-    let said = format!(
-        "after {runs} runs: {before} -> {after}; {least}\n{} [{}]",
-        report::sentence(&outcome),
-        report::oracle(&outcome)
-    );
-    let proof =
-        Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
-    Ok(Some(Small { case, turns, proof, said }))
+    let (after, sentence, oracle) = (size(&small), report::sentence(&outcome), report::oracle(&outcome));
+    let said = format!("after {runs} runs: {before} -> {after}\n{least}\n{sentence} [{oracle}]");
+    let proof = Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
+    Ok(Some(Small { case: small.case, entries, minimal, proof, said }))
+}
+
+fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String {
+    let (faults, acts, turns) = (plan.faults.len(), scenario.ending.len(), attempt.turns.len());
+    format!("{} brokers, {faults} faults, {acts} acts, {turns} turns, {} steps", scenario.brokers, attempt.steps)
 }
 
 impl Small {
-    /// Faults, turns of clients, and acts after the heal.
-    #[cfg(feature = "mutants")]
-    pub(super) fn entries(&self) -> usize {
-        self.case.plan.faults.len() + self.turns + self.case.scenario.ending.len()
-    }
-
     /// A Rust test that it passes.
     fn test(&self) -> String {
         let name: String = self.proof.what.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
@@ -131,8 +120,4 @@ impl Small {
 /// What stands in a file.
 pub(super) fn text(run: &Case, proof: Option<&Proof>) -> String {
     failure::write(&run.scenario, &run.plan) + &proof.map(Proof::write).unwrap_or_default()
-}
-
-pub(super) fn write(file: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))
 }
