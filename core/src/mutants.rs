@@ -208,6 +208,10 @@ pub enum Mutant {
     TellsNewestTerm,
     /// The file of a replaced formation record stays.
     OldWordsKept,
+    /// A broker of another cluster is listened to.
+    AnyClusterHeard,
+    /// A broker starts with another list of voters than its cluster was formed of.
+    AnyListTaken,
     /// The next epoch of a producer may begin at any sequence.
     EpochBeginsAnywhere,
     /// What follows sequence 2^31-1 is never right.
@@ -542,6 +546,8 @@ mod registry {
         (Mutant::EndsInEpochZero, "ends-in-epoch-zero", "the end of a partition is told with epoch 0, whoever leads"),
         (Mutant::StartKeepsRoom, "start-keeps-room", "a start leaves segment files as long as it finds them"),
         (Mutant::OldWordsKept, "old-words-kept", "the file of a replaced formation record stays"),
+        (Mutant::AnyClusterHeard, "any-cluster-heard", "what a broker of another cluster says is believed"),
+        (Mutant::AnyListTaken, "any-list-taken", "a broker starts for other voters than those of its charter"),
         (Mutant::EpochBeginsAnywhere, "epoch-begins-anywhere", "the next epoch of a producer begins at any sequence"),
         (Mutant::WrapAsGap, "wrap-as-gap", "the sequence after 2^31-1 is taken for a gap"),
         (Mutant::OldDuplicateTaken, "old-duplicate-taken", "a duplicate older than five batches is appended again"),

@@ -11,31 +11,48 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
 
 /// The oracles, each with its rules.
 const ORACLES: &[(&str, &str)] = &[
-    ("consensus", "applied-other-entry applied-out-of-order commit-without-quorum divergence offset-went-back snapshot-regress \
+    (
+        "consensus",
+        "applied-other-entry applied-out-of-order commit-without-quorum divergence offset-went-back snapshot-regress \
          configuration-forgotten configuration-jump configuration-split elected-without-votes leader-incomplete \
          term-went-back two-leaders vote-twice checkpoint-ahead checkpoint-lost committed-dropped durable-lost \
          log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
-         unexplained"),
+         unexplained",
+    ),
     ("identity", "charters-overlap identity-reused founded-on-nothing"),
     ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small offsets-thin"),
-    ("housekeeping", "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept"),
+    (
+        "housekeeping",
+        "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept",
+    ),
     ("disks", "damage-made durable-early restart went-on full-start"),
-    ("history", "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \
+    (
+        "history",
+        "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \
          nonmonotonic-send order real-time-order nonmonotonic-poll poll-skip latest-goes-back false-out-of-range \
-         retention deletion-forgotten time-lookup"),
+         retention deletion-forgotten time-lookup",
+    ),
     ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
+    ("forgeries", "forgery-believed"),
+    ("drills", "misrecovered"),
     ("fields", "wrong-field"),
     ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
     ("sequences", "called-out-of-order"),
     ("timestamps", "misdated"),
     ("readiness", "ready-early"),
-    ("groups", "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
-         group-skip pause-blamed static-missed"),
+    (
+        "groups",
+        "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
+         group-skip pause-blamed static-missed",
+    ),
     ("tables", "deleted-record lost-key table-disorder undeleted-key"),
     ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
     ("progress", "stuck lost-leader-awaited"),
-    ("acts", "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
-         not-at-rest not-handed-over producers-stand ready-late slept stopped-late"),
+    (
+        "acts",
+        "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
+         not-at-rest not-handed-over producers-stand ready-late slept stopped-late",
+    ),
 ];
 
 /// What is left out of a run, by name: kinds of faults, and rules that brokers are not held to.
@@ -54,7 +71,9 @@ impl Without {
             let rules = ORACLES.iter().find(|(oracle, _)| *oracle == name).map(|(_, rules)| *rules);
             let Some(meant) = rules.or_else(|| single.find(|known| *known == name)) else {
                 let known = Self::names().collect::<Vec<_>>().join(", ");
-                return Err(format!("`{name}` can not be left out; name a rule that a failure shows, or one of {known}"));
+                return Err(format!(
+                    "`{name}` can not be left out; name a rule that a failure shows, or one of {known}"
+                ));
             };
             without.extend(meant.split(' '));
         }

@@ -110,8 +110,27 @@ impl Fault {
     /// The broker that it strikes, if it strikes one.
     pub(crate) fn target_mut(&mut self) -> Option<&mut Target> {
         match self {
-            Fault::Kill { target, .. } | Fault::Power { target, .. } | Fault::Isolate { target, .. } | Fault::Stall { target, .. } | Fault::Pause { target, .. } | Fault::Reset { target, .. } | Fault::Clog { target, .. } | Fault::DiskError { target, .. } | Fault::Clock { target, .. } | Fault::Wipe { target, .. } | Fault::Stop { target, .. } | Fault::Full { target, .. } | Fault::FullStart { target, .. } | Fault::Leap { target, .. } | Fault::Rot { target, .. } | Fault::Version { target, .. } => Some(target),
-            Fault::Blackout { .. } | Fault::Split { .. } | Fault::Storm { .. } | Fault::Rolling { .. } | Fault::ClientKill { .. } => None,
+            Fault::Kill { target, .. }
+            | Fault::Power { target, .. }
+            | Fault::Isolate { target, .. }
+            | Fault::Stall { target, .. }
+            | Fault::Pause { target, .. }
+            | Fault::Reset { target, .. }
+            | Fault::Clog { target, .. }
+            | Fault::DiskError { target, .. }
+            | Fault::Clock { target, .. }
+            | Fault::Wipe { target, .. }
+            | Fault::Stop { target, .. }
+            | Fault::Full { target, .. }
+            | Fault::FullStart { target, .. }
+            | Fault::Leap { target, .. }
+            | Fault::Rot { target, .. }
+            | Fault::Version { target, .. } => Some(target),
+            Fault::Blackout { .. }
+            | Fault::Split { .. }
+            | Fault::Storm { .. }
+            | Fault::Rolling { .. }
+            | Fault::ClientKill { .. } => None,
         }
     }
 

@@ -100,6 +100,9 @@ pub struct Scenario {
     /// raises the feature level.
     #[serde(default)]
     pub older: bool,
+    /// Whether at last a broker hears forged messages, and is started on damaged copies of its disk.
+    #[serde(default)]
+    pub drills: bool,
     /// The turns at which clients that write, read or ask act; all, if there are none. What makes a run small lists those that matter.
     #[serde(default)]
     pub turns: Vec<Turn>,
@@ -323,6 +326,7 @@ impl Scenario {
             sizes: draw_sizes(rng),
             rates: draw_rates(rng),
             older: Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
+            drills: true,
             ..Self::calm(seed)
         };
         scenario.more_damage();
@@ -410,6 +414,7 @@ impl Scenario {
             ending: Vec::new(),
             full_starts: 0,
             older: false,
+            drills: false,
             turns: Vec::new(),
         }
     }

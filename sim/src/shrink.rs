@@ -138,7 +138,8 @@ impl Shrinker<'_, '_> {
             model.heal_at(model.scenario.chaos.min(self.best.attempt.micros + SECOND));
             model.scenario.ending.clear();
         }
-        let halves = std::iter::successors(Some(model.scenario.chaos), |chaos| (*chaos > 3 * SECOND).then_some(chaos / 2));
+        let halves =
+            std::iter::successors(Some(model.scenario.chaos), |chaos| (*chaos > 3 * SECOND).then_some(chaos / 2));
         let mut lengths: Vec<(u64, u64)> = halves.map(|chaos| (chaos / 1_000, chaos)).collect();
         let until = self.spent + (self.best.weight() / 8).min(SKETCH_STEPS_MAX);
         while self.spent < until && !self.over {
@@ -180,7 +181,8 @@ impl Shrinker<'_, '_> {
         for at in [last + SECOND, self.best.attempt.micros + 1] {
             self.change(|case| case.heal_at(at.min(case.scenario.chaos)));
         }
-        while self.best.case.scenario.chaos > 2 * SECOND && self.change(|case| case.compress(case.scenario.chaos / 2)) {}
+        while self.best.case.scenario.chaos > 2 * SECOND && self.change(|case| case.compress(case.scenario.chaos / 2)) {
+        }
         self.best.case.scenario.chaos < before
     }
 

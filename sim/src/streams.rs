@@ -79,3 +79,5 @@ pub(crate) const TABLES: u64 = 51;
 pub(crate) const CONNECT: u64 = 52;
 /// Small runs drawn from a large one: `[SKETCH]`.
 pub(crate) const SKETCH: u64 = 48;
+/// What is forged, and done to copies of a disk, when a run is over: `[DRILLS]`.
+pub(crate) const DRILLS: u64 = 61;

@@ -2,12 +2,12 @@
 //!
 //! The hash covers the wire form of messages and the fields of events; `Debug` text is made only for `--trace`.
 
-use tidelog_core::peer::{Envelope, GroupMessage};
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::effect::Input;
 use tidelog_core::event::{Event, Fate};
 use tidelog_core::halt::Halt;
 use tidelog_core::kafka::RequestBody;
+use tidelog_core::peer::{Envelope, GroupMessage};
 
 use crate::digest::Digest;
 

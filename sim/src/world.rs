@@ -7,6 +7,7 @@ mod brokers;
 mod clients;
 mod concern;
 mod door;
+mod drills;
 mod epilogue;
 mod finish;
 mod full;
@@ -17,13 +18,13 @@ mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::peer::Envelope;
 use tidelog_core::broker::Status;
 use tidelog_core::client;
 use tidelog_core::compute::Output;
 use tidelog_core::id::{ClusterId, ConnId, DirectoryId, GroupId, JobId, OpId, RequestId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
+use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
 
 use crate::ablation::Without;

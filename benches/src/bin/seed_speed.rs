@@ -110,7 +110,9 @@ fn compare(args: &Args) -> Result<(), Box<dyn Error>> {
         let cpu: f64 = rounds.iter().map(|spent| spent[which].cpu.as_secs_f64()).sum();
         let acked: u64 = rounds.iter().map(|spent| spent[which].acked).sum();
         let (seeds, acked) = ((rounds.len() * files.len() * 60) as f64 / cpu, acked as f64 / cpu);
-        println!("{name}: {seeds:.1} seeds a minute on one core, {acked:.0} acknowledged records judged per CPU-second");
+        println!(
+            "{name}: {seeds:.1} seeds a minute on one core, {acked:.0} acknowledged records judged per CPU-second"
+        );
     }
     println!("{} at the end", load());
     Ok(())

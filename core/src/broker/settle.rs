@@ -402,6 +402,9 @@ impl Broker {
 
     /// Another broker sent something.
     pub(super) fn peer(&mut self, from: NodeId, mut envelope: Envelope, out: &mut Effects) {
+        if self.config.mutants.planted(Mutant::AnyClusterHeard) && envelope.formation.is_none() {
+            envelope.cluster = self.cluster.id();
+        }
         match self.cluster.is_ours(self.config.node, from, &mut envelope, self.replicas.image()) {
             Ok(true) => {}
             Ok(false) => return,

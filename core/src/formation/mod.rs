@@ -397,7 +397,8 @@ impl Formation {
         self.open = true;
         match &record {
             Some(Record::Charter(charter, role)) => {
-                if !charter.voters().eq(self.setup.voters.iter().copied()) {
+                let any_list = self.setup.mutants.planted(Mutant::AnyListTaken);
+                if !(any_list || charter.voters().eq(self.setup.voters.iter().copied())) {
                     let what = self.other_list(charter);
                     return self.stop(Halt::Foreign(what));
                 }

@@ -164,7 +164,13 @@ impl Judges {
     }
 
     /// Runs the seeds that were not tried yet, until one catches the mutation or `tries` were run. `more` are flags of the simulator.
-    pub(crate) fn simulate(&self, mutation: u32, judged: &mut Judged, tries: usize, more: &[String]) -> Result<(), String> {
+    pub(crate) fn simulate(
+        &self,
+        mutation: u32,
+        judged: &mut Judged,
+        tries: usize,
+        more: &[String],
+    ) -> Result<(), String> {
         let mut idle = 0;
         for seed in self.seeds.iter().filter(|seed| seed.met.contains(&mutation)).take(tries).skip(judged.tries) {
             if judged.simulator.caught() {

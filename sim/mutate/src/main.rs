@@ -120,7 +120,9 @@ struct Score {
 
 fn shard(text: &str) -> Result<(usize, usize), String> {
     let numbers = text.split_once('/').and_then(|(nth, of)| Some((nth.parse().ok()?, of.parse().ok()?)));
-    numbers.filter(|(nth, of)| nth < of).ok_or_else(|| format!("there is no shard `{text}`; those of four are 0/4 to 3/4"))
+    numbers
+        .filter(|(nth, of)| nth < of)
+        .ok_or_else(|| format!("there is no shard `{text}`; those of four are 0/4 to 3/4"))
 }
 
 fn main() -> ExitCode {
@@ -184,7 +186,8 @@ fn try_some(args: &Try) -> Result<(), String> {
     let judges = Judges::load(&args.dir)?;
     let without: Vec<String> = args.without.iter().map(|name| format!("--without={name}")).collect();
     for number in &args.numbers {
-        let unknown = || format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
+        let unknown =
+            || format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
         let mutation = judges.mutations.get(*number).ok_or_else(unknown)?;
         let mut judged = judges.test(mutation.number)?;
         judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX), &without)?;

@@ -29,8 +29,12 @@ pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<
             return Err(format!("{name}: {bug} is not caught with it at seed {seed:#x}"));
         }
         match (0..budget).map(|nth| pool::one(seed.wrapping_add(nth), variant)).find(report::failed) {
-            Some(it) => Err(format!("{name}: {bug} is caught without it, at seed {:#x} by {}", it.seed, report::oracle(&it))),
-            None => Ok(format!("{name}: {bug} is caught at seed {seed:#x}, and escapes {budget} from there without it")),
+            Some(it) => {
+                Err(format!("{name}: {bug} is caught without it, at seed {:#x} by {}", it.seed, report::oracle(&it)))
+            }
+            None => {
+                Ok(format!("{name}: {bug} is caught at seed {seed:#x}, and escapes {budget} from there without it"))
+            }
         }
     };
     let mut verdict = Verdict::Pass;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
-use tidelog_sim::shrink::Case;
 use tidelog_sim::Outcome;
+use tidelog_sim::shrink::Case;
 
 use super::args::{self, Plant, Scoreboard};
 use super::{out, pool, report, shrink};
@@ -190,7 +190,11 @@ fn make_small(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
     });
     entries.sort_unstable();
     let median = entries.get(entries.len() / 2).copied().unwrap_or_default();
-    println!("{} made small: median {median} entries, {quick} of them 1-minimal within {} s", entries.len(), QUICK.as_secs());
+    println!(
+        "{} made small: median {median} entries, {quick} of them 1-minimal within {} s",
+        entries.len(),
+        QUICK.as_secs()
+    );
     failed.map_or(Ok(0), Err)
 }
 

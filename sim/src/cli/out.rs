@@ -3,10 +3,10 @@
 //! The standard library's `println!` panics where it cannot print. The macros of these names that this module gives to all of `cli`
 //! end the process instead, as SIGPIPE ends other programs: quietly, with 141, if the output is not read; with a sentence else.
 
-use std::fs;
-use std::path::Path;
 use std::fmt;
+use std::fs;
 use std::io::{self, Write};
+use std::path::Path;
 use std::process;
 
 /// What a shell says of a program that was killed by SIGPIPE, as ours would have been.

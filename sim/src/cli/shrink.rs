@@ -66,7 +66,8 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
     let mutants = plant.mutants()?;
     let (outcome, world) = run(whole, mutants, None);
     let Some(fingerprint) = Fingerprint::of(&outcome) else { return Ok(None) };
-    let attempt = |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
+    let attempt =
+        |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
     let whole = Failing { case: whole.clone(), attempt: attempt(true, world) };
     let (before, mut runs) = (size(&whole), 1);
     let (small, minimal) = shrink::shrink(whole, &mut |case, steps| {
@@ -91,7 +92,8 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
     };
     let (after, sentence, oracle) = (size(&small), report::sentence(&outcome), report::oracle(&outcome));
     let said = format!("after {runs} runs: {before} -> {after}\n{least}\n{sentence} [{oracle}]");
-    let proof = Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
+    let proof =
+        Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
     Ok(Some(Small { case: small.case, entries, minimal, proof, said }))
 }
 

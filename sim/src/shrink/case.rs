@@ -25,6 +25,7 @@ pub struct Case {
 
 /// Each takes something away that is in no list, or makes it what it is in a calm run.
 pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
+    |it| it.drills = false,
     |it| it.connect = None,
     |it| it.table = None,
     |it| it.changes = None,

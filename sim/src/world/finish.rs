@@ -212,6 +212,9 @@ impl World {
             let stuck = !findings.is_empty();
             let seen = self.record.judge().into_iter().filter(|finding| !(stuck && finding.property == "unseen"));
             findings.splice(0..0, seen.map(|finding| (Verdict::History, finding)));
+            if findings.is_empty() && self.scenario.drills {
+                findings.extend(self.drills().into_iter().map(|finding| (Verdict::Invariant, finding)));
+            }
             self.oracle.retain_promised(&mut findings);
         }
         let verdict = match findings.first() {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::files::{InUse, SPARES, Slot};
 use super::{Item, Writer, entries_bytes};
 use crate::disk::DiskCommand;
-use crate::id::{FileId, FileIds, FileKind, GroupId};
+use crate::id::{FileIds, FileKind, GroupId};
 use crate::journal::Entry;
 use crate::journal::block::block_bytes_bound;
 use crate::journal::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES};

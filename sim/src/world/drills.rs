@@ -1,0 +1,44 @@
+//! When all else is judged, one broker goes through what no run could go on after: [`crate::drill`] and [`crate::forger`].
+
+use tidelog_core::broker::Status;
+use tidelog_core::rng::Rng;
+
+use super::World;
+use super::concern::{Cause, Work};
+use crate::finding::Finding;
+use crate::scenario::SECOND;
+use crate::{drill, forger, streams};
+
+impl World {
+    pub(super) fn drills(&mut self) -> Vec<Finding> {
+        let mut rng = Rng::stream(self.scenario.seed, &[streams::DRILLS]);
+        let brokers = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
+        let whole = brokers.filter(|broker| !broker.inspect().is_damaged()).map(|broker| broker.status());
+        let mut others: Vec<Status> = whole.filter(|status| status.ready).collect();
+        if others.is_empty() {
+            return Vec::new();
+        }
+        let node = others.remove(rng.below(others.len() as u64) as usize).node;
+        let (place, other) = (node.0 - 1, rng.pick(&others));
+        self.work = Some(Work::Broker(place, Cause::Other));
+        let mut broken = Vec::new();
+        let host = &self.hosts[place as usize];
+        // Until a journal is sealed, damage of its last block passes for a torn write.
+        if self.now > host.journal_at + SECOND {
+            self.tally.mark("disk_drilled");
+            let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
+            broken.push(("misrecovered", drill::drill(host, foreign, self.level, &mut rng)));
+        }
+        if let (Some(process), Some(other)) = (&mut self.hosts[place as usize].process, other) {
+            self.tally.mark("messages_forged");
+            let now = process.clock.read(self.now);
+            broken.push(("forgery-believed", forger::forge(&mut process.broker, now, other, self.level, &mut rng)));
+        }
+        self.work = None;
+        let finding = |(rule, held): (&str, Result<(), String>)| {
+            let (sentence, about) = (format!("broker {node} {}", held.err()?), vec![format!("broker {node}")]);
+            Some(Finding { property: rule.to_owned(), sentence, evidence: Vec::new(), about, around: None })
+        };
+        broken.into_iter().filter_map(finding).collect()
+    }
+}
