@@ -15,7 +15,7 @@ use crate::controller::command::TopicKind;
 use crate::controller::names;
 use crate::id::{GroupId, Index, Offset, TopicId};
 use crate::kafka::ErrorCode;
-use crate::kafka::batch::{Batch, Compression};
+use crate::kafka::batch::Batch;
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Placed;
@@ -24,9 +24,6 @@ use crate::time::Timestamp;
 const ACKS_NONE: i16 = 0;
 const ACKS_LEADER: i16 = 1;
 const ACKS_ALL: i16 = -1;
-
-/// The first version of Produce that takes batches compressed with zstd (KIP-110).
-const ZSTD_FROM: i16 = 7;
 
 /// The first version that says which topic by its id, not by its name (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -311,9 +308,6 @@ impl Produce {
         }
         if batch.is_transactional() {
             return Err(ErrorCode::InvalidTxnState);
-        }
-        if batch.compression() == Compression::Zstd && self.caller.header.api_version < ZSTD_FROM {
-            return Err(ErrorCode::UnsupportedCompressionType);
         }
         let needed = usize::try_from(config.min_insync_replicas).unwrap_or(usize::MAX);
         if self.acks == ACKS_ALL && needed > partition.voters {
