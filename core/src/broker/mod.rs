@@ -359,6 +359,7 @@ impl Broker {
         }
         if let Some(image) = self.replicas.image() {
             image.check();
+            image.check_snapshot();
             if matches!(self.phase, Phase::Halted) {
                 return;
             }

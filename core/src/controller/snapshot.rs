@@ -64,6 +64,12 @@ impl Image {
         self.snapshot().encode_to_vec().into()
     }
 
+    /// Panics if a snapshot would lose something of the image.
+    pub(crate) fn check_snapshot(&self) {
+        let read = Self::decode(self.encode(), self.level);
+        assert!(read.as_ref().is_ok_and(|read| read == self), "an image is read as it was written: {read:?}");
+    }
+
     /// The planted bug: no topic was ever deleted.
     pub(crate) fn encode_without_tombstones(&self) -> Bytes {
         Snapshot { tombstones: Vec::new(), ..self.snapshot() }.encode_to_vec().into()

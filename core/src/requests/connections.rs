@@ -237,6 +237,8 @@ impl Connections {
             assert_eq!(connection.bytes, bytes, "bytes of a connection add up");
             let due = connection.unanswered.front().is_some_and(|unanswered| unanswered.reply.is_some());
             assert!(!due, "an answer that is next in line has left");
+            let full = connection.unanswered.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
+            assert!(connection.muted || !full, "a connection with too much unanswered is muted");
             let muted = connection.muted && connection.has_room();
             assert!(!muted || connection.closing, "a muted connection has much unanswered");
         }

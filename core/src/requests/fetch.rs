@@ -387,6 +387,7 @@ impl Fetches {
         let shares = self.memory.check();
         assert!(begun.is_subset(&shares), "what a fetch reads counts");
         all.extend(shares.difference(&begun).map(|conn| Wait::Flush(*conn)));
+        assert!(self.waiting_for.values().all(|keys| !keys.is_empty()), "a group that nobody waits for is forgotten");
         let gone = self.waiting_for.values().flatten().find(|key| self.requests.get(**key).is_none());
         assert_eq!(gone, None, "a fetch that was answered waits for no group");
         for (key, fetch) in self.requests.iter().filter(|(_, fetch)| fetch.waiting) {

@@ -140,7 +140,12 @@ impl<T: Debug> Table<T> {
     /// Panics if a request waits for nothing, or has no deadline; adds what they wait for.
     pub(super) fn check(&self, now: Instant, waits_of: impl Fn(&T, Key) -> Vec<Wait>, all: &mut Vec<Wait>) {
         for (deadline, key) in &self.deadlines {
-            assert!(self.open.contains_key(key), "a deadline at {deadline:?} belongs to a request");
+            let own = self.open.get(key).and_then(|pending| pending.deadline);
+            assert_eq!(own, Some(*deadline), "a deadline belongs to a request");
+        }
+        for (conn, keys) in &self.readers {
+            let reads = |key| self.open.get(key).is_some_and(|pending| pending.reads_for == Some(*conn));
+            assert!(!keys.is_empty() && keys.iter().all(reads), "what ends with {conn:?} is under way");
         }
         for (key, pending) in &self.open {
             let waits = waits_of(&pending.request, *key);

@@ -398,7 +398,7 @@ impl Groups {
     /// What the requests wait for. Panics if one is forgotten.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
         for (partition, leader) in &self.leaders {
-            leader.flight.check();
+            leader.check();
             all.extend(leader.flight.is_under_way().then(|| Wait::Group(leader.waiter(*partition), *partition)));
         }
         let coordinated = |parked: &Parked| self.leaders.contains_key(&parked.partition);
@@ -407,6 +407,16 @@ impl Groups {
 }
 
 impl GroupsLeader {
+    /// Panics if a group is kept for nothing, or would not be looked at when its time has come.
+    fn check(&self) {
+        self.flight.check();
+        for (name, group) in &self.groups {
+            assert!(!group.is_idle(), "the idle group {name} is left to the fold");
+            let woken = |due| self.deadlines.iter().any(|(at, of)| *at <= due && of == name);
+            assert!(group.deadline().is_none_or(woken), "the deadline of group {name} is kept");
+        }
+    }
+
     /// Under which the entries of this term are heard of.
     fn waiter(&self, partition: GroupId) -> Waiter {
         Waiter { kind: Kind::Groups, key: Key(partition.0), slot: self.flight.term.0 as u32 }
