@@ -135,7 +135,7 @@ impl Broker {
                 let log = &mut replica.machine.log;
                 let found = match search {
                     Search::Since(from, at_least) => log.find_timestamp(from, at_least),
-                    Search::MaxTimestamp => log.find_max_timestamp(),
+                    Search::MaxTimestamp(from) => log.find_max_timestamp_from(from),
                 };
                 if let Lookup::Pending(read) = found {
                     self.reads.insert((group, read), waiter);

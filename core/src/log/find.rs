@@ -28,8 +28,13 @@ impl Log {
 
     /// Finds the first batch with the largest timestamp of the log, if any batch has one (KIP-734).
     pub fn find_max_timestamp(&mut self) -> Lookup {
-        let start = self.first_readable();
-        match self.largest() {
+        self.find_max_timestamp_from(Offset(0))
+    }
+
+    /// The same among the batches that hold an offset from `from` on.
+    pub fn find_max_timestamp_from(&mut self, from: Offset) -> Lookup {
+        let start = from.max(self.first_readable());
+        match self.largest(start) {
             Some(at_least) => {
                 let (bounds, replacements) = (Some(UNBOUND), self.replacements);
                 self.look_up(Search { start, from: start, at_least, bounds, replacements })
@@ -38,9 +43,9 @@ impl Log {
         }
     }
 
-    /// No batch has a larger timestamp, if any has one; but perhaps none from the log start on has this one.
-    fn largest(&self) -> Option<Timestamp> {
-        let live = self.segments.iter().filter(|segment| segment.next > self.log_start);
+    /// No batch has a larger timestamp, if any has one; but perhaps none from `start` on has this one.
+    fn largest(&self, start: Offset) -> Option<Timestamp> {
+        let live = self.segments.iter().filter(|segment| segment.next > start);
         live.map(|segment| segment.max_timestamp).max().filter(|largest| *largest >= Timestamp(0))
     }
 
@@ -61,7 +66,7 @@ impl Log {
             search.from = search.from.max(search.start);
             // What is known of the largest timestamp was known of another log.
             if search.bounds.is_some() {
-                let Some(largest) = self.largest() else {
+                let Some(largest) = self.largest(search.start) else {
                     return Outcome::Candidate(None);
                 };
                 *search = Search { from: search.start, at_least: largest, bounds: Some(UNBOUND), ..*search };

@@ -6,6 +6,7 @@ use super::{Ask, Caller, Cx, Kind, Outcome, Search, Waiter};
 use crate::compute::{Job, Output};
 use crate::id::{GroupId, Offset};
 use crate::kafka::ErrorCode;
+use crate::kafka::batch::Header;
 use crate::kafka::messages::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopicResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartitionResult,
@@ -48,8 +49,9 @@ enum State {
     /// The log was asked; the answer comes in the same step.
     Asked,
     Reading(ReadId),
-    /// A batch is looked into; if the record is not in it, the next one that may have it begins at the offset.
-    Computing(Offset),
+    /// A batch is looked into; if the record is not in it, the next one that may have it begins at the offset. The timestamp is the
+    /// largest that its header names.
+    Computing(Offset, Timestamp),
     Done(Result<Found, ErrorCode>),
 }
 
@@ -61,6 +63,8 @@ struct Part {
     question: Question,
     group: Option<GroupId>,
     state: State,
+    /// The record with the largest timestamp so far, while later batches may have a larger one.
+    best: Found,
 }
 
 /// A request under way.
@@ -81,7 +85,7 @@ impl OffsetLookup {
             match part.state {
                 State::Barrier => Some(Wait::Group(waiter, part.group?)),
                 State::Reading(read) => Some(Wait::Disk(waiter, part.group?, read)),
-                State::Computing(_) => Some(Wait::Job(waiter)),
+                State::Computing(..) => Some(Wait::Job(waiter)),
                 State::Asked | State::Done(_) => None,
             }
         };
@@ -155,7 +159,7 @@ impl OffsetLookups {
                 Err(error) => State::Done(Err(error)),
             };
             lookup.open += usize::from(!matches!(state, State::Done(_)));
-            lookup.parts.push(Part { topic, partition, question, group, state });
+            lookup.parts.push(Part { topic, partition, question, group, state, best: NOTHING });
         }
         let (conn, deadline) = (lookup.caller.conn, cx.now.mono + cx.config.settings.request_timeout);
         self.requests.insert_reader(key, lookup, deadline, conn);
@@ -174,15 +178,20 @@ impl OffsetLookups {
                 Some(_) | None => State::Done(Err(ErrorCode::NotLeaderOrFollower)),
             },
             (Outcome::Found(Lookup::Found(candidate)), State::Asked) => self.look_into(cx, waiter, candidate),
-            (Outcome::Found(Lookup::None), State::Asked) => State::Done(Ok(NOTHING)),
+            (Outcome::Found(Lookup::None), State::Asked) => State::Done(Ok(part.best)),
             (Outcome::Found(Lookup::Pending(read)), State::Asked) => State::Reading(read),
             (Outcome::FindDone(read, result), State::Reading(of)) if read == of => match result {
                 Ok(Some(candidate)) => self.look_into(cx, waiter, candidate),
-                Ok(None) => State::Done(Ok(NOTHING)),
+                Ok(None) => State::Done(Ok(part.best)),
                 Err(error) => State::Done(Err(read_error(&error))),
             },
-            (Outcome::Computed(output), State::Computing(next)) => {
-                Self::looked(cx, waiter, (group, question), next, output)
+            (Outcome::Computed(output), State::Computing(next, promised)) => {
+                match (Self::looked(cx, waiter, (group, question), next, output), question) {
+                    (State::Done(Ok(found)), Question::At(MAX_TIMESTAMP)) => {
+                        self.weigh(cx, waiter, found, (next, promised))
+                    }
+                    (state, _) => state,
+                }
             }
             (Outcome::PartitionGone, _) => State::Done(Err(ErrorCode::UnknownTopicOrPartition)),
             _ => return,
@@ -206,6 +215,7 @@ impl OffsetLookups {
         let part = self.requests.get(waiter.key).and_then(|lookup| lookup.parts.get(waiter.at()));
         let part = part.expect("a batch was found for a request");
         let batches = candidate.batch;
+        let promised = Timestamp(Header::read(&batches).map_or(NOTHING.timestamp, |header| header.max_timestamp));
         let partition = part.group.and_then(|group| cx.view.partition(group).ok());
         let from = partition.map_or(Offset(0), |partition| partition.log_start);
         let job = match part.question {
@@ -215,7 +225,24 @@ impl OffsetLookups {
             Question::At(_) | Question::Latest(_) | Question::EpochEnd(_) => Job::FindMaxTimestamp { batches, from },
         };
         cx.asks.push(Ask::Compute { waiter, job });
-        State::Computing(candidate.next)
+        State::Computing(candidate.next, promised)
+    }
+
+    /// The largest timestamp of a batch was found. If its header promised more, that was of a record which is deleted, and the
+    /// batches behind it are searched, too.
+    fn weigh(&mut self, cx: &mut Cx<'_>, waiter: Waiter, found: Found, (next, promised): (Offset, Timestamp)) -> State {
+        let part = self.requests.get_mut(waiter.key).and_then(|lookup| lookup.parts.get_mut(waiter.at()));
+        let part = part.expect("a batch was looked into for a request");
+        if found.timestamp > part.best.timestamp {
+            part.best = found;
+        }
+        match part.group {
+            Some(group) if part.best.timestamp < promised.0 => {
+                cx.asks.push(Ask::Find { group, waiter, search: Search::MaxTimestamp(next) });
+                State::Asked
+            }
+            Some(_) | None => State::Done(Ok(part.best)),
+        }
     }
 
     /// The batch was looked into.
@@ -303,7 +330,7 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: GroupId, question: Question) 
         }
         Question::Latest(isolation_level) => return found(partition.bound(isolation_level)),
         Question::At(EARLIEST | EARLIEST_LOCAL) => return found(partition.log_start),
-        Question::At(MAX_TIMESTAMP) => Search::MaxTimestamp,
+        Question::At(MAX_TIMESTAMP) => Search::MaxTimestamp(partition.log_start),
         Question::At(timestamp) if timestamp < 0 => return State::Done(Err(ErrorCode::InvalidRequest)),
         Question::At(timestamp) => Search::Since(partition.log_start, Timestamp(timestamp)),
     };

@@ -155,8 +155,8 @@ pub(crate) enum Ask {
 pub(crate) enum Search {
     /// The first with a record of this time or later, from an offset on.
     Since(Offset, Timestamp),
-    /// The first with the largest timestamp.
-    MaxTimestamp,
+    /// The first with the largest timestamp, from an offset on.
+    MaxTimestamp(Offset),
 }
 
 /// What came of an [`Ask`].
