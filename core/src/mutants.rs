@@ -234,6 +234,8 @@ pub enum Mutant {
     ControllerIsMe,
     /// Every leader epoch is said to end where the log does.
     EpochsEndAtEnd,
+    /// The largest timestamp is looked for only in the batch that had it before records were deleted.
+    DeletedTimeMisleads,
     /// CreateTopics tells the default settings, whatever was asked for.
     SettingsForgotten,
     /// DescribeConfigs calls every setting a default.
@@ -559,6 +561,7 @@ mod registry {
         (Mutant::IdGivenAgain, "id-given-again", "a producer that has an id is given the same again"),
         (Mutant::ControllerIsMe, "controller-is-me", "each broker names itself as the controller"),
         (Mutant::EpochsEndAtEnd, "epochs-end-at-end", "every leader epoch is said to end where the log does"),
+        (Mutant::DeletedTimeMisleads, "deleted-time-misleads", "the newest record is sought beside a deleted one"),
         (Mutant::SettingsForgotten, "settings-forgotten", "who makes a topic is told the default settings"),
         (Mutant::SettingsCalledDefault, "settings-called-default", "each setting is said to be one that nobody set"),
         (Mutant::FullStaysMuted, "full-stays-muted", "a connection with too much unanswered is never read again"),

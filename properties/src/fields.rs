@@ -120,6 +120,13 @@ impl Fields {
         *most = index.max(*most);
     }
 
+    /// A broker is asked for something whose answer is judged elsewhere. Others may see that a topic has grown by it.
+    pub fn overheard(&mut self, request: &Request) {
+        if matches!(request.body, RequestBody::CreatePartitions(_)) {
+            self.topics.asked(&request.body);
+        }
+    }
+
     /// A broker is asked.
     pub fn asked(&mut self, node: NodeId, conn: ConnId, id: RequestId, request: &Request) {
         self.topics.asked(&request.body);

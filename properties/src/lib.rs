@@ -10,6 +10,7 @@
 //! - [`timestamps`]: judges what stands in topics that bound the times of their records.
 //! - [`rows`]: judges what connectors carry from file to file.
 //! - [`tables`]: judges what readers of compacted topics see.
+//! - [`model`]: says what a cluster at rest answers, field by field.
 //! - [`violation`]: what all of them return.
 //!
 //! Three judges use the same code: property tests, the simulator, and tests of real clusters. A checker never drops what it
@@ -20,6 +21,7 @@ pub mod fields;
 pub mod gaps;
 pub mod groups;
 pub mod history;
+pub mod model;
 pub mod producers;
 pub mod responses;
 pub mod rows;

@@ -1,5 +1,6 @@
 //! All tests of the checkers that use it as others do, in one program: it is linked once, and they run side by side.
 
+mod answers_are_modelled;
 mod client_accepts_a_log;
 mod client_violations;
 mod fields_are_read;

@@ -2,6 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidelog_properties::Violation;
+use tidelog_properties::model::Cluster;
+
+/// The client id of the examiner.
+pub(crate) const EXAMINER: &str = "examiner";
+
+/// What the world and the examiner tell each other.
+#[derive(Debug, Default)]
+pub(crate) struct Exam {
+    /// Which client it is, once there is one.
+    pub(crate) examiner: Option<u32>,
+    /// Whenever it wakes: the cluster, if that is at rest.
+    pub(crate) cluster: Option<Cluster>,
+    pub(crate) grade: Option<Grade>,
+}
+
+/// How an exam ended.
+#[derive(Debug)]
+pub(crate) enum Grade {
+    Passed,
+    /// This happened, after which the model cannot say what is right.
+    CutShort(&'static str),
+    Failed(Violation),
+}
+
 /// A topic that stands.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Topic {
@@ -15,6 +40,7 @@ pub(crate) struct Topic {
 /// clients learn of a deletion from brokers.
 #[derive(Debug, Default)]
 pub(crate) struct TopicList {
+    pub(crate) exam: Exam,
     topics: Vec<Topic>,
     few_replicas: bool,
     hurry: bool,

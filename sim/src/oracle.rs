@@ -12,6 +12,7 @@ use tidelog_core::id::{ConnId, FileId, GroupId, Index, NodeId, Offset, OpId, Pro
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::FetchResponse;
 use tidelog_core::kafka::{ErrorCode, Records, Request, Response};
+use tidelog_properties::Violation;
 use tidelog_properties::fields::{Fields, Groups};
 use tidelog_properties::gaps::{Gaps, Stands};
 use tidelog_properties::groups::ConsumerGroups;
@@ -22,6 +23,7 @@ use tidelog_properties::timestamps::Timestamps;
 use tidelog_properties::whitebox::Whitebox;
 
 use crate::ablation::Without;
+use crate::board::EXAMINER;
 use crate::finding::Finding;
 use crate::scenario::Scenario;
 use crate::verdict::Verdict;
@@ -146,6 +148,10 @@ impl Oracle {
         groups: Groups<'_>,
     ) {
         self.groups.at(now);
+        // The model judges every field of what the examiner is told.
+        if request.header.client_id.as_deref() == Some(EXAMINER) {
+            return self.fields.overheard(request);
+        }
         self.fields.asked(line.0, line.1, id, request);
         self.groups.asked(line, id, request, groups);
     }
@@ -161,6 +167,11 @@ impl Oracle {
     ) {
         self.fields.answered(line, id, response, known, groups);
         self.groups.answered(line, id, response, groups);
+    }
+
+    /// A client that judges for itself finds a promise broken.
+    pub(crate) fn violated(&mut self, violation: Violation) {
+        self.findings.push((Verdict::Invariant, Finding::from(violation)));
     }
 
     /// A broker tells the replicas of a partition in another order than it should.

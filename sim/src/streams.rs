@@ -77,6 +77,8 @@ pub(crate) const CHANGES: u64 = 50;
 pub(crate) const TABLES: u64 = 51;
 /// Which runs have connectors: `[CONNECT]`; and what becomes of their worker: `[CONNECT, 1]`.
 pub(crate) const CONNECT: u64 = 52;
+/// Which runs end with an exam: `[EXAM]`; what is asked there: `[EXAM, 1]`; and by which client: `[EXAM, 2]`.
+pub(crate) const EXAM: u64 = 60;
 /// Small runs drawn from a large one: `[SKETCH]`.
 pub(crate) const SKETCH: u64 = 48;
 /// What is forged, and done to copies of a disk, when a run is over: `[DRILLS]`.

@@ -120,6 +120,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
         "A partition holds a record of an idempotent producer and lacks those before it: they are lost, or will come after it.",
     ),
     (&["misdated"], "A partition holds a record whose time its topic refuses: it is kept too long, or goes too early."),
+    (&["unlike-model"], "A cluster at rest answers a request otherwise than the model of Kafka's answers does."),
     (
         &["wrong-field"],
         "A client is told something wrong in an answer that is not an error: it goes on from a wrong offset, or asks the wrong broker.",

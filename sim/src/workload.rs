@@ -5,6 +5,7 @@ mod by_hand;
 mod connect;
 mod consumer;
 mod curator;
+mod examiner;
 mod inquirer;
 mod lines;
 mod listener;
@@ -191,6 +192,12 @@ pub(crate) fn novice(scenario: &Scenario, act: usize) -> Box<dyn Program> {
     let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 4]);
     let config = client_config(scenario, "novice", &mut rng);
     Box::new(novice::Novice::new(scenario.brokers, config, rng))
+}
+
+/// The client of the last act, which holds the answers to so many requests against a model.
+pub(crate) fn examiner(scenario: &Scenario, requests: u32) -> Box<dyn Program> {
+    let config = client_config(scenario, "examiner", &mut Rng::stream(scenario.seed, &[streams::EXAM, 2]));
+    Box::new(examiner::Examiner::new(scenario, requests, config, Rng::stream(scenario.seed, &[streams::EXAM, 1])))
 }
 
 /// The client of an act after the heal that comes to a group where others hold it up.

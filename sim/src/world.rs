@@ -9,6 +9,7 @@ mod concern;
 mod door;
 mod drills;
 mod epilogue;
+mod exam;
 mod finish;
 mod full;
 mod hoard;

@@ -87,7 +87,8 @@ impl<'a> Inspection<'a> {
         Self { broker }
     }
 
-    fn image(self) -> Option<&'a Image> {
+    /// The metadata image; none while its state is not here.
+    pub fn image(self) -> Option<&'a Image> {
         self.broker.replicas.image()
     }
 

@@ -236,7 +236,8 @@ impl OffsetLookups {
         if found.timestamp > part.best.timestamp {
             part.best = found;
         }
-        match part.group {
+        let group = part.group.filter(|_| !cx.planted(Mutant::DeletedTimeMisleads));
+        match group {
             Some(group) if part.best.timestamp < promised.0 => {
                 cx.asks.push(Ask::Find { group, waiter, search: Search::MaxTimestamp(next) });
                 State::Asked

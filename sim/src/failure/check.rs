@@ -206,6 +206,7 @@ fn of_act(scenario: &Scenario, act: &Act) -> Result<(), String> {
             of_target(scenario, *target)
         }
         Act::Manage | Act::Mistakes | Act::Join | Act::Compact => Ok(()),
+        Act::Exam { requests } => within("requests", u64::from(*requests), 0..=5_000),
         Act::Silence { lasts } => within("lasts (microseconds)", *lasts, 0..=LONG),
     }
 }

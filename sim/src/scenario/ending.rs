@@ -47,9 +47,14 @@ pub enum Act {
     Join,
     /// A client writes to the compacted topic until what stood there before is compacted.
     Compact,
+    /// A client sends so many drawn requests, and holds each answer against that of a model. Fewer are the first of the same.
+    Exam { requests: u32 },
 }
 
-/// The acts of a run. In half of them mistakes come last.
+/// How many requests an exam has.
+const EXAM_REQUESTS: u32 = 600;
+
+/// The acts of a run. In most of them an exam comes last.
 pub(super) fn draw(scenario: &Scenario) -> Vec<Act> {
     let seed = scenario.seed;
     let mut acts = draw_timed(seed, scenario.brokers);
@@ -65,6 +70,9 @@ pub(super) fn draw(scenario: &Scenario) -> Vec<Act> {
     }
     if scenario.table.is_some() && Rng::stream(seed, &[streams::ENDING, 4]).per_mille(300) {
         acts.insert(0, Act::Compact);
+    }
+    if Rng::stream(seed, &[streams::EXAM]).per_mille(700) {
+        acts.push(Act::Exam { requests: EXAM_REQUESTS });
     }
     acts
 }

@@ -35,11 +35,17 @@ struct Line<A> {
 pub(super) struct Lines<A> {
     lines: BTreeMap<u64, Line<A>>,
     last: u64,
+    client_id: &'static str,
 }
 
 impl<A> Lines<A> {
     pub(super) fn new() -> Self {
-        Self { lines: BTreeMap::new(), last: 0 }
+        Self::named("raw")
+    }
+
+    /// Of a client that brokers know by this id.
+    pub(super) fn named(client_id: &'static str) -> Self {
+        Self { lines: BTreeMap::new(), last: 0, client_id }
     }
 
     /// A connection to a broker: one that is there, or another.
@@ -84,7 +90,7 @@ impl<A> Lines<A> {
         let Some(line) = self.lines.get_mut(&conn) else { return };
         let (api_key, correlation_id) = (body.api_key(), line.next);
         line.next += 1;
-        let client_id = Some("raw".to_owned());
+        let client_id = Some(self.client_id.to_owned());
         let bytes = encode_request(&RequestHeader { api_key, api_version, correlation_id, client_id }, body);
         line.waiting.push_back(Sent { correlation_id, api_key, api_version, about });
         match line.connected {

@@ -46,6 +46,7 @@ impl World {
             who.turns += 1;
             let turn = Turn { client, nth: who.turns };
             let acts = self.turns.is_empty() || self.turns.contains(&turn);
+            self.show_cluster(client);
             self.think(client, |program, desk| match program.pause().filter(|_| !acts) {
                 Some(pause) => desk.wake = Some(desk.now + pause),
                 None => program.wake(desk),

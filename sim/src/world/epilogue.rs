@@ -33,6 +33,8 @@ const LISTEN_ELECTIONS: u64 = 4;
 const MANAGE_ELECTIONS: u64 = 3;
 /// In which a mistake is answered, most of the time: some need the controller, in microseconds.
 const MISTAKE_WITHIN: u64 = SECOND / 20;
+/// In which a request of an exam is answered and the cluster at rest again, most of the time, in microseconds.
+const QUESTION_WITHIN: u64 = SECOND / 5;
 /// Until a consumer that others hold up has its part of a group, and is a member for longer than its session, in microseconds.
 const JOINED_WITHIN: u64 = 12 * SECOND;
 /// Until what is due to be compacted is, beside the times that its topic names, in microseconds; also if followers have to copy files meanwhile.
@@ -279,6 +281,7 @@ impl World {
     fn managing(&mut self, manager: u32, limit: u64) -> bool {
         let program = &self.clients[manager as usize].program;
         if program.idle() {
+            self.take_grade();
             self.end_act();
             return false;
         }
@@ -366,6 +369,7 @@ impl World {
                 self.add_client(program, 1_000);
                 self.turn_to(Step::Managing { manager, limit });
             }
+            Act::Exam { requests } => self.begin_exam(*requests),
             Act::Compact => {
                 // A replica that is gone for good never says how far it is.
                 let Some(table) = self.scenario.table.clone().filter(|_| !self.hosts.iter().any(|host| host.lost))
@@ -412,6 +416,16 @@ impl World {
                 self.turn_to(Step::Silent { lasts: *lasts, heard: None });
             }
         }
+    }
+
+    fn begin_exam(&mut self, requests: u32) {
+        if !self.can_be_examined() {
+            return self.end_act();
+        }
+        let manager = self.clients.len() as u32;
+        self.board.exam.examiner = Some(manager);
+        self.add_client(workload::examiner(&self.scenario, requests), 1_000);
+        self.turn_to(Step::Managing { manager, limit: ACT + u64::from(requests) * QUESTION_WITHIN });
     }
 
     /// The groups a broker leads.
