@@ -35,6 +35,7 @@ const ORACLES: &[(&str, &str)] = &[
     ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
     ("forgeries", "forgery-believed"),
     ("drills", "misrecovered"),
+    ("model", "unlike-model"),
     ("fields", "wrong-field"),
     ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
     ("sequences", "called-out-of-order"),

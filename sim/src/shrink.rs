@@ -16,7 +16,7 @@ pub use case::Case;
 pub use fingerprint::Fingerprint;
 use tidelog_core::rng::Rng;
 
-use crate::scenario::{SECOND, Turn};
+use crate::scenario::{Act, SECOND, Turn};
 use crate::{failure, streams};
 
 /// The most steps of sketches without a gain: about twenty seconds.
@@ -80,7 +80,7 @@ pub fn shrink(whole: Failing, run: &mut Runner<'_>) -> (Failing, bool) {
     shrinker.list_turns();
     shrinker.change(Case::forget_rates);
     shrinker.entries();
-    if shrinker.sooner() {
+    if shrinker.sooner() | shrinker.shorter_exam() {
         shrinker.entries();
     }
     (shrinker.best, !shrinker.over)
@@ -184,6 +184,20 @@ impl Shrinker<'_, '_> {
         while self.best.case.scenario.chaos > 2 * SECOND && self.change(|case| case.compress(case.scenario.chaos / 2)) {
         }
         self.best.case.scenario.chaos < before
+    }
+
+    /// An exam ends with the request whose answer is wrong.
+    fn shorter_exam(&mut self) -> bool {
+        let Some(Act::Exam { mut requests }) = self.best.case.scenario.ending.last().cloned() else { return false };
+        let (before, last, mut too_few) = (requests, self.best.case.scenario.ending.len() - 1, 0);
+        while too_few + 1 < requests {
+            let half = requests.midpoint(too_few);
+            match self.change(|case| case.scenario.ending[last] = Act::Exam { requests: half }) {
+                true => requests = half,
+                false => too_few = half,
+            }
+        }
+        requests < before
     }
 
     /// Lists the turns that were taken, which changes nothing.
