@@ -16,6 +16,7 @@ mod hoard;
 mod peers;
 mod strike;
 mod trial;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -169,6 +170,7 @@ pub struct World {
     board: TopicList,
     client_effects: Vec<client::Effect>,
     since_check: u32,
+    watch: watch::Watch,
     /// How many records clients had read when it was last seen that they read on, and when.
     read_on: (u64, u64),
     owed: Owed,
@@ -231,6 +233,7 @@ impl World {
             board: TopicList::default(),
             client_effects: Vec::new(),
             since_check: 0,
+            watch: watch::Watch::default(),
             read_on: (0, 0),
             owed: Owed::new(),
             hoard: hoard::Hoard::new(seed, scenario.held),

@@ -6,6 +6,7 @@
 //! code reads a broker through [`Inspection`].
 
 mod audit;
+mod check;
 mod controller;
 mod known;
 mod recovery;
@@ -20,6 +21,7 @@ pub use crate::config::{Boot, Config, GroupSettings, Settings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
 pub use audit::{Audit, GroupAudit, Inspection, Space};
+pub use check::Before;
 pub use status::{GroupStatus, Status};
 
 use crate::cluster::Cluster;
@@ -356,6 +358,7 @@ impl Broker {
         if matches!(self.phase, Phase::Running) {
             self.replicas.check_tails(self.config.settings.tail_bytes);
             self.check_waits();
+            self.check_settled();
         }
         if let Some(image) = self.replicas.image() {
             image.check();

@@ -171,3 +171,19 @@ impl Storage {
         }
     }
 }
+
+impl Storage {
+    /// How many operations of a group are under way: of its log, and in all.
+    pub(super) fn check_out(&self, group: GroupId) -> (usize, usize) {
+        let all = self.operations.values().filter(|owner| matches!(owner, Owner::Group(of, ..) if *of == group));
+        (all.clone().filter(|owner| matches!(owner, Owner::Group(_, Part::Log, _))).count(), all.count())
+    }
+
+    /// After a step, before which the disk was last `seen` to be full: operators hear once that it is, and it has room after a while.
+    pub(super) fn check_room(&self, seen: Option<Instant>, full: bool, now: Instant, out: &Effects) {
+        let told = out.events.iter().any(|event| matches!(event, Event::NoRoom { starting: false, .. }));
+        assert_eq!(told, seen.is_none() && self.full.is_some(), "a full disk is told once");
+        let remembered = seen.filter(|seen| now < *seen + ROOM_AFTER);
+        assert!(self.full == Some(now) || (!full && self.full == remembered), "a full disk is remembered for a while");
+    }
+}

@@ -82,6 +82,30 @@ impl Commands {
     }
 }
 
+impl Commands {
+    /// The oldest command, and when it is to be sent next.
+    pub(crate) fn check_oldest(&self) -> Option<(u64, Instant)> {
+        self.open.first_key_value().map(|(sequence, open)| (*sequence, open.next_send))
+    }
+
+    /// After a step: nothing is sent again before its time.
+    pub(crate) fn check_step(&self, oldest: Option<(u64, Instant)>, now: Instant) {
+        assert!(!self.fresh, "what was submitted was looked at");
+        if let Some((sequence, due)) = oldest.filter(|(_, due)| *due > now) {
+            assert!(
+                self.open.get(&sequence).is_none_or(|open| open.next_send == due),
+                "a command waits for its answer"
+            );
+        }
+    }
+
+    /// After a tick of a broker that the controller listens to: all is sent or given up in time. Gives how many were sent.
+    pub(crate) fn check_tick(&self, now: Instant) -> usize {
+        assert!(self.open.values().all(|open| now < open.deadline.min(open.next_send)), "no command is overdue");
+        self.open.values().filter(|open| open.next_send == now + RETRY_AFTER).count()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

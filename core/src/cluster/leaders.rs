@@ -100,6 +100,27 @@ pub(super) fn term_told(replica: &Replica, config: &Config) -> Option<Term> {
     Some(if config.mutants.planted(Mutant::TellsNewestTerm) { replica.raft.term() } else { serves })
 }
 
+impl Leaders {
+    /// Clients are sent to the newest leader that is known, unless that one is lost.
+    pub(crate) fn check(&self, replicas: &Replicas, here: NodeId) {
+        for (group, replica) in replicas.iter().filter(|(_, replica)| !replica.is_lost()) {
+            let (raft, told) = (&replica.raft, self.of(group, replicas, here).map(|it| (it.node, it.term)));
+            let own = raft.leader().map(|(node, _)| (node, raft.term())).filter(|it| it.0 != here || raft.serving());
+            match self.0.get(&group).filter(|it| it.term > raft.term() || (it.term == raft.term() && own.is_none())) {
+                Some(heard) => {
+                    assert_eq!(told, (!heard.lost).then_some((heard.node, heard.term)), "newer leaders count")
+                }
+                None => assert_eq!(told, own, "a replica knows its leader"),
+            }
+        }
+    }
+
+    /// What was heard of each group: who leads, in which term, and whether it is lost.
+    pub(crate) fn check_routes(&self) -> BTreeMap<GroupId, (NodeId, Term, bool)> {
+        self.0.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -101,3 +101,65 @@ impl PreferredLeaders {
         }
     }
 }
+
+impl PreferredLeaders {
+    /// The group that is being handed over, and since when the preferred leader of each could lead.
+    pub(crate) fn check_waits(&self) -> (Option<GroupId>, Vec<(GroupId, ReplicaId, Instant)>) {
+        let waits = self.preferred.iter().filter_map(|(group, it)| Some((*group, it.replica, it.since?)));
+        (self.asked, waits.collect())
+    }
+
+    /// Whether a member is asked, or about to be.
+    pub(crate) fn check_is_due(&self, now: Instant, config: &Config) -> bool {
+        let patience = config.settings.longest_election().0.saturating_mul(PREFER_ELECTIONS.into());
+        self.asked.is_some()
+            || self.preferred.values().filter_map(|it| it.since).any(|since| now.since(since).0 >= patience)
+    }
+
+    /// After an update: it knows of every partition that is led here and should not be.
+    pub(crate) fn check_updated(&self, replicas: &Replicas) {
+        let Some(image) = replicas.image().filter(|image| image.brokers().len() > 1) else { return };
+        for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
+            let first = image.partition_of(group).and_then(|(.., partition)| partition.replicas.first());
+            let other = first.map(|first| first.1).filter(|first| *first != replica.raft.replica());
+            assert_eq!(self.preferred.get(&group).map(|it| it.replica), other, "it is known who should lead");
+        }
+    }
+
+    /// After a tick of a broker that does not end, before which [`Self::check_waits`] gave `asked` and `waits`.
+    pub(crate) fn check_tick(
+        &self,
+        asked: Option<GroupId>,
+        waits: &[(GroupId, ReplicaId, Instant)],
+        now: Instant,
+        replicas: &Replicas,
+        config: &Config,
+    ) {
+        let silence = config.settings.longest_election();
+        let patience = Duration(silence.0.saturating_mul(PREFER_ELECTIONS.into()));
+        let hands_over = |group: GroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
+        assert!(self.asked.is_none_or(hands_over), "who was asked is waited for while it may take over");
+        assert!(self.asked == asked || !asked.is_some_and(hands_over), "one group is handed over at a time");
+        let (mut ripe, mut changing) = (false, false);
+        for (group, it) in &self.preferred {
+            let Some(replica) = replicas.get(*group) else { continue };
+            let fit = !replica.damaged_members(now, config.settings.damage_memory()).contains(&it.replica);
+            let able = replica.raft.check_heir(it.replica) && fit;
+            assert!(!able || it.seen == now, "it is seen who could lead");
+            let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
+            if now.since(it.seen) > silence || (asked == Some(*group) && self.asked != asked) {
+                assert_eq!(it.since, None, "who is silent or did not take over waits anew");
+            } else {
+                assert!(
+                    it.since == before || (before.is_none() && able),
+                    "a wait begins with who could lead, and goes on"
+                );
+            }
+            let waited = able && it.since.is_some_and(|since| now.since(since) >= patience);
+            assert!(waited || self.asked == asked || self.asked != Some(*group), "nobody is asked early");
+            ripe |= waited;
+            changing |= waited && (replica.raft.hands_over() || !replica.raft.check_is_idle());
+        }
+        assert!(!ripe || changing || self.asked.is_some(), "who has waited is asked");
+    }
+}

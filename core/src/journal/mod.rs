@@ -431,3 +431,19 @@ impl Journal {
         }
     }
 }
+
+impl Journal {
+    /// Asserts what holds after [`Journal::commands`]. `owns` says whether the owner knows of a group, given whether it is suspended.
+    pub(crate) fn check_settled(&self, owns: impl Fn(GroupId, bool) -> bool) {
+        if let Some(writer) = self.open_writer() {
+            writer.check_settled(owns);
+        }
+    }
+
+    /// Asserts that it was told of this hard state of a group, and of entries up to `last`.
+    pub(crate) fn check_group(&self, group: GroupId, hard: HardState, last: Index) {
+        if let Some(writer) = self.open_writer() {
+            writer.check_group(group, hard, last);
+        }
+    }
+}

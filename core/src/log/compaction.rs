@@ -494,3 +494,25 @@ impl Log {
         true
     }
 }
+
+impl Log {
+    /// A compaction stands still only for a command, a computation or a checkpoint.
+    pub(super) fn check_compaction(&self) {
+        let reads = self.ops.values().filter(|op| matches!(op, Op::CompactionRead { .. })).count();
+        let Some(compaction) = &self.compaction else { return };
+        let Compaction { step, ahead, output, .. } = compaction;
+        assert_eq!(reads, usize::from(matches!(ahead, Ahead::Reading { .. })), "one piece is read ahead");
+        let waits = reads > 0 || matches!(step, Step::Waiting(_));
+        if compaction.abandoned {
+            assert!(waits, "a compaction that is given up ends");
+            return;
+        }
+        let held = self.replaced || self.is_checkpointing() || self.is_full() || !self.ops.is_empty();
+        assert!(waits || (matches!(step, Step::Written) && held), "a compaction goes on");
+        assert_eq!(output.sealed, matches!(step, Step::Written), "what is written to its end is sealed");
+        assert!(output.len <= output.allocated, "what is left is written into allocated space");
+        if let (Step::Waiting(_), Ahead::Unread, Some(input)) = (step, ahead, self.input()) {
+            assert_eq!(compaction.at, input.len, "the next piece is read meanwhile");
+        }
+    }
+}

@@ -167,3 +167,14 @@ impl Log {
         self.damaged.contains_key(&file)
     }
 }
+
+impl Log {
+    /// A scrub reads what it may, one piece at a time; `moved` is whether the owner goes on moving it.
+    pub(crate) fn check_scrub(&self, moved: bool) {
+        self.check_out(self.scrub.as_ref().is_some_and(|it| it.out), "a scrub", |op| matches!(op, Op::Scrub { .. }));
+        let Some(scrub) = &self.scrub else { return };
+        assert!(moved, "a scrub is not forgotten");
+        assert!(scrub.out || scrub.allowed == 0, "a scrub reads what it may");
+        assert!(scrub.allowed <= SCRUB_BYTES, "a scrub reads little at a time");
+    }
+}

@@ -13,6 +13,7 @@
 //! It does not know Raft, where its batches come from or when a checkpoint is worth it; it does not know what producers or
 //! transactions are (their state travels through a checkpoint as opaque bytes), and it never decompresses a payload.
 
+mod check;
 mod checkpoint;
 mod compaction;
 mod damage;

@@ -122,3 +122,11 @@ impl Log {
         Done::Copied(copy, bytes)
     }
 }
+
+impl PinnedSnapshot {
+    /// Adds the files that it keeps.
+    pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
+        assert!(self.files.contains(&self.manifest.state), "the state is lent with its segments");
+        pinned.extend(&self.files);
+    }
+}

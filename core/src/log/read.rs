@@ -296,3 +296,22 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
         None => Outcome::Batches(Vec::new()),
     }
 }
+
+impl Log {
+    /// Reads that wait are at the disk, and keep their files.
+    pub(super) fn check_reads(&self) {
+        let mut outstanding = BTreeMap::new();
+        for op in self.ops.values() {
+            if let Op::Read { file, .. }
+            | Op::Copy { file, .. }
+            | Op::Scrub { file, .. }
+            | Op::CompactionRead { file } = op
+            {
+                *outstanding.entry(*file).or_default() += 1;
+                assert!(self.files().any(|own| own == *file), "a file that is read stays");
+            }
+        }
+        assert_eq!(self.reads.outstanding, outstanding, "reads of files are counted");
+        self.check_out(self.reads.pending.len(), "a read", |op| matches!(op, Op::Read { .. }));
+    }
+}

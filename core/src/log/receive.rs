@@ -8,6 +8,8 @@
 //! Promises that no file is used before its length and CRC were checked, that no file of the log in use is written to, and that
 //! one disk command is out at a time: so a file can be given up whenever none is. Does not know which replica sends the pieces.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 

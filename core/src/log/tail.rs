@@ -50,7 +50,7 @@ impl Tail {
     }
 
     /// The batches from the one that holds `from` on.
-    pub(super) fn from(&self, from: Offset) -> impl Iterator<Item = &Stored> {
+    pub(super) fn from(&self, from: Offset) -> impl DoubleEndedIterator<Item = &Stored> {
         let at = self.batches.partition_point(|batch| batch.last_offset < from);
         self.batches.range(at..)
     }
@@ -87,5 +87,12 @@ impl Tail {
     /// The first batch that holds an offset from `from` on and a timestamp of at least `at_least`.
     pub(super) fn first_at_least(&self, from: Offset, at_least: Timestamp) -> Option<&Stored> {
         self.from(from).find(|batch| batch.max_timestamp >= at_least)
+    }
+}
+
+impl Tail {
+    pub(super) fn check(&self, end: Offset) {
+        assert_eq!(self.bytes(), self.batches.iter().map(Stored::len).sum::<u64>(), "the tail's bytes are counted");
+        assert!(self.batches.back().is_none_or(|last| last.last_offset.0 + 1 == end.0), "the tail ends with the log");
     }
 }

@@ -323,3 +323,17 @@ impl Log {
         }
     }
 }
+
+impl Log {
+    /// Sealed segments get their indexes as soon as they are written.
+    pub(super) fn check_indexing(&self) {
+        let job = self.index_job.as_ref();
+        let out = job.is_some_and(|job| job.step == IndexStep::Waiting);
+        self.check_out(out, "an index", |op| matches!(op, Op::AllocateIndex | Op::WriteIndex));
+        assert!(job.is_none() || out || self.condition == Condition::Full, "an index waits only for room");
+        let lacking = self.segments.iter().filter(|it| it.sealed && matches!(it.index, Index::Memory(_)));
+        let mut waiting = lacking.filter(|segment| job.is_none_or(|job| job.base != segment.base));
+        assert!(waiting.clone().map(|it| &it.base).eq(&self.unindexed), "segments without an index wait in line");
+        assert!(job.is_some() || waiting.all(|it| it.written < it.len), "a written segment gets its index");
+    }
+}

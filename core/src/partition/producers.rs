@@ -419,3 +419,18 @@ impl SeenRecord {
         }
     }
 }
+
+impl Producers {
+    /// Asserts the invariants of the type, in a group whose time is this.
+    pub(crate) fn check_table(&self, group_time: Timestamp) {
+        assert_eq!(self.by_use.len(), self.len(), "each producer is listed once by its last use");
+        for (last_used, id) in self.by_use.iter().rev().take(4) {
+            let Producer { batches, run, last_used: used, .. } = &self.producers[id];
+            assert!(used == last_used && *used <= group_time, "a producer is listed by its last use");
+            let records = batches.iter().map(|seen| ahead(seen.first_sequence, seen.last_sequence).unsigned_abs() + 1);
+            let records: u64 = records.sum();
+            assert!(batches.len() <= PRODUCER_BATCHES_REMEMBERED && records <= *run, "the last batches are remembered");
+            assert!(batches.len() == PRODUCER_BATCHES_REMEMBERED || records == *run, "a run is what was seen");
+        }
+    }
+}

@@ -5,6 +5,7 @@
 //! [`Group`]. Does not know what an entry says, or what time it is.
 
 mod asked;
+mod check;
 mod disk;
 mod level;
 mod members;
@@ -232,6 +233,12 @@ impl Group {
     /// raft-rs redraws its election timeout from a thread's random numbers in many places: whatever it drew is replaced
     /// after every call, by a pure function of what is known.
     fn set_timeout(&mut self) {
+        let ticks = self.timeout();
+        self.raw.raft.set_randomized_election_timeout(ticks);
+    }
+
+    /// After so many ticks without a leader it campaigns.
+    fn timeout(&self) -> usize {
         let Setup { group, replica, seed, election_ticks_min, election_ticks_max, .. } = self.setup;
         let draw = [group.0, replica.0, self.raw.raft.term, self.campaigns]
             .iter()
@@ -243,7 +250,7 @@ impl Group {
         } else {
             u64::from(election_ticks_min) + draw % span
         };
-        self.raw.raft.set_randomized_election_timeout(ticks as usize);
+        ticks as usize
     }
 
     /// Whether nothing is under way: all of its log is committed, applied and durable, and what was asked is answered.

@@ -244,3 +244,13 @@ pub(super) fn snapshot(index: Index, term: Term, conf: ConfState) -> Snapshot {
     metadata.set_conf_state(conf);
     snapshot
 }
+
+impl Window {
+    /// For so many ticks more a member is thought to need files.
+    pub(super) fn check_wanted(&self) -> u32 {
+        let ticks = self.wanted.get();
+        assert!(ticks <= WANTED_TICKS, "a wish for files is forgotten in time");
+        assert_eq!(self.wanted_by().map(|by| by > 0), (ticks > 0).then_some(true), "files are wanted by somebody");
+        ticks
+    }
+}

@@ -238,6 +238,27 @@ impl Replicas {
     }
 }
 
+impl Horizon {
+    pub(super) fn check(&self) {
+        assert!(
+            self.since.iter().is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1),
+            "logs are compacted further as time goes by"
+        );
+    }
+}
+
+impl Replicas {
+    pub(super) fn check_compactions(&self) {
+        let Compactions { current, last, next_job, .. } = self.compactions;
+        assert!(current.is_none_or(|(group, _)| group == last), "logs take turns");
+        for (group, replica) in self.iter() {
+            let turn = current.is_some() && group == last;
+            assert!(turn || !replica.machine.log.is_compacting(), "one log is compacted at a time");
+            assert!(replica.computing <= next_job, "computations are numbered");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

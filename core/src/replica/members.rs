@@ -54,3 +54,16 @@ impl Replicas {
         }
     }
 }
+
+impl Replicas {
+    /// After a tick: only groups whose members are to change are looked at again.
+    pub(super) fn check_reconfiguring(&self) {
+        for group in &self.reconfiguring {
+            let conf = self.running[group].raft.conf();
+            let target = self.target(*group).unwrap_or_default();
+            let votes = |member: &Member| member.2 && conf.voters.contains(&member.1);
+            let formed = conf.outgoing.is_empty() && conf.nodes.len() == target.len() && target.iter().all(votes);
+            assert!(!formed, "a group that has its members is left alone");
+        }
+    }
+}

@@ -4,6 +4,7 @@
 //! broker, [`transfer`] sends checkpoint files to followers that are too far behind, [`repair`] replaces damaged files, [`suspended`] are
 //! groups whose part of the journal was lost.
 
+mod check;
 mod compaction;
 mod mark;
 mod members;
@@ -35,6 +36,7 @@ use crate::partition::state_machine::{Machine, Unknown};
 use crate::raft::{Committed, Conf, Group, Output, Recovered, Setup, is_change};
 use crate::time::{Instant, Now, Timestamp};
 
+pub(crate) use check::BeforeTick;
 pub(crate) use compaction::LogJob;
 pub(crate) use set::{Message, Part, Replicas};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};

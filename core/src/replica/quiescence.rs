@@ -177,3 +177,73 @@ impl Replicas {
         }
     }
 }
+
+impl Quiescence {
+    /// For how many ticks each broker that counts as heard was silent.
+    pub(super) fn check_silences(&self) -> Vec<(NodeId, u32)> {
+        self.heard.iter().map(|(node, heard)| (*node, heard.silent)).collect()
+    }
+}
+
+impl Replicas {
+    pub(super) fn check_quiescence(&self, config: &Config) {
+        for replica in self.quiescence.led.iter().map(|group| &self.running[group]) {
+            assert!(self.level() >= QUIESCENCE, "older versions know no quiescence");
+            assert_eq!(replica.raft.check_is_followed(), Some(true), "members of a quiescent group lack nothing");
+            assert!(self.check_hears_members(replica, config), "brokers of a quiescent group are heard");
+            assert_eq!(replica.still_ticks, config.settings.election_ticks_max, "a quiescent group was still for long");
+        }
+        for (node, list) in &self.quiescence.lists {
+            assert!(self.check_shared(*node).eq(list.iter().copied()), "lists are of what is quiescent now");
+        }
+    }
+
+    fn check_shared(&self, node: NodeId) -> impl Iterator<Item = (GroupId, Term)> {
+        let led = self.quiescence.led.iter().map(|group| &self.running[group].raft);
+        led.filter(move |raft| raft.conf().nodes.iter().any(|it| it.0 == node)).map(|raft| (raft.id(), raft.term()))
+    }
+
+    pub(super) fn check_hears_members(&self, replica: &Replica, config: &Config) -> bool {
+        replica
+            .raft
+            .conf()
+            .nodes
+            .iter()
+            .all(|(node, _)| *node == config.node || self.quiescence.heard.contains_key(node))
+    }
+
+    /// Whether a replica needs no heartbeats: it is alone, or lists stand for them.
+    pub(super) fn check_is_quiet(&self, replica: &Replica) -> bool {
+        let raft = &replica.raft;
+        if raft.leading() {
+            return raft.serving() && (raft.conf().nodes.len() == 1 || self.quiescence.led.contains(&raft.id()));
+        }
+        let heard = raft.leader().and_then(|(node, _)| self.quiescence.heard.get(&node));
+        heard.is_some_and(|heard| heard.leads.binary_search(&(raft.id(), raft.term())).is_ok())
+    }
+
+    /// The brokers whose last list named a group.
+    pub(crate) fn check_told(&self) -> BTreeSet<NodeId> {
+        self.quiescence.told.clone()
+    }
+
+    /// A heartbeat was due, and a broker that was `told` of a group before, or not, was sent this list.
+    pub(crate) fn check_listed(&self, node: NodeId, told: bool, list: Option<&Quiescent>) {
+        let names = list.is_some_and(|list| !list.is_empty());
+        let asks = self.quiescence.heard.get(&node).is_some_and(|heard| !heard.leads.is_empty());
+        assert!(
+            self.check_shared(node).all(|it| list.is_some_and(|list| list.contains(&it))),
+            "what is quiescent is listed"
+        );
+        assert_eq!(list.is_some(), names || told || asks, "an empty list takes one back, or answers one");
+        assert_eq!(self.quiescence.told.contains(&node), names, "it is known who was told");
+    }
+
+    /// A broker has said something in this step, a list or not; or it is lost.
+    pub(crate) fn check_heard(&self, node: NodeId, lists: Option<bool>) {
+        let heard = self.quiescence.heard.get(&node);
+        assert_eq!(heard.is_some(), lists.is_some(), "it is known who is heard");
+        let Some(heard) = heard.filter(|heard| heard.leads.is_empty() || lists == Some(true)) else { return };
+        assert_eq!(heard.silent, 0, "who speaks is not silent");
+    }
+}

@@ -24,6 +24,7 @@ use crate::id::{GroupId, Index, NodeId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::mutants::Mutant;
+use crate::peer::CopyMessage;
 use crate::peer::{CopyBody, MessageKind, RaftMessage};
 use crate::raft::{Committed, Offered, Token};
 use crate::time::{Duration, Instant};
@@ -306,5 +307,50 @@ impl Replicas {
             }
         }
         true
+    }
+}
+
+impl Repair {
+    pub(super) fn check_is_idle(&self) -> bool {
+        !(self.lost.is_some() || self.told || self.held)
+    }
+
+    pub(super) fn check_ticks(&self) -> u32 {
+        self.ticks
+    }
+}
+
+impl Replica {
+    /// Entries wait only for files. Gives the last that was handed out.
+    pub(super) fn check_repair(&self) -> Index {
+        let (Repair { lost, held, waiting, hands_over_in, .. }, applied) = (&self.repair, self.machine.applied);
+        assert!(waiting.iter().zip(applied.0 + 1..).all(|(entry, at)| entry.index.0 == at), "entries wait in order");
+        assert!(
+            waiting.is_empty() || lost.is_some() || *held || self.transfer.is_repairing(),
+            "entries wait for files"
+        );
+        assert_eq!(self.repair.waits(), !waiting.is_empty(), "it is known whether entries wait");
+        assert!(lost.is_none() || applied == self.marked, "nothing is applied to what is lost");
+        assert!(*hands_over_in <= HAND_OVER_AGAIN_TICKS, "a damaged leader asks again in time");
+        waiting.last().map_or(applied, |entry| entry.index)
+    }
+
+    /// After a tick: damage is told, and a follower, which had asked for so many ticks, asks for files now and then.
+    pub(super) fn check_repair_tick(&self, ticks: u32, said: &[&CopyMessage], config: &Config) {
+        let asks = said.iter().any(|message| message.body == CopyBody::Want);
+        let damaged = self.repair.lost.is_some() || self.machine.log.damage().is_some();
+        assert!(!damaged || self.repair.told, "operators hear of damage");
+        assert!(!asks || (self.repair.told && ticks.is_multiple_of(COPY_RETRY_TICKS)), "files are wanted for damage");
+        let follows = self.raft.leader().is_some_and(|(node, _)| node != config.node);
+        // The tick that ends a wait for files does nothing else.
+        if damaged && follows && self.repair.ticks != ticks {
+            assert_eq!(
+                (self.repair.ticks, self.repair.hands_over_in),
+                (ticks.wrapping_add(1), 0),
+                "a follower counts ticks"
+            );
+            assert!(asks || !ticks.is_multiple_of(COPY_RETRY_TICKS) || !self.transfer.is_idle(), "who is damaged asks");
+        }
+        assert!(!asks || self.repair.ticks != ticks, "who has asked waits");
     }
 }

@@ -416,3 +416,24 @@ impl Replicas {
         assert_eq!(forgotten, None, "a replica with something under way is not at rest");
     }
 }
+
+impl Replicas {
+    pub(super) fn check_loads(&self) {
+        let sum = |of: fn(&Replica) -> u64| self.iter().map(|(_, replica)| of(replica)).sum::<u64>();
+        let Loads { groups, unwritten_bytes, full, checkpointing } = &self.loads;
+        assert_eq!(*unwritten_bytes, sum(|it| it.machine.log.unwritten_bytes()), "unwritten bytes are counted");
+        assert_eq!(*full, sum(|it| it.machine.log.is_full().into()), "logs without room are counted");
+        assert_eq!(*checkpointing, sum(|it| (it.checkpoint != Checkpoint::Idle).into()), "checkpoints are counted");
+        assert!(groups.values().all(|load| *load != Load::default()), "only groups with a load are listed");
+    }
+
+    pub(super) fn check_retiring(&self, durable: Ticket, out: impl Fn(GroupId) -> usize) {
+        for (group, retiring) in &self.retiring {
+            assert_eq!(retiring.outstanding, out(*group) as u64, "commands of a group that is gone are counted");
+            assert!(
+                retiring.outstanding > 0 || retiring.forgotten > durable,
+                "files of a group that is gone are removed"
+            );
+        }
+    }
+}

@@ -143,7 +143,7 @@ impl World {
         let was_ready = process.broker.has_caught_up();
         // A broker does not read what a client sent on a connection that the broker has closed meanwhile.
         if heard {
-            process.broker.step(clocks, input, &mut effects);
+            self.watch.step(&mut process.broker, clocks, input, &mut effects);
         }
         let paused = process.was_paused(clocks.mono);
         process.busy_until = now + cost;

@@ -2,6 +2,7 @@
 //!
 //! Promises that exactly one block is in flight, and that a file opens with a base. Does not know how a journal is read.
 
+mod check;
 mod files;
 mod turn;
 

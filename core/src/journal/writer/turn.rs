@@ -83,7 +83,7 @@ impl Writer {
     }
 
     /// How long a spare has to be.
-    fn spare_bytes(&self) -> u64 {
+    pub(super) fn spare_bytes(&self) -> u64 {
         let (groups, runs) = (self.table.groups().len() as u64, self.table.runs());
         let moves = groups * (self.settings.file_bytes / GROUPS_PER_FILE).max(GROUP_MOVES_MIN);
         let base = BASE_BYTES + groups * self.group_bytes.max(GROUP_BYTES_MIN) + runs * RUN_BYTES;

@@ -48,3 +48,14 @@ impl Group {
         self.level.reached = self.term();
     }
 }
+
+impl Group {
+    pub(super) fn check_level(&self) {
+        let CatchUp { goal, reached } = self.level;
+        assert!(reached <= self.term(), "no goal is reached before its term");
+        assert!(!self.leading() || self.level(), "nobody is ahead of a leader");
+        assert!(goal.is_none_or(|(_, index)| index > Index(0)), "a goal is what a leader knew");
+        let behind = goal.is_some_and(|(term, index)| term == self.term() && index > self.commit());
+        assert!(!self.level() || !(behind || self.term() == Term(0)), "who is level has what its leader had");
+    }
+}

@@ -8,6 +8,7 @@
 //!
 //! Does not know what is in a file ([`crate::log::SnapshotReceiver`] does), nor why a member needs it ([`crate::raft`] does).
 
+mod check;
 mod receive;
 mod send;
 

@@ -18,12 +18,12 @@ use crate::raft::Conf;
 /// Files pinned for a member.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    node: NodeId,
+    pub(super) node: NodeId,
     pub(crate) index: Index,
     index_term: Term,
     /// The configuration there.
     conf: Conf,
-    pinned: PinnedSnapshot,
+    pub(super) pinned: PinnedSnapshot,
     /// It needs them for its repair, and not to follow.
     pub(crate) repairs_files: bool,
     /// Ticks since the member said something.
@@ -202,5 +202,22 @@ impl Replicas {
         let body = CopyBody::Piece { file: pull.file.raw(), at: pull.at, bytes };
         let (node, message) = (lease.node, message(replica, pull.to, pull.index, body));
         self.send_files(node, message);
+    }
+}
+
+impl Replicas {
+    pub(in crate::replica) fn check_pulls(&self) {
+        let Pulls { waiting, reading, next, .. } = &self.pulls;
+        assert!(reading.len() <= COPY_READS_MAX, "few pieces are read at a time");
+        for (copy, pull) in reading {
+            let reads = self.get(pull.group).is_some_and(|replica| !replica.machine.log.check_is_idle());
+            assert!(copy.0 < *next && reads, "a piece that is read is at the disk");
+        }
+        for pull in waiting {
+            let lease = self.get(pull.group).and_then(|replica| replica.transfer.leases.get(&pull.to));
+            assert!(lease.is_some_and(|lease| lease.index == pull.index), "pieces wait under a lease");
+        }
+        let all = || waiting.iter().chain(reading.values());
+        assert!(all().all(|pull| all().filter(|other| *other == pull).count() == 1), "a piece is read once");
     }
 }

@@ -1,0 +1,92 @@
+//! What holds of an open journal once it has been asked for its commands.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Writer;
+use super::files::SPARES;
+use crate::id::{GroupId, Index};
+use crate::journal::HardState;
+use crate::journal::frame::{Body, Draft};
+
+impl Writer {
+    pub(in crate::journal) fn check_settled(&self, owns: impl Fn(GroupId, bool) -> bool) {
+        self.check_queue();
+        self.check_files();
+        self.check_movable();
+        if self.eager == 0 {
+            assert!(
+                self.table.groups().all(|(id, group)| owns(id, group.suspended)),
+                "groups that are gone are forgotten"
+            );
+        }
+    }
+
+    pub(in crate::journal) fn check_group(&self, id: GroupId, hard: HardState, last: Index) {
+        let Some(group) = self.table.get(id).filter(|_| self.queue.iter().all(|item| item.group != id)) else { return };
+        let marked = group.mark.as_ref().map_or(Index(0), |mark| mark.applied);
+        assert_eq!(
+            HardState { commit: group.hard.commit.max(marked), ..group.hard },
+            hard,
+            "the hard state is written"
+        );
+        assert_eq!(group.runs().next_back().map_or(marked, |run| run.last), last, "the log is written");
+    }
+
+    fn check_queue(&self) {
+        let mut lazy_at = BTreeMap::new();
+        for (at, item) in (self.queue_start..).zip(&self.queue) {
+            let before = if item.lazy { lazy_at.insert(item.group, at) } else { lazy_at.remove(&item.group) };
+            assert!(!item.lazy || before.is_none(), "a lazy hard state takes the place of another");
+            if let Body::Hard(_) | Body::Mark(_) | Body::Install(_) | Body::Forget = item.body {
+                assert_eq!(item.bytes, Draft::new(item.group, 0, &item.body).bytes(), "the size of a frame is known");
+            }
+        }
+        assert_eq!(self.lazy_at, lazy_at, "lazy hard states are found");
+        let written = self.in_flight.as_ref().map_or(self.durable, |block| block.durable);
+        let next = self.queue.front().map_or(self.last_ticket.0 + 1, |item| item.ticket.0);
+        assert_eq!(written.0 + 1, next, "a ticket is durable, in flight or waits");
+        assert!(!(self.sealed && self.seal_wanted), "a journal is sealed once");
+        let waits = self.in_flight.is_none() && (self.eager > 0 || self.seal_wanted);
+        assert_eq!(self.turning, waits, "what is not written at once waits for a file");
+        assert!(!self.quiet || self.put_bytes < self.settings.file_bytes_first, "a quiet journal is written little");
+        assert!(!self.is_idle_unsealed() || !(waits || self.sealed || self.in_flight.is_some()), "idle is not busy");
+    }
+
+    fn check_files(&self) {
+        let (sequence, current) = self.in_use.last_key_value().expect("an open journal has a file");
+        assert_eq!((self.current, self.next_sequence), (Some(*sequence), sequence + 1), "the newest file is written");
+        assert_eq!(self.next_block, current.used.last_block + 1, "blocks are numbered without a gap");
+        let opens = self.in_flight.as_ref().is_some_and(|block| block.listed.is_some());
+        assert_eq!(self.opened == self.current, !opens, "a file is open once its base is durable");
+        assert!(self.pinned.is_empty() && self.cut.is_none(), "what recovery found is over with the first base");
+        let free: BTreeSet<_> = self.free.iter().map(|slot| slot.file).collect();
+        assert_eq!(free.len(), self.free.len(), "a file is free once");
+        let old = self.in_use.keys().filter(|old| *old < sequence && self.table.needs(**old)).count();
+        assert_eq!(self.needed(), old + 1, "files that are needed are counted");
+        let beyond = old > 0 && old >= self.settings.files_target as usize;
+        let pinning = !self.groups_pinning_oldest().is_empty();
+        assert!(pinning == beyond || (pinning && self.quiet), "groups let go of files when there are too many");
+        if self.full || self.preparing.is_some() {
+            return;
+        }
+        let least = self.spare_bytes();
+        assert!(self.free.iter().filter(|slot| slot.len >= least).count() >= SPARES, "spares are kept");
+        assert!(!self.on_spare && !self.movable_whole, "beside its spares a file is a regular one");
+        assert!(current.used.end < current.len / 2 || self.free.len() > SPARES, "the next file is made ahead");
+        if self.quiet && self.in_flight.is_none() && current.used.last_block > current.used.first_block {
+            assert_eq!(self.in_use.len(), old + 1, "a quiet journal lets go of what nobody needs");
+        }
+    }
+
+    fn check_movable(&self) {
+        if !self.movable_whole {
+            assert!(self.movable.is_empty(), "nothing is kept in mind that does not move");
+            return;
+        }
+        let kept: BTreeSet<_> = self.movable.iter().map(|one| (one.group, one.append)).collect();
+        for (id, group) in self.table.groups() {
+            let mut here = group.runs().filter(|run| Some(run.sequence) == self.current);
+            assert!(here.all(|run| kept.contains(&(id, run.append))), "all that is live in a spare can move");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Which steps of brokers are checked from inside. All would cost too much, and every so many would miss the rare ones: so the more often a
+//! kind of step was seen in a run, the more seldom it is checked. Changes nothing of what happens.
+
+use tidelog_core::broker::Broker;
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::event::Event;
+use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::time::Now;
+
+/// Kinds are told apart by so many bits of their hash.
+const KIND_BITS: u32 = 12;
+
+/// How often each kind of step was seen.
+#[derive(Debug)]
+pub(super) struct Watch {
+    seen: Vec<u32>,
+}
+
+impl Default for Watch {
+    fn default() -> Self {
+        Self { seen: vec![0; 1 << KIND_BITS] }
+    }
+}
+
+impl Watch {
+    /// Lets a broker take a step. Panics if it is checked, and has left something undone or done something without a cause.
+    pub(super) fn step(&mut self, broker: &mut Broker, now: Now, input: Input, out: &mut Effects) {
+        let cause = of_input(&input);
+        let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
+        let before = if nth.isqrt().pow(2) == nth { broker.check_before(now, &input) } else { None };
+        broker.step(now, input, out);
+        if let Some(before) = &before {
+            broker.check_after(before, out);
+        }
+        // This costs more: each time a kind has become four times as many.
+        let nth = self.count(cause | (of_output(out) << 24));
+        if nth.is_power_of_two() && nth.ilog2().is_multiple_of(2) {
+            broker.check_settled();
+        }
+    }
+
+    fn count(&mut self, kind: u64) -> u32 {
+        let seen = &mut self.seen[(kind.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - KIND_BITS)) as usize];
+        *seen = seen.saturating_add(1);
+        *seen
+    }
+}
+
+fn of_input(input: &Input) -> u64 {
+    match input {
+        Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
+        Input::Wake => 1,
+        Input::Lost { .. } => 2,
+        Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
+        Input::Computed { .. } => 5,
+        Input::Stop => 6,
+        Input::Peer { envelope, .. } => 7 + of_envelope(envelope),
+    }
+}
+
+fn of_envelope(envelope: &Envelope) -> u64 {
+    match envelope.copies.first().map(|message| &message.body) {
+        None if !envelope.leading.is_empty() => 0,
+        None => 1 + u64::from(envelope.quiescent.is_some()),
+        Some(CopyBody::Offer(_)) => 3,
+        Some(CopyBody::Pull { .. }) => 4,
+        Some(CopyBody::Piece { .. }) => 5,
+        Some(CopyBody::Busy) => 6,
+        Some(CopyBody::Failed) => 7,
+        Some(CopyBody::Want) => 8,
+        Some(CopyBody::Had) => 9,
+        Some(CopyBody::HowCompacted | CopyBody::Compacted(_)) => 10,
+    }
+}
+
+/// A bit for each kind of thing that is not in every step.
+fn of_output(out: &Effects) -> u64 {
+    let events = out.events.iter().map(|event| match event {
+        Event::Elected { .. } | Event::Serving { .. } => 1,
+        Event::Deposed { .. } => 2,
+        Event::Configured { .. } => 3,
+        Event::Checkpointed { .. } => 4,
+        Event::Installing { .. } | Event::Note(_) | Event::Progress(_) => 5,
+        Event::Sometimes(mark) => 10 + mark.len() % 30,
+        _ => 0,
+    });
+    let effects = out.effects.iter().map(|effect| match effect {
+        Effect::Disk { command: DiskCommand::Read { .. }, .. } => 6,
+        Effect::Disk { command: DiskCommand::Allocate { .. }, .. } => 7,
+        Effect::Disk { command: DiskCommand::Remove { .. } | DiskCommand::Truncate { .. }, .. } => 8,
+        Effect::Disk { command: DiskCommand::Sync { .. }, .. } => 9,
+        _ => 0,
+    });
+    events.chain(effects).fold(1, |bits, bit| bits | (1 << bit))
+}
