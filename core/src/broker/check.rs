@@ -15,7 +15,7 @@ use crate::level::FeatureLevel;
 use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutants;
 use crate::peer::{CopyBody, CopyMessage, Envelope};
-use crate::replica::BeforeTick;
+use crate::replica::{BeforeRequest, BeforeTick};
 use crate::time::{Instant, Now};
 
 /// A broker before a step, as far as [`Broker::check_after`] compares with it.
@@ -42,7 +42,9 @@ pub struct Before {
 enum Cause {
     Tick(Tick),
     Peer(NodeId, Box<Envelope>),
-    Lost(NodeId),
+    /// With the leaders that replicas here knew.
+    Lost(NodeId, Vec<(GroupId, NodeId)>),
+    Request(BeforeRequest),
     Other,
 }
 
@@ -102,7 +104,11 @@ impl Broker {
                 Cause::Tick(Tick { replicas, told: self.replicas.check_told(), asked, waits, full })
             }
             (Input::Peer { from, envelope }, false) => Cause::Peer(*from, Box::new(envelope.clone())),
-            (Input::Lost { node }, false) => Cause::Lost(*node),
+            (Input::Lost { node }, false) => {
+                let leaders = self.replicas.iter().filter_map(|(group, it)| Some((group, it.raft.leader()?.0)));
+                Cause::Lost(*node, leaders.collect())
+            }
+            (Input::Request { .. }, false) => Cause::Request(self.replicas.check_before_request()),
             _ => Cause::Other,
         };
         let (retained, window_full_at) = self.replicas.check_marks();
@@ -149,16 +155,18 @@ impl Broker {
             Cause::Tick(tick) => {
                 self.replicas.check_tick(&tick.replicas, &said, &self.config);
                 self.cluster.preferred.check_tick(tick.asked, &tick.waits, self.now.mono, &self.replicas, &self.config);
-                self.check_retention(before.retained, tick.full, out);
+                self.check_retention(before.retained, tick.full, &said, out);
+                self.storage.check_seal(self.now.mono, &self.config);
                 self.check_told(tick, gossips, beats, &sent);
                 assert!(self.has_caught_up() || !self.waits_for().is_empty(), "who is ready has caught up");
             }
             Cause::Peer(from, envelope) if self.check_is_taken(before, envelope) => {
                 self.check_heard(before, *from, envelope, &said)
             }
-            Cause::Lost(node) => {
+            Cause::Request(leaders) => self.replicas.check_request(leaders, self.now.mono),
+            Cause::Lost(node, leaders) => {
                 assert_eq!(self.cluster.newest_of(*node), None, "another version may come back");
-                self.replicas.check_heard(*node, None);
+                self.replicas.check_lost(*node, leaders, &self.config);
             }
             Cause::Peer(..) | Cause::Other => {}
         }
@@ -226,7 +234,7 @@ impl Broker {
             Cause::Tick(_) => routes.retain(|group, (_, term, _)| {
                 !self.replicas.get(*group).is_some_and(|it| it.raft.campaigning() && *term <= it.raft.term())
             }),
-            Cause::Lost(node) => routes.values_mut().for_each(|route| route.2 |= route.0 == *node),
+            Cause::Lost(node, _) => routes.values_mut().for_each(|route| route.2 |= route.0 == *node),
             Cause::Peer(from, envelope) if self.check_is_taken(before, envelope) => {
                 for (group, term) in envelope.leading.iter().filter(|(_, term)| i32::try_from(term.0).is_ok()) {
                     if routes.get(group).is_none_or(|(_, known, lost)| (known, !lost) < (term, true)) {
@@ -235,7 +243,7 @@ impl Broker {
                 }
             }
             Cause::Peer(..) => {}
-            Cause::Other => return,
+            Cause::Request(_) | Cause::Other => return,
         }
         assert!(
             routes.len() >= STRANGE_ROUTES_MAX || routes == self.cluster.leaders.check_routes(),
@@ -257,7 +265,7 @@ impl Broker {
     }
 
     /// With a tick, retention looks at the replicas behind the one that it looked at `last`.
-    fn check_retention(&self, last: GroupId, full: bool, out: &Effects) {
+    fn check_retention(&self, last: GroupId, full: bool, said: &[&CopyMessage], out: &Effects) {
         let (retained, _) = self.replicas.check_marks();
         let moves = self.replicas.level().formats().retention && self.replicas.iter().any(|(group, _)| group > last);
         assert!(
@@ -265,6 +273,7 @@ impl Broker {
             "replicas are looked at in turn"
         );
         for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retained) {
+            self.replicas.check_horizon(replica, self.now.mono, said, self.config.node);
             let end = out.events.iter().find_map(|event| match event {
                 Event::Appended { group, index, .. } if *group == id => Some(Index(index.0 - 1)),
                 _ => None,

@@ -179,6 +179,12 @@ impl Storage {
         (all.clone().filter(|owner| matches!(owner, Owner::Group(_, Part::Log, _))).count(), all.count())
     }
 
+    /// After a tick: a journal that is idle is sealed in time.
+    pub(super) fn check_seal(&self, now: Instant, config: &Config) {
+        let waits = self.idle_since.is_some_and(|since| now.since(since) < config.settings.seal_after);
+        assert!(waits || !self.journal.as_ref().is_some_and(Journal::is_idle_unsealed), "an idle journal is sealed");
+    }
+
     /// After a step, before which the disk was last `seen` to be full: operators hear once that it is, and it has room after a while.
     pub(super) fn check_room(&self, seen: Option<Instant>, full: bool, now: Instant, out: &Effects) {
         let told = out.events.iter().any(|event| matches!(event, Event::NoRoom { starting: false, .. }));

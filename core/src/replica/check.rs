@@ -2,7 +2,7 @@
 //!
 //! Most of it is about work: none is left undone for a later tick or a retry to find, and none is done without a cause.
 
-use super::{Checkpoint, Replica, Replicas};
+use super::{Checkpoint, Filling, Replica, Replicas};
 use crate::config::Config;
 use crate::controller::configs::WHOLE;
 use crate::id::{GroupId, Index, NodeId, Offset, ReplicaId};
@@ -12,7 +12,7 @@ use crate::log::Extent;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::state_machine::Fold;
 use crate::peer::CopyMessage;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 /// The replicas as a tick finds them.
 #[derive(Debug)]
@@ -33,14 +33,19 @@ struct Found {
     /// It needs no heartbeats.
     quiet: bool,
     followed: Option<bool>,
+    campaigning: bool,
     still_ticks: u32,
     timers: (usize, u32),
     checkpointing: bool,
     checkpoint_due: bool,
     removal_due: bool,
-    copies: Vec<(Option<ReplicaId>, u32)>,
+    copies: Vec<(Option<ReplicaId>, Index, u32)>,
     asking: u32,
 }
+
+/// The leaders as a request finds them: the end of each log, and what they count on if proposals are under way.
+#[derive(Debug)]
+pub(crate) struct BeforeRequest(Vec<(GroupId, Index, Filling, bool)>);
 
 impl Replica {
     fn check_settled(&self, journal: &Journal, out: usize, config: &Config) {
@@ -153,7 +158,7 @@ impl Replicas {
                 !self.recovering.contains_key(&group) && !self.suspended.holds(group),
                 "a group is here as one thing"
             );
-            let downloads = replica.transfer.check_timers().iter().any(|(to, _)| to.is_none());
+            let downloads = replica.transfer.check_timers().iter().any(|(to, ..)| to.is_none());
             assert!(!downloads || self.downloading.contains(&group), "copies that arrive are counted");
             if !self.ticking.contains(&group) {
                 assert!(
@@ -181,6 +186,53 @@ impl Replicas {
         self.check_quiescence(config);
         self.check_pulls();
         self.check_compactions();
+    }
+
+    /// What [`Self::check_request`] compares with.
+    pub(crate) fn check_before_request(&self) -> BeforeRequest {
+        let serving = self.iter().filter(|(_, replica)| replica.raft.serving());
+        BeforeRequest(
+            serving.map(|(group, it)| (group, it.raft.last(), it.filling, it.raft.awaits_proposals())).collect(),
+        )
+    }
+
+    /// After a request, for which nothing was applied: a batch begins a segment if the active one is full or old, and only then.
+    pub(crate) fn check_request(&self, before: &BeforeRequest, now: Instant) {
+        for (group, last, filling, awaits) in &before.0 {
+            let Some(replica) = self.get(*group) else { continue };
+            let [entry] = &replica.raft.entries_after(*last)[..] else { continue };
+            let Some(EntryHead { kind: EntryKind::Produce, stamp, rolls: Some(rolls) }) =
+                EntryHead::decode(&entry.context)
+            else {
+                continue;
+            };
+            let (log, config, len) = (&replica.machine.log, &replica.config, entry.data.len() as u64);
+            let (bytes, since) =
+                if *awaits { (filling.bytes, filling.since) } else { (log.active_bytes(), log.active_since()) };
+            let old = |ms: i64| ms > config.segment_ms || (config.compacts && ms > config.max_compaction_lag_ms);
+            let must = bytes + len > log.segment_bytes() || since.is_some_and(|at| old(stamp.0.saturating_sub(at.0)));
+            let may = filling.known.is_some_and(|at| old((now.since(at).0 / 1_000) as i64));
+            assert!(
+                if rolls { bytes > 0 && (must || may) } else { bytes == 0 || !must },
+                "a segment ends when it is due"
+            );
+            assert_eq!(replica.filling.bytes, if rolls { len } else { bytes + len }, "what is proposed is counted on");
+            if !rolls && since.is_some() && filling.known.is_some() && filling.base == log.active_base() {
+                assert_eq!(replica.filling.known, filling.known, "a segment grows older");
+            }
+        }
+    }
+
+    /// A broker is lost: its followers here, and no others, look for a leader soon. `leaders` are those from before.
+    pub(crate) fn check_lost(&self, node: NodeId, leaders: &[(GroupId, NodeId)], config: &Config) {
+        for (group, leader) in leaders {
+            let Some(Replica { raft, .. }) = self.get(*group).filter(|it| !it.raft.leading()) else { continue };
+            assert_eq!(raft.leader().is_none(), *leader == node, "only who is lost leads no more");
+            let soon =
+                self.ticking.contains(group) && raft.check_timers().0 >= config.settings.election_ticks_min as usize;
+            assert!(soon || *leader != node, "a leader that is lost is not waited for");
+        }
+        self.check_heard(node, None);
     }
 
     /// Where retention has come to, and what entries may take before some are let go of.
@@ -212,6 +264,7 @@ impl Replicas {
                 idle: replica.check_is_idle() && !checkpoint_due && copies.is_empty() && !replica.is_installing(),
                 quiet: self.check_is_quiet(replica),
                 followed: replica.raft.check_is_followed(),
+                campaigning: replica.raft.campaigning(),
                 still_ticks: replica.still_ticks,
                 timers: replica.raft.check_timers(),
                 checkpointing: replica.checkpoint != Checkpoint::Idle,
@@ -258,6 +311,9 @@ impl Replicas {
         }
         let lends = raft.leading() || !found.copies.is_empty();
         assert!(lends || wanted == found.timers.1.saturating_sub(1), "a wish for files grows older");
+        if raft.campaigning() && !found.campaigning && raft.term().0 > 0 {
+            assert!(found.timers.0 + 1 >= config.settings.election_ticks_min as usize, "nobody campaigns early");
+        }
         if self.level() == FeatureLevel::FIRST {
             return;
         }

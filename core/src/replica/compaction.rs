@@ -18,7 +18,7 @@ use crate::log::{Compacted, NotNow};
 use crate::mutants::Mutant;
 use crate::partition::compaction::{Goal, due};
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::peer::CopyBody;
+use crate::peer::{CopyBody, CopyMessage};
 use crate::requests::Waiter;
 use crate::rng::mix;
 use crate::time::{Duration, Instant, Timestamp};
@@ -248,6 +248,28 @@ impl Horizon {
 }
 
 impl Replicas {
+    /// A replica was looked at: it waits for its turn if it is behind, and as leader knows how far all are, or asks.
+    pub(crate) fn check_horizon(&self, replica: &Replica, now: Instant, sent: &[&CopyMessage], here: NodeId) {
+        let (raft, Horizon { said, since, .. }) = (&replica.raft, &replica.horizon);
+        assert!(!replica.is_behind_goal() || self.compactions.waiting.contains(&raft.id()), "who is behind waits");
+        if !replica.config.compacts && replica.machine.groups().is_none() {
+            assert!(since.is_empty(), "tombstones stay where nothing is compacted");
+        } else if raft.serving() && replica.transfer.is_idle() {
+            let own = replica.machine.log.marked_compacted().to;
+            let mut all = own;
+            for (node, member) in raft.conf().nodes.iter().filter(|(_, member)| *member != raft.replica()) {
+                let to = said.get(member).copied().unwrap_or(Offset(0));
+                let asked =
+                    sent.iter().any(|it| (it.group, it.to, &it.body) == (raft.id(), *member, &CopyBody::HowCompacted));
+                assert_eq!(asked, to < own && *node != here, "members are asked until they are as far");
+                all = all.min(to);
+            }
+            assert_eq!(since.back().map(|(to, _)| *to), Some(all), "it is known since when all are so far");
+            let stay = Duration::from_millis(replica.config.delete_retention_ms.unsigned_abs());
+            assert!(since.iter().skip(1).all(|(_, at)| now.since(*at) < stay), "of what is due the furthest counts");
+        }
+    }
+
     pub(super) fn check_compactions(&self) {
         let Compactions { current, last, next_job, .. } = self.compactions;
         assert!(current.is_none_or(|(group, _)| group == last), "logs take turns");

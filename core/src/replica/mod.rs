@@ -36,7 +36,7 @@ use crate::partition::state_machine::{Machine, Unknown};
 use crate::raft::{Committed, Conf, Group, Output, Recovered, Setup, is_change};
 use crate::time::{Instant, Now, Timestamp};
 
-pub(crate) use check::BeforeTick;
+pub(crate) use check::{BeforeRequest, BeforeTick};
 pub(crate) use compaction::LogJob;
 pub(crate) use set::{Message, Part, Replicas};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};

@@ -24,8 +24,7 @@ use crate::id::{GroupId, Index, NodeId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::mutants::Mutant;
-use crate::peer::CopyMessage;
-use crate::peer::{CopyBody, MessageKind, RaftMessage};
+use crate::peer::{CopyBody, CopyMessage, MessageKind, RaftMessage};
 use crate::raft::{Committed, Offered, Token};
 use crate::time::{Duration, Instant};
 

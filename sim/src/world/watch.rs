@@ -14,7 +14,7 @@ const KIND_BITS: u32 = 12;
 /// How often each kind of step was seen.
 #[derive(Debug)]
 pub(super) struct Watch {
-    seen: Vec<u32>,
+    seen: Vec<u64>,
 }
 
 impl Default for Watch {
@@ -28,34 +28,36 @@ impl Watch {
     pub(super) fn step(&mut self, broker: &mut Broker, now: Now, input: Input, out: &mut Effects) {
         let cause = of_input(&input);
         let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
-        let before = if nth.isqrt().pow(2) == nth { broker.check_before(now, &input) } else { None };
+        // Of n steps of a kind, three times the root of n.
+        let before = if (9 * nth).isqrt() > (9 * (nth - 1)).isqrt() { broker.check_before(now, &input) } else { None };
         broker.step(now, input, out);
         if let Some(before) = &before {
             broker.check_after(before, out);
         }
-        // This costs more: each time a kind has become four times as many.
+        // This costs more: each time a kind has become twice as many.
         let nth = self.count(cause | (of_output(out) << 24));
-        if nth.is_power_of_two() && nth.ilog2().is_multiple_of(2) {
+        if nth.is_power_of_two() {
             broker.check_settled();
         }
     }
 
-    fn count(&mut self, kind: u64) -> u32 {
+    fn count(&mut self, kind: u64) -> u64 {
         let seen = &mut self.seen[(kind.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - KIND_BITS)) as usize];
-        *seen = seen.saturating_add(1);
+        *seen += 1;
         *seen
     }
 }
 
 fn of_input(input: &Input) -> u64 {
     match input {
+        Input::Request { request, .. } if !request.batches.is_empty() => 7,
         Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
         Input::Wake => 1,
         Input::Lost { .. } => 2,
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,
         Input::Stop => 6,
-        Input::Peer { envelope, .. } => 7 + of_envelope(envelope),
+        Input::Peer { envelope, .. } => 8 + of_envelope(envelope),
     }
 }
 

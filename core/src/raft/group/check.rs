@@ -54,6 +54,12 @@ impl Group {
         );
         assert_eq!(self.campaigning(), !self.leading() && raft.state != StateRole::Follower, "a campaign is known");
         assert!(!self.campaigning() || self.campaigns > 0, "campaigns are counted");
+        let first = self.setup.members.first().is_some_and(|first| first.1 == self.setup.replica);
+        let new = raft.term == 0 && self.last() == Index(0) && self.campaigns == 0;
+        assert!(
+            !(first && new) || self.campaign_disabled || raft.election_elapsed <= 1,
+            "the first replica begins a group"
+        );
         assert_eq!(self.hands_over(), raft.lead_transferee.is_some(), "a hand-over is known");
         assert!(self.proposals.is_empty() && self.reads.is_empty(), "what was asked is passed on");
         assert_eq!(self.awaits_proposals(), !self.pending.is_empty(), "proposals are awaited until they are applied");

@@ -2,7 +2,7 @@
 
 use super::Transfer;
 use crate::config::Config;
-use crate::id::{FileId, Offset, ReplicaId};
+use crate::id::{FileId, Index, Offset, ReplicaId};
 use crate::journal::Ticket;
 use crate::limits::{COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::Progress;
@@ -10,10 +10,10 @@ use crate::peer::{CopyBody, CopyMessage};
 use crate::replica::Replica;
 
 impl Transfer {
-    /// For how many ticks nothing was heard of each copy: to a member, or to this replica.
-    pub(in crate::replica) fn check_timers(&self) -> Vec<(Option<ReplicaId>, u32)> {
-        let leases = self.leases.iter().map(|(to, lease)| (Some(*to), lease.silent));
-        leases.chain(self.download.iter().map(|download| (None, download.quiet))).collect()
+    /// Each copy, to a member or to this replica: what it covers, and for how many ticks nothing was heard of it.
+    pub(in crate::replica) fn check_timers(&self) -> Vec<(Option<ReplicaId>, Index, u32)> {
+        let leases = self.leases.iter().map(|(to, lease)| (Some(*to), lease.index, lease.silent));
+        leases.chain(self.download.iter().map(|download| (None, download.offered.index, download.quiet))).collect()
     }
 }
 
@@ -42,15 +42,17 @@ impl Replica {
     /// After a tick: each side of a copy speaks again when the other is silent for a while, and gives up what is of no use.
     pub(in crate::replica) fn check_copy_tick(
         &self,
-        before: &[(Option<ReplicaId>, u32)],
+        before: &[(Option<ReplicaId>, Index, u32)],
         said: &[&CopyMessage],
         config: &Config,
     ) {
         let limit = config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
-        for (to, silent) in before {
+        for (to, index, silent) in before {
             let silent = silent.saturating_add(1);
             let again = silent.is_multiple_of(COPY_RETRY_TICKS) && silent < limit;
             if let Some(to) = *to {
+                let over = !self.raft.leading() || silent >= limit || self.raft.matched(to) >= Some(*index);
+                assert!(over || self.transfer.leases.contains_key(&to), "a lease ends for a cause");
                 let offers = said.iter().any(|it| it.to == to && matches!(it.body, CopyBody::Offer(_)));
                 let Some(lease) = self.transfer.leases.get(&to).filter(|it| it.node != config.node) else { continue };
                 // Unless it is a new one.
