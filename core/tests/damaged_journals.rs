@@ -190,6 +190,21 @@ fn a_journal_that_was_truncated_is_missed() {
 }
 
 #[test]
+fn a_file_of_which_only_the_header_is_left_is_no_torn_write() {
+    for zeroed in [false, true] {
+        let mut house = laden(&["t"]);
+        damage(&mut house, |disk| {
+            let newest = newest(disk);
+            let bytes = disk.files.get_mut(&newest).expect("it is there");
+            if zeroed { bytes[512..].fill(0) } else { bytes.truncate(512) }
+        });
+        house.ready();
+        assert_eq!(met(&house, TWO, coverage::SUSPENDED), 1);
+        counts(&mut house, &["t"]);
+    }
+}
+
+#[test]
 fn a_journal_that_was_never_opened_is_not_missed() {
     let mut house = House::new(3);
     house.ready();

@@ -59,8 +59,8 @@ struct Build {
     /// The workspace.
     #[arg(long, default_value = ".")]
     from: PathBuf,
-    /// The budget of each mutation: so many seeds from 1 on. Fifty take about a minute of one core.
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    /// The budget of each mutation: so many seeds from 1 on. Forty take about a minute of one core.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     seeds: u64,
     /// How many run at the same time.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]

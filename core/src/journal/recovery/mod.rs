@@ -404,7 +404,9 @@ impl Recovery {
         }
         let found = block::scan(&bytes, 0, self.salt, Some(header.sequence));
         self.evidence.add_all(&found);
-        if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() {
+        // A torn write does not make a file shorter.
+        let cut_off = self.files[&file] < header.len;
+        if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() || cut_off {
             // Its base was synced, and is damaged: what all groups were is lost.
             self.lost_heads.push(header.sequence);
         }

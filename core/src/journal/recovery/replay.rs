@@ -33,14 +33,13 @@ impl Recovery {
             }
             live
         });
+        // A file that was durable once is not torn, whatever is left of it.
+        if !self.lost_heads.contains(&self.expected) {
+            self.lost_heads.push(self.expected);
+        }
+        self.evidence.sequence = self.evidence.sequence.max(self.expected);
         for sequence in std::mem::take(&mut self.lost_heads).into_iter().filter(|sequence| *sequence > newest) {
             self.table.suspend_all();
-            self.damages.push(Damage { sequence, at: 0, first_block: 0, last_block: 0, groups: None });
-        }
-        if self.evidence.sequence < self.expected {
-            self.evidence.sequence = self.expected;
-            self.table.suspend_all();
-            let sequence = self.expected;
             self.damages.push(Damage { sequence, at: 0, first_block: 0, last_block: 0, groups: None });
         }
     }
