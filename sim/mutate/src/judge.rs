@@ -23,11 +23,8 @@ const LIMITED: &str = r#"ulimit -c 0; ulimit -v 4194304; ulimit -S -t "$0"; "$@"
 /// How the shell says that the time was up: 128 + SIGXCPU.
 const LATE: i32 = 152;
 
-/// Where the judges are kept, in the directory of the copy.
-const KEPT: &str = "judges.json";
-
-/// In so many seeds hardly anything may happen: more count as noticed.
-const IDLE_MAX: usize = 2;
+/// Where the judges are kept, in the directory of the copy: they go with the sources when those are made anew.
+const KEPT: &str = "core/judges.json";
 
 /// The programs of the copy, and what they do without a mutation. Kept in a file beside them.
 #[derive(Serialize, Deserialize)]
@@ -145,6 +142,15 @@ impl Judges {
         files::read(&file).and_then(parse).map_err(|error| format!("{error}; `build` makes the judges"))
     }
 
+    /// What tells these judges from those of other sources: a hash of their programs.
+    pub(crate) fn checksum(&self) -> Result<u64, String> {
+        let programs: BTreeSet<_> = self.tests.iter().chain(&self.seeds).map(|it| &it.run.program).collect();
+        programs.into_iter().try_fold(0, |hash, program| {
+            let bytes = std::fs::read(program).map_err(|error| format!("{}: {error}", program.display()))?;
+            Ok(twox_hash::XxHash64::oneshot(hash, &bytes))
+        })
+    }
+
     /// How many tests, and how many seeds, meet a mutation.
     pub(crate) fn meeting(&self, mutation: u32) -> [usize; 2] {
         [&self.tests, &self.seeds].map(|runs| runs.iter().filter(|run| run.met.contains(&mutation)).count())
@@ -171,20 +177,17 @@ impl Judges {
         tries: usize,
         more: &[String],
     ) -> Result<(), String> {
-        let mut idle = 0;
         for seed in self.seeds.iter().filter(|seed| seed.met.contains(&mutation)).take(tries).skip(judged.tries) {
             if judged.simulator.caught() {
                 break;
             }
             let output = seed.with(mutation, more)?;
             let report = report(&output);
-            idle += usize::from(report["verdict"] != "pass");
             let caught = |by: &str| Verdict::Caught(format!("{by} at {}", seed.run.name));
             let verdict = match report["failures"][0]["oracle"].as_str() {
                 Some(oracle) => caught(oracle),
                 None if output.status.code() == Some(LATE) => caught("hangs"),
                 None if report.is_null() => caught("aborts"),
-                None if idle > IDLE_MAX => caught("vacuous"),
                 None if report["trace_hash"] == seed.trace => Verdict::Same,
                 None => Verdict::Passed,
             };

@@ -163,8 +163,10 @@ fn sample(args: &Judge) -> Result<(), String> {
     drawn.sort_by_cached_key(|mutation| rank(&args.draw, &mutation.name));
     let drawn: Vec<_> = drawn.into_iter().take(args.sample).skip(args.shard.0).step_by(args.shard.1).collect();
     let known = if args.table.exists() { table::load(&args.table)? } else { Table::new() };
-    if known.keys().any(|name| drawn.iter().all(|mutation| mutation.name != *name)) {
-        return Err(format!("{} is of another sample, or of other sources: name a new table", args.table.display()));
+    let (Judge { draw, sample, shard: (nth, of), .. }, build) = (args, judges.checksum()?);
+    let head = format!("# --draw {draw} --sample {sample} --shard {nth}/{of}, by the build {build:016x}\n");
+    if args.table.exists() && !files::read(&args.table)?.starts_with(&head) {
+        return Err(format!("{} is of another sample, or of another build: name a new table", args.table.display()));
     }
     let table = Mutex::new(known.clone());
     let judge = |mutation: &&Mutation| {
@@ -176,7 +178,7 @@ fn sample(args: &Judge) -> Result<(), String> {
         }
         let mut table = table.lock().map_err(|_| "another job ended badly")?;
         table.insert(mutation.name.clone(), judged.clone());
-        files::write(&args.table, &table::print(&table))?;
+        files::write(&args.table, &(head.clone() + &table::print(&table)))?;
         say_judged(mutation, &judged)
     };
     jobs::map(&drawn, args.jobs, judge).map(drop)
@@ -208,5 +210,8 @@ fn tell(args: &Score) -> Result<(), String> {
     for path in &args.tables {
         all.extend(table::load(path)?);
     }
-    say(&score::score(&all, &table::equivalent(&args.from)?))
+    if all.is_empty() {
+        return Err("nothing was judged in these tables; `judge` fills one".to_owned());
+    }
+    say(&format!("{} mutations\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
 }

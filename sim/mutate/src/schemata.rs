@@ -96,15 +96,16 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, String> {
 
 fn copy_workspace(from: &Path, dir: &Path) -> Result<(), String> {
     let mark = dir.join("mutated");
-    if dir.join("core").exists() && !mark.exists() {
+    if !mark.exists() && fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} holds something else than a mutated copy: name another directory", dir.display()));
     }
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     write(&mark, "Made by tidelog-mutate, and made anew by it.\n")?;
-    if dir.join("core").exists() {
-        fs::remove_dir_all(dir.join("core")).map_err(|error| format!("{}: {error}", dir.display()))?;
-    }
-    for package in PACKAGES {
+    // A test of the core reads the documents.
+    for package in PACKAGES.into_iter().chain(["docs"]) {
+        if dir.join(package).exists() {
+            fs::remove_dir_all(dir.join(package)).map_err(|error| format!("{}: {error}", dir.display()))?;
+        }
         for file in files(&from.join(package))? {
             let below = file.strip_prefix(from).map_err(|error| error.to_string())?;
             let to = dir.join(below);

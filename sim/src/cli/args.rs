@@ -251,7 +251,7 @@ pub(crate) struct Scoreboard {
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
     pub(crate) committed: bool,
     /// For each oracle or fault of this table (sim/ablation.tsv): its bug is caught with it, and escapes `--budget` seeds without.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["starts", "write", "committed", "list", "json", "shrink"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["names", "starts", "write", "committed", "list", "json", "shrink"])]
     pub(crate) ablate: Option<PathBuf>,
     /// Run nothing: what there is, and where it is written down to be caught.
     #[arg(long, conflicts_with_all = ["committed", "write"])]

@@ -119,7 +119,7 @@ pub(crate) fn scoreboard(args: &Scoreboard) -> Result<u8, String> {
         return make_small(&bugs, dir);
     }
     if let Some(file) = &args.ablate {
-        return super::ablate::ablate(file, args.budget, &|name| Some(table.get(name)?.seed).filter(|_| asked(name)));
+        return super::ablate::ablate(file, args.budget, &|name| Some(table.get(name)?.seed));
     }
     if args.list {
         match args.json {

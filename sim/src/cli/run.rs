@@ -101,15 +101,11 @@ fn print(summary: &Summary, args: &Run, interrupted: bool) {
 /// Writes the scenario and plan of a seed to a file; made small, if it is to be run with a planted bug, or with none, for that.
 fn save(file: &Path, seed: u64, small: Option<&Plant>) -> Result<(), String> {
     let run = Case::draw(seed);
-    let small = small.map(|plant| shrink::small(&run, plant, None)).transpose()?.flatten();
-    if let Some(small) = &small {
-        eprintln!("{}", small.said);
-    }
-    let text = match &small {
-        Some(small) => shrink::text(&small.case, Some(&small.proof)),
-        None => shrink::text(&run, None),
-    };
-    super::out::write(file, &text)
+    // Whatever becomes of making it small.
+    super::out::write(file, &shrink::text(&run, None))?;
+    let Some(small) = small.map(|plant| shrink::small(&run, plant, None)).transpose()?.flatten() else { return Ok(()) };
+    eprintln!("{}", small.said);
+    super::out::write(file, &shrink::text(&small.case, Some(&small.proof)))
 }
 
 /// One line that is written over and over, on a terminal only.

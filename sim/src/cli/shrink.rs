@@ -24,7 +24,8 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
     let whole = Case { scenario, plan };
     if let Some(file) = args.output.as_ref().filter(|file| !file.exists()) {
         // A file that can not be written is known before anything is run for it.
-        write(file, &text(&whole, None))?;
+        write(file, "")?;
+        std::fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
     }
     let Some(small) = small(&whole, &plant, args.limit)? else {
         return Err(format!("{} does not fail: there is nothing to make small", args.what));
@@ -69,7 +70,7 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
     let attempt =
         |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
     let whole = Failing { case: whole.clone(), attempt: attempt(true, world) };
-    let (before, mut runs) = (size(&whole), 1);
+    let (before, mut runs, mut undecided) = (size(&whole), 1, 0);
     let (small, minimal) = shrink::shrink(whole, &mut |case, steps| {
         if limit.is_some_and(|limit| processor_time() - started >= limit) {
             return None;
@@ -79,7 +80,9 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
         // What fails without the planted bug, too, says nothing of it: no cluster survives everything that can be written down.
         let by_itself = || plant.mutant.is_some() && report::failed(&run(case, Mutants::default(), None).0);
         let same = Fingerprint::of(&outcome).as_ref() == Some(&fingerprint) && !world.was_cut_short();
-        Some(attempt(same && !by_itself(), world))
+        let fails = same && !by_itself();
+        undecided = if fails { 0 } else { undecided + u32::from(same || world.was_cut_short()) };
+        Some(attempt(fails, world))
     });
     let (outcome, world) = run(&small.case, mutants, None);
     if Fingerprint::of(&outcome).as_ref() != Some(&fingerprint) {
@@ -87,6 +90,11 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
     }
     let entries = small.entries();
     let least = match minimal {
+        true if undecided > 0 => {
+            format!(
+                "1-minimal, but for {undecided} smaller runs that did not end, or fail without the planted bug, too"
+            )
+        }
         true => format!("1-minimal: it was run without each of its {entries} entries, and did not fail so"),
         false => "time was up, and more may be left out".to_owned(),
     };
