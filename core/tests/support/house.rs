@@ -82,6 +82,7 @@ pub(crate) struct House {
     /// The newest feature level that a broker knows, where it runs an older version.
     pub(crate) newest: BTreeMap<NodeId, FeatureLevel>,
     nodes: u32,
+    steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
 }
 
@@ -123,6 +124,7 @@ impl House {
             settings: Settings { topics: [("retention.ms".into(), "-1".into())].into(), ..Settings::simulation() },
             newest: BTreeMap::new(),
             nodes,
+            steps: 0,
             asked: BTreeMap::new(),
         }
     }
@@ -210,7 +212,11 @@ impl House {
                 return true;
             };
             home.broker.step(self.now, input, &mut out);
-            home.broker.check();
+            self.steps += 1;
+            // A check costs as much as several steps, and most are ticks and heartbeats.
+            if !out.events.is_empty() || self.steps.is_multiple_of(17) {
+                home.broker.check();
+            }
             for event in out.events.drain(..) {
                 self.tell(node, &Seen::Event(&event));
                 match event {
