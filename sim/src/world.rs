@@ -270,8 +270,7 @@ impl World {
         for (fault, timed) in world.plan.faults.iter().enumerate() {
             world.queue.push(timed.at, SimEvent::Strike { fault });
         }
-        let heal = world.scenario.chaos;
-        world.queue.push(heal, SimEvent::Heal);
+        world.queue.push(world.scenario.chaos, SimEvent::Heal);
         world.queue.push(world.born_by(), SimEvent::Birth);
         world
     }
