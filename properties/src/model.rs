@@ -39,6 +39,12 @@ const CHANGES_FROM: i16 = 4;
 /// No answer takes longer, in milliseconds: one that does was forgotten until its deadline.
 const ANSWER_MS_MAX: u64 = 8_000;
 
+/// Whether a topic may have this name.
+fn is_legal(name: &str) -> bool {
+    let allowed = name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
+    allowed && name.len() < 250 && !["", ".", ".."].contains(&name)
+}
+
 /// Where a partition is.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {

@@ -5,8 +5,8 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::level::FEATURE;
 
-use super::topics::{is_internal, is_legal};
-use super::{ANY_NUMBER, ANY_TEXT, Cluster, PORT, Turn, code, distinct, host, operations, refuse, words};
+use super::topics::is_internal;
+use super::{ANY_NUMBER, ANY_TEXT, Cluster, PORT, Turn, code, distinct, host, is_legal, operations, refuse, words};
 
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
-use super::topics::is_legal;
-use super::{ANY_TEXT, CHANGES_FROM, Model, PORT, Turn, code, host, refuse, several, words};
+use super::{ANY_TEXT, CHANGES_FROM, Model, PORT, Turn, code, host, is_legal, refuse, several, words};
 use Values::{Boolean, Fraction, Int, List, Long, Word};
 
 /// What a topic has set.

@@ -7,7 +7,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
 use super::configs::{self, Set};
-use super::{CHANGES_FROM, Log, Model, OFFSETS_TOPIC, Topic, Turn, code, distinct, refuse, several, words};
+use super::{CHANGES_FROM, Log, Model, OFFSETS_TOPIC, Topic, Turn, code, distinct, is_legal, refuse, several, words};
 
 /// The most partitions of a topic, and that one request makes.
 const PARTITIONS_MAX: i64 = 10_000;
@@ -18,11 +18,6 @@ struct Shape {
     factor: usize,
     /// Their brokers, if the client chose them.
     assigned: Vec<Vec<i32>>,
-}
-
-pub(super) fn is_legal(name: &str) -> bool {
-    let allowed = name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
-    allowed && name.len() < 250 && !["", ".", ".."].contains(&name)
 }
 
 pub(super) fn is_internal(name: &str) -> bool {
