@@ -102,7 +102,7 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
     let said = format!("after {runs} runs: {before} -> {after}\n{least}\n{sentence} [{oracle}]");
     let proof =
         Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
-    Ok(Some(Small { case: small.case, entries, minimal, proof, said }))
+    Ok(Some(Small { case: small.case, entries, minimal: minimal && undecided == 0, proof, said }))
 }
 
 fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String {

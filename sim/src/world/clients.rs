@@ -9,7 +9,7 @@ use tidelog_core::rng::Rng;
 
 use super::brokers::joined;
 use super::concern::Work;
-use super::{SimEvent, World};
+use super::{Phase, SimEvent, World};
 use crate::clock::{Alarm, Clock};
 use crate::net::CLIENTS;
 use crate::program::{Program, WorkloadContext};
@@ -43,9 +43,15 @@ impl World {
         }
         if ring {
             let who = &mut self.clients[client as usize];
-            who.turns += 1;
+            // What a client began it finishes unasked: a list of turns that ends with a failure has none for that.
+            let finishes = match self.phase {
+                Phase::Chaos => false,
+                Phase::Settling { quiet_from, .. } => self.now >= quiet_from,
+                Phase::Ending | Phase::Reading { .. } | Phase::Closing { .. } | Phase::Done => true,
+            };
+            who.turns += u64::from(!finishes);
             let turn = Turn { client, nth: who.turns };
-            let acts = self.turns.is_empty() || self.turns.contains(&turn);
+            let acts = finishes || self.turns.is_empty() || self.turns.contains(&turn);
             self.show_cluster(client);
             self.think(client, |program, desk| match program.pause().filter(|_| !acts) {
                 Some(pause) => desk.wake = Some(desk.now + pause),
