@@ -292,15 +292,12 @@ impl Producers {
     /// What is wrong with an answer, if anything is.
     fn wrong(&self, node: NodeId, batch: Offer, moment: u64, code: i16, base: i64) -> Option<String> {
         let Offer { group, sequence, count } = batch;
-        let what = named(sequence, count);
         match ErrorCode::from_code(code)? {
             ErrorCode::None => {
                 let partition = self.partitions.get(&group)?;
                 let put = partition.put.get(&base);
                 let there = put.is_some_and(|put| (put.sequence, put.count) == (sequence, count));
-                let stands = put.map_or("nothing".to_owned(), |put| named(put.sequence, put.count));
-                let (topic, number) = partition.place;
-                (!there).then(|| {
+                (!there).then(|| { let stands = put.map_or("nothing".to_owned(), |put| named(put.sequence, put.count)); let (what, (topic, number)) = (named(sequence, count), partition.place);
                     format!(
                         "Broker {node} said that {what} stands in {topic}/{number} at offset {base}, where {stands} begins."
                     )
@@ -312,6 +309,7 @@ impl Producers {
             | ErrorCode::UnknownProducerId) => {
                 let decided = self.refused.get(&(batch, code)).is_some_and(|at| *at > moment);
                 (!decided && !self.strange.contains(&group)).then(|| {
+                    let what = named(sequence, count);
                     format!(
                         "Broker {node} told the producer of {what} {}, which Group {group} did not decide.",
                         error.name()

@@ -11,6 +11,8 @@ const SLOT_BITS: u32 = 26;
 pub(crate) struct Queue<T> {
     /// Moment, sequence and slot in one number: the things themselves are large, and do not move.
     keys: BinaryHeap<Reverse<u128>>,
+    /// A key that comes before all of those. Most things are planned for at once, and so never go through the heap.
+    first: Option<u128>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
     sequence: u64,
@@ -18,7 +20,7 @@ pub(crate) struct Queue<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
-        Self { keys: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), sequence: 0 }
+        Self { keys: BinaryHeap::new(), first: None, slots: Vec::new(), free: Vec::new(), sequence: 0 }
     }
 
     /// Plans `what` for the moment `at`.
@@ -31,12 +33,17 @@ impl<T> Queue<T> {
         });
         self.slots[slot] = Some(what);
         self.sequence += 1 << SLOT_BITS;
-        self.keys.push(Reverse(u128::from(at) << 64 | u128::from(self.sequence | slot as u64)));
+        let key = u128::from(at) << 64 | u128::from(self.sequence | slot as u64);
+        let first = self.first.or_else(|| self.keys.peek().map(|key| key.0));
+        let later = if first.is_none_or(|first| key < first) { self.first.replace(key) } else { Some(key) };
+        if let Some(later) = later {
+            self.keys.push(Reverse(later));
+        }
     }
 
     /// The next thing and its moment.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
-        let Reverse(key) = self.keys.pop()?;
+        let key = self.first.take().or_else(|| Some(self.keys.pop()?.0))?;
         let slot = key as usize % (1 << SLOT_BITS);
         self.free.push(slot);
         Some(((key >> 64) as u64, self.slots[slot].take().expect("a key has its slot")))

@@ -386,10 +386,12 @@ impl Consumer {
         let idle = self.assigned.iter().filter(|(_, reading)| {
             reading.ahead.is_empty() && !reading.in_flight && reading.error.is_none() && now >= reading.retry_at
         });
-        let (first, then): (Vec<_>, Vec<_>) = idle
+        let mut wanted: Vec<_> = idle
             .map(|(place, reading)| Wanted { place: place.clone(), life: reading.life, offset: reading.fetched })
-            .partition(|wanted| self.served.as_ref().is_some_and(|served| wanted.place > *served));
-        first.into_iter().chain(then).collect()
+            .collect();
+        let served = wanted.partition_point(|wanted| Some(&wanted.place) <= self.served.as_ref());
+        wanted.rotate_left(served);
+        wanted
     }
 
     /// How long the waiting poll still waits.

@@ -226,8 +226,13 @@ impl Cluster {
     /// The other brokers of the cluster.
     pub(crate) fn others(&self, node: NodeId, image: Option<&Image>) -> Vec<NodeId> {
         let admitted = image.into_iter().flat_map(|image| image.controllers().keys().copied());
-        let members: BTreeSet<NodeId> = self.charter().voters().chain(admitted).collect();
-        members.into_iter().filter(|other| *other != node).collect()
+        let mut others: Vec<NodeId> = admitted.filter(|other| *other != node).collect();
+        for voter in self.charter().voters().filter(|voter| *voter != node) {
+            if let Err(at) = others.binary_search(&voter) {
+                others.insert(at, voter);
+            }
+        }
+        others
     }
 
     /// Lists the quiescent groups that this broker leads: a heartbeat to all their followers.

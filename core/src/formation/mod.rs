@@ -558,9 +558,9 @@ impl Formation {
     /// The applicants that asked since this was called last: if one is admitted, it is to be told. With each, the disk it asks
     /// for, and the life in which a member asks for another replica id.
     pub fn asked(&mut self) -> Vec<(NodeId, DirectoryId, u64)> {
-        let asked = std::mem::take(&mut self.asked);
+        let asked = std::iter::from_fn(|| self.asked.pop_first());
         let applicant = |node| self.applicants.get(&node).map(|one| (node, one.directory, one.renews));
-        asked.into_iter().filter_map(applicant).collect()
+        asked.filter_map(applicant).collect()
     }
 
     /// This member cannot be the replica of the controller that it was: it asks for another id. `boot` counts its lives.

@@ -6,7 +6,7 @@
 //! recycled file's old content nor another directory's file ever validates. Does not know which block or file it is in
 //! beyond what its stamp says, nor whether it may be trusted: recovery judges.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 
 use super::base::{Base, BaseGroup, get_hard, get_mark, put_hard, put_mark};
 use super::cursor::{Cursor, length};
@@ -203,11 +203,12 @@ impl Draft {
     /// Writes the frame to the end of `gather`, which stands at an aligned place.
     pub(super) fn put(&self, gather: &mut Gather, salt: Salt, stamp: Stamp) {
         let end = gather.len() + self.bytes();
-        let mut covered = Vec::with_capacity(FRAME_HEADER_BYTES as usize - 8);
-        covered.extend_from_slice(&length(self.payload_bytes()).to_le_bytes());
-        covered.extend_from_slice(&[self.kind, self.flags, 0, 0]);
+        let mut covered = [0; FRAME_HEADER_BYTES as usize - 8];
+        let mut rest = &mut covered[..];
+        rest.put_u32_le(length(self.payload_bytes()));
+        rest.put_slice(&[self.kind, self.flags, 0, 0]);
         for number in [stamp.sequence, stamp.boot, stamp.block, self.group.0, self.append] {
-            covered.extend_from_slice(&number.to_le_bytes());
+            rest.put_u64_le(number);
         }
         let crc = crc32c::crc32c_append(crc32c::crc32c_append(salt.0, &covered), &self.meta);
         let crc = self.payload.iter().fold(crc, |crc, bytes| crc32c::crc32c_append(crc, bytes));

@@ -110,7 +110,7 @@ impl Table {
     }
 
     /// The files that hold live entries, ascending.
-    pub(super) fn sequences(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn sequences(&self) -> impl ExactSizeIterator<Item = u64> {
         self.live.by_file.keys().copied()
     }
 

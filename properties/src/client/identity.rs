@@ -43,7 +43,7 @@ fn seen(view: &View<'_>, partition: &Partition<'_>, verdict: &mut Verdict, looks
                 wrong(format!("Value {value} was read at offset {offset} of {name}, and nobody sent it."), None);
                 continue;
             };
-            let elsewhere = name_of(&sent.send.topic) != name_of(partition.topic);
+            let elsewhere = sent.send.topic != partition.topic && name_of(&sent.send.topic) != name_of(partition.topic);
             if elsewhere || sent.send.partition != partition.partition {
                 wrong(format!("Value {value} was read from {name}, and was sent to another partition."), Some(sent.id));
             } else if sent.send.digest != seen.digest {

@@ -29,7 +29,7 @@ impl Watch {
         let cause = of_input(&input);
         let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
         // Of n steps of a kind, three times the root of n.
-        let before = if (9 * nth).isqrt() > (9 * (nth - 1)).isqrt() { broker.check_before(now, &input) } else { None };
+        let before = if 9 * nth - (9 * nth).isqrt().pow(2) < 9 { broker.check_before(now, &input) } else { None };
         broker.step(now, input, out);
         if let Some(before) = &before {
             broker.check_after(before, out);

@@ -270,7 +270,7 @@ impl Writer {
     }
 
     pub(super) fn needed(&self) -> usize {
-        self.table.sequences().filter(|sequence| Some(*sequence) != self.current).count() + 1
+        self.table.sequences().len() + usize::from(self.current.is_none_or(|current| !self.table.needs(current)))
     }
 
     /// How many bytes were refused last.

@@ -78,7 +78,7 @@ impl Writer {
 
     /// Appends bytes as they are, by copying them.
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
-        self.open.put_slice(bytes);
+        self.open.extend_from_slice(bytes);
     }
 
     /// Appends a length or count; `None` is null. Strings of versions that are not flexible have lengths of their own.

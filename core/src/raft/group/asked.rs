@@ -78,8 +78,8 @@ impl Group {
 
     pub(super) fn release_reads(&mut self, output: &mut Output) {
         let applied = self.applied;
-        let (readable, waiting) = std::mem::take(&mut self.confirmed).into_iter().partition(|(at, _)| *at <= applied);
-        self.confirmed = waiting;
-        output.readable.extend(Vec::into_iter(readable).flat_map(|(_, tokens)| tokens));
+        for (_, tokens) in self.confirmed.extract_if(.., |(at, _)| *at <= applied) {
+            output.readable.extend(tokens);
+        }
     }
 }
