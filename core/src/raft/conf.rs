@@ -11,6 +11,7 @@ use raft::eraftpb::ConfState;
 
 use crate::effect::Effects;
 use crate::event::Event;
+use crate::halt::whole;
 use crate::id::{GroupId, Index, NodeId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
@@ -113,7 +114,7 @@ impl Conf {
     /// # Errors
     /// Says what is wrong with it.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        let wire = Wire::decode(bytes).map_err(|_| "the configuration can not be decoded")?;
+        let wire: Wire = whole(bytes).map_err(|_| "the configuration can not be decoded")?;
         if wire.version != VERSION {
             return Err("the configuration has an unknown version");
         }
