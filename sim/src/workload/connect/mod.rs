@@ -2,6 +2,7 @@
 //! a topic, and a sink from there to another file, or to a server. The worker, its tasks and its connectors are those of the real program; messages between them are late, the disk is full now and then,
 //! and all end at any moment: killed, or with what was not durable.
 
+mod disk;
 mod server;
 mod upstream;
 
@@ -9,17 +10,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Web, Worked, Written};
+use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Web};
 use tidelog_core::connect::{
     ConnectorConfig, FromTask, Providers, RestRequest, Settings, State, TargetState, Task, TaskEffect, TaskId,
     TaskInput, ToTask, Values, Worker as Machine, WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
-use tidelog_spi::contract::{Class, ToConnector};
+use tidelog_spi::contract::ToConnector;
 
 use crate::program::{Program, WorkloadContext, another_life};
 use crate::scenario::ConnectSpec;
+use disk::Disk;
 use server::Server;
 use upstream::{Lines, System};
 
@@ -36,69 +38,6 @@ const SAVE: u64 = 40_000;
 const LAST_WORDS: u64 = 4_000_000;
 /// Tasks that do so much in a second wait for something that time does not bring.
 const BUSY: u64 = 50_000;
-
-/// A file, and what of it a power loss leaves.
-#[derive(Debug, Default)]
-struct Disk {
-    bytes: Vec<u8>,
-    durable: usize,
-    /// Where the last write began, until its writer goes on: the process may end in it.
-    writing: Option<usize>,
-    /// The next write finds too little room.
-    full: bool,
-}
-
-impl Disk {
-    /// The process ends.
-    fn end(&mut self, power: bool, rng: &mut Rng) {
-        let least = if power { self.durable } else { self.writing.unwrap_or(self.bytes.len()) };
-        let left = rng.between(least.min(self.bytes.len()) as u64, self.bytes.len() as u64);
-        self.bytes.truncate(left as usize);
-        // What the next life finds there it finds after the next power loss, or makes it durable first.
-        (self.writing, self.durable) = (None, self.durable.min(self.bytes.len()));
-    }
-}
-
-impl File for Disk {
-    fn open(&mut self) -> Worked<Option<u64>> {
-        Ok(Some(self.bytes.len() as u64))
-    }
-
-    fn open_to_write(&mut self) -> Worked<Written> {
-        Ok(Written { length: self.bytes.len() as u64, own: true })
-    }
-
-    fn read(&mut self, at: u64, room: usize) -> Worked<Bytes> {
-        let rest = self.bytes.get(at as usize..).unwrap_or_default();
-        Ok(Bytes::copy_from_slice(&rest[..rest.len().min(room)]))
-    }
-
-    fn is_replaced(&mut self, length: u64) -> Worked<bool> {
-        Ok((self.bytes.len() as u64) < length)
-    }
-
-    fn cut(&mut self, from: u64, to: u64) -> Worked<()> {
-        if self.bytes.len() as u64 == from {
-            self.bytes.truncate(to as usize);
-            self.durable = self.durable.min(self.bytes.len());
-        }
-        Ok(())
-    }
-
-    fn append(&mut self, bytes: &[u8]) -> Worked<()> {
-        self.writing = Some(self.bytes.len());
-        if std::mem::take(&mut self.full) {
-            return Err((Class::Retriable, "the disk is full".to_owned()));
-        }
-        self.bytes.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn sync(&mut self) -> Worked<()> {
-        self.durable = self.bytes.len();
-        Ok(())
-    }
-}
 
 /// What a connector has to do with.
 struct Around<'a>(&'a mut Disk, &'a mut Server);
@@ -124,6 +63,9 @@ enum Event {
     Saved(Vec<u8>, bool),
 }
 
+/// The moment of an event, and its number.
+type Due = (u64, u64);
+
 /// An attempt of a connector.
 #[derive(Debug)]
 enum Code {
@@ -140,6 +82,8 @@ struct Running {
     attempt: u32,
     connector: Option<Code>,
     told: Vec<ToConnector>,
+    /// When the connector goes on by itself, unless it is told something before.
+    goes_on: Option<Due>,
     /// What it says comes in its order.
     said_at: u64,
     /// When the last attempt failed, if nobody gave an order since.
@@ -164,7 +108,7 @@ pub(super) struct Worker {
     machine: Option<Machine>,
     tasks: Vec<Running>,
     conns: Vec<u64>,
-    due: BTreeMap<(u64, u64), Event>,
+    due: BTreeMap<Due, Event>,
     events: u64,
     /// The last second in which a task had something to do, and how often that was.
     busy: (u64, u64),
@@ -414,6 +358,7 @@ impl Worker {
                     attempt: 0,
                     connector: None,
                     told: Vec::new(),
+                    goes_on: None,
                     said_at: 0,
                     failed: None,
                 }),
@@ -590,11 +535,19 @@ impl Worker {
             self.tasks[nth].said_at = at;
             self.later(at, Event::Task(nth, TaskInput::Connector { attempt, said }));
         }
-        match next {
-            Next::Work => self.later(desk.now + 1, Event::Connector(nth, attempt)),
-            Next::Look(pause) => self.later(desk.now + pause.as_micros(), Event::Connector(nth, attempt)),
-            Next::Listen => {}
+        // A thread waits for one thing at a time.
+        if let Some(before) = self.tasks[nth].goes_on.take() {
+            self.due.remove(&before);
+        }
+        let at = match next {
+            Next::Work => Some(desk.now + 1),
+            Next::Look(pause) => Some(desk.now + pause.as_micros()),
+            Next::Listen => None,
             Next::End => return,
+        };
+        if let Some(at) = at {
+            self.later(at, Event::Connector(nth, attempt));
+            self.tasks[nth].goes_on = Some((at, self.events));
         }
         self.tasks[nth].connector = Some(connector);
         self.look_at_the_end(desk);

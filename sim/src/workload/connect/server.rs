@@ -40,7 +40,7 @@ impl Server {
 
     /// What it has, as the lines of a file.
     pub(super) fn text(&self) -> Vec<u8> {
-        self.lines.values().flat_map(|line| line.iter().copied().chain([b'\n'])).collect()
+        self.lines.values().flat_map(|line| [line.as_slice(), b"\n"]).collect::<Vec<_>>().concat()
     }
 
     fn take(&mut self, request: &Request) -> Response {

@@ -1,0 +1,69 @@
+//! A file on the machine of a connect worker: it may be full, and loses with the power what was not made durable.
+
+use bytes::Bytes;
+use tidelog_core::connect::builtin::{File, Worked, Written};
+use tidelog_core::rng::Rng;
+use tidelog_spi::contract::Class;
+
+/// A file, and what of it a power loss leaves.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    pub(super) bytes: Vec<u8>,
+    pub(super) durable: usize,
+    /// Where the last write began, until its writer goes on: the process may end in it.
+    pub(super) writing: Option<usize>,
+    /// The next write finds too little room.
+    pub(super) full: bool,
+}
+
+impl Disk {
+    /// The process ends.
+    pub(super) fn end(&mut self, power: bool, rng: &mut Rng) {
+        let least = if power { self.durable } else { self.writing.unwrap_or(self.bytes.len()) };
+        let left = rng.between(least.min(self.bytes.len()) as u64, self.bytes.len() as u64);
+        self.bytes.truncate(left as usize);
+        // What the next life finds there it finds after the next power loss, or makes it durable first.
+        (self.writing, self.durable) = (None, self.durable.min(self.bytes.len()));
+    }
+}
+
+impl File for Disk {
+    fn open(&mut self) -> Worked<Option<u64>> {
+        Ok(Some(self.bytes.len() as u64))
+    }
+
+    fn open_to_write(&mut self) -> Worked<Written> {
+        Ok(Written { length: self.bytes.len() as u64, own: true })
+    }
+
+    fn read(&mut self, at: u64, room: usize) -> Worked<Bytes> {
+        let rest = self.bytes.get(at as usize..).unwrap_or_default();
+        Ok(Bytes::copy_from_slice(&rest[..rest.len().min(room)]))
+    }
+
+    fn is_replaced(&mut self, length: u64) -> Worked<bool> {
+        Ok((self.bytes.len() as u64) < length)
+    }
+
+    fn cut(&mut self, from: u64, to: u64) -> Worked<()> {
+        if self.bytes.len() as u64 == from {
+            self.bytes.truncate(to as usize);
+            self.durable = self.durable.min(self.bytes.len());
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Worked<()> {
+        self.writing = Some(self.bytes.len());
+        if std::mem::take(&mut self.full) {
+            return Err((Class::Retriable, "the disk is full".to_owned()));
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Worked<()> {
+        self.durable = self.bytes.len();
+        Ok(())
+    }
+}
