@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use crate::plan::Plan;
 use crate::scenario::Scenario;
 
-/// The kinds of faults: those of plans ([`crate::plan::Fault::kind`]), and two that strike when something happens.
+/// The kinds of faults: those of plans ([`crate::plan::Fault::kind`]), and those that strike when something happens.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
-         rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message";
+         rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
+         bad_piece wrong_list";
 
 /// The oracles, each with its rules.
 const ORACLES: &[(&str, &str)] = &[
@@ -19,8 +20,8 @@ const ORACLES: &[(&str, &str)] = &[
          log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
          unexplained",
     ),
-    ("identity", "charters-overlap identity-reused founded-on-nothing"),
-    ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small offsets-thin"),
+    ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored"),
+    ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small segments-large offsets-thin"),
     (
         "housekeeping",
         "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept",
@@ -35,6 +36,7 @@ const ORACLES: &[(&str, &str)] = &[
     ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
     ("forgeries", "forgery-believed"),
     ("drills", "misrecovered"),
+    ("formats", "misread"),
     ("model", "unlike-model"),
     ("fields", "wrong-field"),
     ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
@@ -106,6 +108,10 @@ impl Without {
         if self.0.contains("kept_message") {
             scenario.held = 0;
         }
+        if self.0.contains("bad_piece") {
+            scenario.bad_pieces = 0;
+        }
+        scenario.wrong_list &= !self.0.contains("wrong_list");
     }
 }
 

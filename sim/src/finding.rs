@@ -37,3 +37,11 @@ impl From<Violation> for Finding {
         Self { property: kind.to_owned(), sentence, evidence, about, around }
     }
 }
+
+impl Finding {
+    /// One about a broker, of which the sentence says all.
+    pub(crate) fn of_broker(property: &str, node: impl std::fmt::Display, sentence: String) -> Self {
+        let about = vec![format!("broker {node}")];
+        Self { property: property.to_owned(), sentence, evidence: Vec::new(), about, around: None }
+    }
+}

@@ -8,7 +8,7 @@ use tidelog_core::broker::{Broker, GroupStatus, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::formation::{Charter, Message};
-use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage};
 use tidelog_core::rng::Rng;
@@ -104,6 +104,7 @@ pub(crate) fn forge(
             victim.of_copies(own, *from)?;
         }
     }
+    victim.of_leaders();
     victim.of_strangers()
 }
 
@@ -189,6 +190,18 @@ impl Victim<'_> {
         Ok(())
     }
 
+    /// Leaders of groups that never were, the last in a term that is no leader epoch: the broker's own checks say what it may remember.
+    fn of_leaders(&mut self) {
+        let leading =
+            [(1, 1), (2, i32::MAX as u64), (3, 1 << 31)].map(|(nth, term)| (GroupId(NOBODY.0 + nth), Term(term)));
+        let envelope = Envelope { leading: leading.into(), ..self.blank.clone() };
+        let (input, mut out) = (Input::Peer { from: self.blank.from, envelope }, Effects::default());
+        let before = self.broker.check_before(self.now, &input);
+        self.broker.step(self.now, input, &mut out);
+        before.iter().for_each(|before| self.broker.check_after(before, &out));
+        self.catch_up(None);
+    }
+
     /// Brokers that are no members: they learn which cluster this is, and the operator hears once of each.
     fn of_strangers(&mut self) -> Result<(), String> {
         let (blank, nothing) = (Envelope { from: STRANGER, ..self.blank.clone() }, Reaction::default());
@@ -196,6 +209,12 @@ impl Victim<'_> {
         let join = |cluster| says(Message::Join { directory: DISK, cluster, host: "h".to_owned(), port: 1, renews: 0 });
         let hello = Message::Hello { directory: DISK, voters: vec![STRANGER], pledge: None, nonce: 1, echo: 0 };
         self.expect("a wish to join another cluster", join(ELSEWHERE), Reaction { charters: 1, ..nothing })?;
+        for (what, flaw) in &MISADDRESSED[1..] {
+            let mut forged = Envelope { from: self.blank.from, ..says(hello.clone()) };
+            flaw(&mut forged);
+            let reaction = Reaction { notes: 0, ..self.hear(self.blank.from, forged).0 };
+            compare(&format!("a hello and {what}"), reaction, Reaction { strays: 1, ..nothing })?;
+        }
         let charter = self.expect("a stranger's hello", says(hello), Reaction { charters: 1, ..nothing })?;
         let charter = charter.expect("one was counted");
         let formed =

@@ -15,6 +15,8 @@ mod drill;
 pub mod failure;
 mod finding;
 mod forger;
+mod formats;
+mod garbler;
 mod host;
 mod lives;
 mod net;

@@ -176,14 +176,8 @@ impl Oracle {
 
     /// A broker tells the replicas of a partition in another order than it should.
     pub(crate) fn misplaced(&mut self, node: NodeId, what: &str) {
-        let finding = Finding {
-            property: "wrong-field".to_owned(),
-            sentence: format!("Broker {node} answered wrongly: {what}."),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        let sentence = format!("Broker {node} answered wrongly: {what}.");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("wrong-field", node, sentence)));
     }
 
     /// The process of a broker starts: it is ready when it has what is committed now.
@@ -384,28 +378,15 @@ impl Oracle {
 
     /// A broker refuses to run although nothing broke its disk.
     pub(crate) fn refused(&mut self, node: u32, why: &str) {
-        let finding = Finding {
-            property: "restart".to_owned(),
-            sentence: format!("broker {node} gave up although nothing but crashes happened to it: {why}"),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        let sentence = format!("broker {node} gave up although nothing but crashes happened to it: {why}");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("restart", node, sentence)));
     }
 
     /// A broker writes to its journal long after any client asked it to.
     pub(crate) fn restless(&mut self, node: u32) {
-        let finding = Finding {
-            property: "journal-restless".to_owned(),
-            sentence: format!(
-                "broker {node} writes the same to its journal again and again, although nobody asks for anything"
-            ),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Liveness, finding));
+        let sentence =
+            format!("broker {node} writes the same to its journal again and again, although nobody asks for anything");
+        self.findings.push((Verdict::Liveness, Finding::of_broker("journal-restless", node, sentence)));
     }
 
     /// A partition has many segments that are far from full.
@@ -420,33 +401,33 @@ impl Oracle {
         self.findings.push((Verdict::Invariant, finding));
     }
 
+    /// A segment was full long before its last batch came.
+    pub(crate) fn large_segment(&mut self, node: u32, file: FileId, bytes: u64, limit: u64) {
+        let sentence =
+            format!("broker {node} holds {bytes} bytes before the last batch of {file}, and segments end at {limit}");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("segments-large", node, sentence)));
+    }
+
+    /// A broker has another list of voters than the others, and that is not heeded.
+    pub(crate) fn list_ignored(&mut self, node: u32, what: &str) {
+        let sentence = format!("broker {node} was started for other voters than the rest, and {what}");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("list-ignored", node, sentence)));
+    }
+
     /// A broker finds files damaged although no fault harmed its disk.
     pub(crate) fn harmed(&mut self, node: u32) {
-        let finding = Finding {
-            property: "damage-made".to_owned(),
-            sentence: format!(
-                "broker {node} finds files damaged although nothing but crashes happened to it: it believed in something that was \
+        let sentence = format!(
+            "broker {node} finds files damaged although nothing but crashes happened to it: it believed in something that was \
                  not safely on its disk, and heals only where another replica has it"
-            ),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        );
+        self.findings.push((Verdict::Invariant, Finding::of_broker("damage-made", node, sentence)));
     }
 
     /// A broker has not read its files though it had the time.
     pub(crate) fn unread(&mut self, node: u32) {
-        let finding = Finding {
-            property: "scrub-overdue".to_owned(),
-            sentence: format!(
-                "broker {node} has not read all its files once since it was started: damage goes unnoticed"
-            ),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Liveness, finding));
+        let sentence =
+            format!("broker {node} has not read all its files once since it was started: damage goes unnoticed");
+        self.findings.push((Verdict::Liveness, Finding::of_broker("scrub-overdue", node, sentence)));
     }
 
     /// A cluster was founded on a disk that was gone before its founder asked.
@@ -465,14 +446,9 @@ impl Oracle {
 
     /// A broker was told that a file it needs could not be written, and lives.
     pub(crate) fn went_on(&mut self, node: u32, file: FileId) {
-        let finding = Finding {
-            property: "went-on".to_owned(),
-            sentence: format!("broker {node} went on after a write of {file} failed: nobody knows what is on its disk"),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        let sentence =
+            format!("broker {node} went on after a write of {file} failed: nobody knows what is on its disk");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("went-on", node, sentence)));
     }
 
     /// A broker is asked; it promises to have asked others within `promise` microseconds.
@@ -519,17 +495,11 @@ impl Oracle {
 
     /// A broker goes on waiting for a leader after it was told that its connections have closed.
     pub(crate) fn awaits_lost(&mut self, node: u32, lost: NodeId, group: GroupId) {
-        let finding = Finding {
-            property: "lost-leader-awaited".to_owned(),
-            sentence: format!(
-                "broker {node} takes broker {lost} for the leader of {}, although it knows that it is down",
-                words::group_name(group)
-            ),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Liveness, finding));
+        let sentence = format!(
+            "broker {node} takes broker {lost} for the leader of {}, although it knows that it is down",
+            words::group_name(group)
+        );
+        self.findings.push((Verdict::Liveness, Finding::of_broker("lost-leader-awaited", node, sentence)));
     }
 
     /// A coordinator removes a member that did not leave, perhaps in the first step after a pause: what members said meanwhile is yet to be
@@ -542,14 +512,8 @@ impl Oracle {
             Missed::Join | Missed::Session | Missed::Assignment => return,
         };
         let when = if paused { ", in the first step after a pause" } else { "" };
-        let finding = Finding {
-            property: property.to_owned(),
-            sentence: format!("broker {node} removes member {member} of group {group}{when}: {missed}"),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        let sentence = format!("broker {node} removes member {member} of group {group}{when}: {missed}");
+        self.findings.push((Verdict::Invariant, Finding::of_broker(property, node, sentence)));
     }
 
     /// The topic that consumer groups need has fewer replicas than there are brokers for it.
@@ -566,14 +530,8 @@ impl Oracle {
 
     /// A broker takes more of its disk than what stands there needs.
     pub(crate) fn wasteful(&mut self, node: u32, what: &str) {
-        let finding = Finding {
-            property: "space-kept".to_owned(),
-            sentence: format!("broker {node} takes more of its disk than it needs: {what}"),
-            evidence: Vec::new(),
-            about: vec![format!("broker {node}")],
-            around: None,
-        };
-        self.findings.push((Verdict::Invariant, finding));
+        let sentence = format!("broker {node} takes more of its disk than it needs: {what}");
+        self.findings.push((Verdict::Invariant, Finding::of_broker("space-kept", node, sentence)));
     }
 
     /// After everything was healed, something does not come to its end.

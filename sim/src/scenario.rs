@@ -69,6 +69,12 @@ pub struct Scenario {
     /// Messages of which a copy is kept and delivered when the next of their kind has counted, the most of a run.
     #[serde(default)]
     pub held: u64,
+    /// Pieces of files in which a bit flips on their way to a follower, the most of a run.
+    #[serde(default)]
+    pub bad_pieces: u64,
+    /// Whether the broker that is [late](Scenario::late) runs meanwhile, with a list of voters in which one is missing.
+    #[serde(default)]
+    pub wrong_list: bool,
     /// Which clients wait for answers, however long they take.
     #[serde(default)]
     pub patience: Patience,
@@ -100,7 +106,7 @@ pub struct Scenario {
     /// raises the feature level.
     #[serde(default)]
     pub older: bool,
-    /// Whether at last a broker hears forged messages, and is started on damaged copies of its disk.
+    /// Whether at last a broker hears forged messages, is started on damaged copies of its disk, and reads garbled formats.
     #[serde(default)]
     pub drills: bool,
     /// The turns at which clients that write, read or ask act; all, if there are none. What makes a run small lists those that matter.
@@ -359,6 +365,7 @@ impl Scenario {
         scenario.draw_fetches();
         scenario.draw_harm();
         scenario.draw_alone();
+        scenario.draw_mishaps();
         scenario.draw_raw();
         scenario.draw_inquiries();
         scenario.draw_groups();
@@ -404,6 +411,8 @@ impl Scenario {
             rates: Rates::default(),
             trials: 0,
             held: 0,
+            bad_pieces: 0,
+            wrong_list: false,
             patience: Patience::default(),
             raw: Vec::new(),
             groups: Vec::new(),
@@ -455,6 +464,15 @@ impl Scenario {
         {
             topic.deletions = topic.deletions.max(1);
         }
+    }
+
+    /// What goes wrong between brokers although each does what it is told: copies that are damaged, and lists of voters that differ.
+    fn draw_mishaps(&mut self) {
+        let mut rng = Rng::stream(self.seed, &[streams::BAD_PIECES]);
+        if self.brokers > 1 && rng.per_mille(200) {
+            self.bad_pieces = rng.between(2, 8);
+        }
+        self.wrong_list = self.late > 0 && Rng::stream(self.seed, &[streams::WRONG_LIST]).per_mille(400);
     }
 
     /// Producers that leave out sequences, mostly together with topics that are younger than their ids: both are needed to see

@@ -83,3 +83,9 @@ pub(crate) const EXAM: u64 = 60;
 pub(crate) const SKETCH: u64 = 48;
 /// What is forged, and done to copies of a disk, when a run is over: `[DRILLS]`.
 pub(crate) const DRILLS: u64 = 61;
+/// What is garbled of what brokers wrote, when a run is over: `[FORMATS]`.
+pub(crate) const FORMATS: u64 = 62;
+/// In which runs pieces of files are damaged on their way: `[BAD_PIECES]`; and which: `[BAD_PIECES, 1]`.
+pub(crate) const BAD_PIECES: u64 = 63;
+/// In which runs a broker begins with another list of voters: `[WRONG_LIST]`.
+pub(crate) const WRONG_LIST: u64 = 64;

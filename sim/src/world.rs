@@ -13,6 +13,7 @@ mod exam;
 mod finish;
 mod full;
 mod hoard;
+mod lists;
 mod peers;
 mod strike;
 mod trial;
@@ -33,6 +34,7 @@ use crate::ablation::Without;
 use crate::board::TopicList;
 use crate::clock::{Alarm, Clock};
 use crate::digest::Digest;
+use crate::formats::Samples;
 use crate::host::Host;
 use crate::net::{How, Net};
 use crate::oracle::{Oracle, Owed};
@@ -94,6 +96,7 @@ enum SimEvent {
     Heal,
     Check,
     Birth,
+    Relist { place: u32 },
 }
 
 /// A client process and its clocks.
@@ -158,6 +161,11 @@ pub struct World {
     lost_rng: Rng,
     deletion_rng: Rng,
     targeted_crashes_left: u64,
+    piece_rng: Rng,
+    bad_pieces_left: u64,
+    /// The broker that runs with another list of voters, while it does.
+    mislisted: Option<u32>,
+    samples: Samples,
     phase: Phase,
     digest: Digest,
     story: Story,
@@ -221,6 +229,10 @@ impl World {
             deletion_rng: Rng::stream(seed, &[streams::SLOW_DELETION]),
             lost_rng: Rng::stream(seed, &[streams::LOST]),
             targeted_crashes_left: scenario.rates.targeted_crash,
+            piece_rng: Rng::stream(seed, &[streams::BAD_PIECES, 1]),
+            bad_pieces_left: scenario.bad_pieces,
+            mislisted: None,
+            samples: Samples::default(),
             phase: Phase::Chaos,
             digest: Digest::default(),
             story: Story::default(),
@@ -250,29 +262,36 @@ impl World {
             scenario,
             plan,
         };
-        world.digest.word(seed);
-        let last = world.nemesis.below(u64::from(world.scenario.brokers)) as u32;
-        let mortal = world.scenario.topics.iter().filter(|topic| topic.deletions > 0);
-        world.record.mortal(mortal.map(|topic| topic.name.clone()).collect());
-        for place in 0..world.scenario.brokers {
-            let late = if place == last { world.scenario.late } else { 0 };
-            let at = world.nemesis.below(world.scenario.spread) + late;
-            world.queue.push(at, SimEvent::Boot { place, life: 0 });
+        world.begin();
+        world
+    }
+
+    /// Plans what happens by itself: machines are switched on, clients begin, faults strike and are healed.
+    fn begin(&mut self) {
+        let seed = self.scenario.seed;
+        self.digest.word(seed);
+        let last = self.nemesis.below(u64::from(self.scenario.brokers)) as u32;
+        let mortal = self.scenario.topics.iter().filter(|topic| topic.deletions > 0);
+        self.record.mortal(mortal.map(|topic| topic.name.clone()).collect());
+        for place in 0..self.scenario.brokers {
+            let late = if place == last { self.scenario.late } else { 0 };
+            let first = self.nemesis.below(self.scenario.spread);
+            let early = late > 0 && self.mislist(place, first + late);
+            self.queue.push(if early { first } else { first + late }, SimEvent::Boot { place, life: 0 });
         }
-        for program in workload::programs(&world.scenario, options.mutants) {
-            world.add_client(program, 20_000);
+        for program in workload::programs(&self.scenario, self.mutants) {
+            self.add_client(program, 20_000);
         }
         // The first client makes the topics, then come the producers.
-        for (client, spec) in (1..).zip(&world.scenario.producers) {
+        for (client, spec) in (1..).zip(&self.scenario.producers) {
             let rng = Rng::stream(seed, &[streams::SKIPS, client]);
-            world.clients[client as usize].skips = (spec.skips > 0).then(|| Skips::new(spec.skips, rng));
+            self.clients[client as usize].skips = (spec.skips > 0).then(|| Skips::new(spec.skips, rng));
         }
-        for (fault, timed) in world.plan.faults.iter().enumerate() {
-            world.queue.push(timed.at, SimEvent::Strike { fault });
+        for (fault, timed) in self.plan.faults.iter().enumerate() {
+            self.queue.push(timed.at, SimEvent::Strike { fault });
         }
-        world.queue.push(world.scenario.chaos, SimEvent::Heal);
-        world.queue.push(world.born_by(), SimEvent::Birth);
-        world
+        self.queue.push(self.scenario.chaos, SimEvent::Heal);
+        self.queue.push(self.born_by(), SimEvent::Birth);
     }
 
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
@@ -349,6 +368,7 @@ impl World {
             SimEvent::Heal => self.heal(),
             SimEvent::Check => self.check_progress(),
             SimEvent::Birth => self.judge_birth(),
+            SimEvent::Relist { place } => self.relist(place),
         }
     }
 

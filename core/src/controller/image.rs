@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::{Origin, TopicKind, TopicRef};
-use super::configs::{Overrides, TopicConfig};
+use super::configs::{Overrides, TopicConfig, validate_all};
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ProducerId, ReplicaId, TopicId};
 use crate::kafka::errors::ErrorCode;
@@ -580,10 +580,15 @@ impl Image {
                 "a former topic is gone before"
             );
             assert!(!topic.partitions.is_empty(), "every topic has a partition");
+            assert!(names::validate(&topic.name).is_ok(), "a topic has a legal name");
+            assert!(validate_all(&topic.configs, self.level).is_ok(), "configs were validated");
             for (number, partition) in (0..).zip(&topic.partitions) {
                 partitions += 1;
                 assert_eq!(self.groups.get(&partition.group), Some(&(*id, number)), "a group belongs to one partition");
-                assert!(Self::came_to_be(partition.group) <= self.applied);
+                assert!((Index(1)..=self.applied).contains(&Self::came_to_be(partition.group)));
+                let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
+                let given = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
+                assert_eq!(given.count(), partition.founding.len(), "a group begins with distinct replicas");
                 assert!(!partition.replicas.is_empty(), "every partition has a replica");
                 assert!(!partition.founding.is_empty(), "every group begins with a replica");
                 let mut nodes = BTreeSet::new();
@@ -595,10 +600,15 @@ impl Image {
                 }
             }
         }
+        for BrokerInfo { window, .. } in self.brokers.values() {
+            let span = window.applied.first().zip(window.applied.last()).map(|(first, last)| last - first);
+            assert!(span < Some(ORIGIN_WINDOW), "only the last commands of a broker are remembered");
+        }
         let mut members: Vec<ReplicaId> = self.controllers.values().map(|member| member.replica).collect();
         members.sort_unstable();
         assert!(members.windows(2).all(|pair| pair[0] < pair[1]), "members of the controller are distinct");
-        assert!(members.last().is_none_or(|last| *last < self.next_controller), "replica ids are below the next");
+        let given = ReplicaId(1)..self.next_controller;
+        assert!(members.iter().all(|member| given.contains(member)), "replica ids are below the next");
         assert_eq!(self.groups.len(), partitions);
         assert_eq!(self.buried.len(), self.tombstones.len());
         for (index, tombstone) in &self.tombstones {

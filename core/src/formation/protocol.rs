@@ -317,7 +317,8 @@ impl Formation {
 
     /// Whether a broker was told of the same list; each other list of it is noted once.
     fn same_list(&mut self, from: NodeId, voters: Vec<NodeId>) -> bool {
-        if voters == self.setup.voters {
+        let any = self.setup.mutants.planted(Mutant::AnyListHeard);
+        if voters == self.setup.voters || any {
             self.differing.remove(&from);
             return true;
         }

@@ -64,3 +64,21 @@ impl Gather {
 pub(super) fn round_up(len: u64, unit: u64) -> u64 {
     len.div_ceil(unit) * unit
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_payloads_are_shared_and_small_ones_merged() {
+        let (small, large) = (Bytes::from(vec![1; SHARED_BYTES_MIN - 1]), Bytes::from(vec![2; SHARED_BYTES_MIN]));
+        let mut gather = Gather::new();
+        [&small, &small, &large, &large, &small].into_iter().for_each(|payload| gather.share(payload));
+        let slices = gather.finish();
+        assert_eq!(
+            slices.iter().map(|slice| slice.as_ptr() == large.as_ptr()).collect::<Vec<_>>(),
+            [false, true, true, false]
+        );
+        assert_eq!(slices.concat(), [&small[..], &small, &large, &large, &small].concat());
+    }
+}

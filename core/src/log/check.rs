@@ -29,7 +29,6 @@ impl Log {
         self.check_compaction();
         self.tail.check(self.next_offset);
         let epochs = self.epochs.entries();
-        assert!(epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "epochs ascend");
         assert!(epochs.get(1).is_none_or(|second| second.1 >= self.log_start), "epochs that are over are forgotten");
     }
 

@@ -497,6 +497,7 @@ impl Log {
         if !self.is_usable() {
             return;
         }
+        assert!(self.epochs.entries().is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1), "epochs ascend");
         let mut end = None;
         for segment in &self.segments {
             assert!(end.is_none_or(|end| end == segment.base), "segments are contiguous");

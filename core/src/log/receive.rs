@@ -611,7 +611,8 @@ impl SnapshotReceiver {
                 let item = &mut self.items[item];
                 item.at += bytes.len() as u64;
                 item.sum = crc32c::crc32c_append(item.sum, &bytes);
-                if item.at == item.len && item.sum != item.crc {
+                let unchecked = self.mutants.planted(Mutant::CopyUnchecked);
+                if item.at == item.len && item.sum != item.crc && !unchecked {
                     self.fail("a file is not what its owner says", local);
                 }
             }

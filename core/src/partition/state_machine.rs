@@ -428,6 +428,7 @@ impl Machine {
             verdict => verdict,
         };
         let rolls = rolls.filter(|_| !self.mutants.planted(Mutant::RollByOwnSize));
+        let rolls = if self.mutants.planted(Mutant::NeverRolls) { Some(false) } else { rolls };
         if rolls == Some(true) {
             // Also if the batch is refused: the leader counts on it.
             self.log.roll();

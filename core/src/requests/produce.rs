@@ -381,7 +381,7 @@ fn placed_response(cx: &Cx<'_>, partition: i32, placed: &Placed) -> PartitionPro
 fn judge_records(cx: &Cx<'_>, group: GroupId, place: (&str, i32), batch: &Batch) -> Result<(), RefusedRecords> {
     let Ok(partition) = cx.view.partition(group) else { return Ok(()) };
     refused_records::judge_keys(batch, &partition.config, place, partition.log_start)?;
-    match cx.planted(Mutant::TimestampsUnjudged) {
+    match cx.planted(Mutant::TimestampsUnjudged) || (cx.planted(Mutant::FirstLeaderJudges) && partition.epoch() > 2) {
         true => Ok(()),
         false => refused_records::judge_timestamps(batch, &partition.config, cx.now.wall, partition.log_start),
     }

@@ -63,11 +63,12 @@ impl ProducerIds {
 
     /// Answers while there are ids, and requests that waited too long; asks for another block if any are left.
     pub(super) fn give(&mut self, cx: &mut Cx<'_>) {
+        let patient = cx.planted(Mutant::IdsAwaited);
         while let Some((deadline, caller)) = self.waiting.pop_front() {
             if self.left > 0 {
                 cx.answer(&caller, given(self.next));
                 (self.next, self.left) = (self.next + 1, self.left - 1);
-            } else if deadline <= cx.now.mono {
+            } else if deadline <= cx.now.mono && !patient {
                 cx.answer(&caller, refused(ErrorCode::RequestTimedOut));
             } else {
                 self.waiting.push_front((deadline, caller));

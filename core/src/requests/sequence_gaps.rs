@@ -176,6 +176,28 @@ mod tests {
         }
     }
 
+    /// A batch that is refused for good does not come again: the gap behind it is the producer's own.
+    #[test]
+    fn only_a_refusal_that_passes_is_told_to_those_behind() {
+        let mut gaps = SequenceGaps::default();
+        gaps.refused(PLACE, batch(1, 1), ErrorCode::MessageTooLarge, true);
+        assert_eq!(told(&mut gaps, batch(2, 2)), None);
+    }
+
+    /// A producer that has more batches under way than it may has heard of the first refusal, and one that goes on for ever is let through.
+    #[test]
+    fn only_so_many_are_held_back_behind_one_refusal() {
+        let mut gaps = SequenceGaps::default();
+        gaps.refused(PLACE, batch(0, 0), AWAY, true);
+        let (mut gaps_told, mut held) = (0, 0);
+        for nth in 1..4 * (BATCHES_BEHIND_MAX + BEGINNERS_HELD_MAX) {
+            let Some(behind) = gaps.on_batch(PLACE, batch(nth as u64, nth as i32)) else { break };
+            gaps_told += usize::from(behind.gap_error() == Some(AWAY));
+            held += usize::from(gaps.retry_error(PLACE, batch(nth as u64, nth as i32)) == Some(AWAY));
+        }
+        assert_eq!((gaps_told, held, gaps.len()), (BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX, 0));
+    }
+
     /// What was refused was given up long ago. A batch that is refused later is the first of a run of its own.
     #[test]
     fn one_that_begins_farther_ahead_is_not_behind_the_last() {

@@ -402,3 +402,27 @@ proptest! {
         world.read_everything();
     }
 }
+
+/// What is left of several segments stands in one, as long as the next would fit whole.
+#[test]
+fn what_is_left_of_segments_is_merged_up_to_their_size() {
+    let ends = |values: usize, keys: u8| {
+        let mut world = World::new();
+        for nth in 0..5 {
+            world.append(&[(Some(nth % keys), Some(values))]);
+            world.apply(Entry::Roll);
+        }
+        world.append(&[(None, Some(1))]);
+        for _ in 0..12 {
+            world.checkpoint();
+            world.pump_all();
+            world.mark(true);
+            world.compact(world.log.extents().count() - 2, 0);
+            world.pump_all();
+        }
+        world.read_everything();
+        world.log.extents().map(|segment| segment.end.0).collect::<Vec<_>>()
+    };
+    assert_eq!(ends(400, 1), [5, 6]);
+    assert_eq!(ends(400, 5), [2, 4, 5, 6]);
+}

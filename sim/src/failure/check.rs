@@ -95,6 +95,7 @@ fn fields(scenario: &Scenario) -> Result<(), Wrong> {
         ("ending", "the number of acts", scenario.ending.len() as u64, 0..=40),
         ("trials", "trials", scenario.trials, 0..=100),
         ("held", "held", scenario.held, 0..=10_000),
+        ("bad_pieces", "bad_pieces", scenario.bad_pieces, 0..=10_000),
         ("patience", "poll (microseconds)", scenario.patience.poll, 0..=60 * SECOND),
         ("patience", "slow_deletions (in a thousand)", scenario.patience.slow_deletions, PER_MILLE),
     ];

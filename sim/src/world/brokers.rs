@@ -313,6 +313,7 @@ impl World {
             let disks: Vec<_> = members.iter().map(|(node, directory, _)| (*node, *directory)).collect();
             self.founded(place, &disks);
         }
+        self.judge_lists(place);
         self.counted(Kind::Formation, Some(place));
         self.hosts[place as usize].member = replica.0 > 0;
         self.maybe_crash_after(place, 50);

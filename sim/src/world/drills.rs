@@ -1,4 +1,4 @@
-//! When all else is judged, one broker goes through what no run could go on after: [`crate::drill`] and [`crate::forger`].
+//! When all else is judged, one broker goes through what no run could go on after: [`crate::drill`], [`crate::formats`] and [`crate::forger`].
 
 use tidelog_core::broker::Status;
 use tidelog_core::rng::Rng;
@@ -29,6 +29,16 @@ impl World {
             let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
             broken.push(("misrecovered", drill::drill(host, foreign, self.level, &mut rng)));
         }
+        if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
+            && let Some(image) = inspection.image()
+        {
+            self.tally.mark("formats_garbled");
+            let mut samples = std::mem::take(&mut self.samples);
+            if !host.rotten && !inspection.moves_files() {
+                samples.stored(&host.disk);
+            }
+            broken.push(("misread", samples.drill(image, &mut Rng::stream(self.scenario.seed, &[streams::FORMATS]))));
+        }
         if let (Some(process), Some(other)) = (&mut self.hosts[place as usize].process, other) {
             self.tally.mark("messages_forged");
             let now = process.clock.read(self.now);
@@ -36,8 +46,7 @@ impl World {
         }
         self.work = None;
         let finding = |(rule, held): (&str, Result<(), String>)| {
-            let (sentence, about) = (format!("broker {node} {}", held.err()?), vec![format!("broker {node}")]);
-            Some(Finding { property: rule.to_owned(), sentence, evidence: Vec::new(), about, around: None })
+            Some(Finding::of_broker(rule, node, format!("broker {node} {}", held.err()?)))
         };
         broken.into_iter().filter_map(finding).collect()
     }

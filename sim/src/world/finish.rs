@@ -6,6 +6,7 @@ use tidelog_core::broker::{Broker, GroupAudit};
 use tidelog_core::controller::PRODUCER_IDS_PER_BLOCK;
 use tidelog_core::formation::Membership;
 use tidelog_core::id::{FileId, FileKind, GroupId, Index, NodeId, ProducerId, TopicId};
+use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::history::{self, Op, name_of};
 
 use super::concern::{Cause, Work};
@@ -316,6 +317,10 @@ impl World {
             if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
                 self.oracle.small_segments(host.place + 1, group);
             }
+            let largest = crate::host::segment_bytes(&self.scenario, 0);
+            if let Some((file, bytes)) = overfull(host, process, largest) {
+                self.oracle.large_segment(host.place + 1, file, bytes, largest);
+            }
             if audit.scrubs && self.now > process.born + SCRUBBED {
                 self.oracle.unread(host.place + 1);
             }
@@ -408,6 +413,20 @@ fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
     let pairs = group.segments.windows(2);
     let small = pairs.clone().filter(|pair| pair[0].1 + pair[1].1 <= segment_bytes).count();
     small > 3 && 5 * small > pairs.count()
+}
+
+/// A segment that held twice what it may before its last batch came, and how much that was. Twice, since a leader only estimates what
+/// commits of groups take, and compaction may compress otherwise.
+fn overfull(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
+    let limit = segment_bytes.saturating_mul(2);
+    let files = process.broker.inspect().space().written.into_iter();
+    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.rotten).find_map(
+        |(file, len, _)| {
+            let content = host.disk.content(file).filter(|content| content.len() as u64 >= len)?;
+            let last = views(content.slice(..len as usize), Check::Header).flatten().last()?;
+            Some((file, len - last.to_stored().len())).filter(|(_, before)| *before > limit)
+        },
+    )
 }
 
 /// The index at which a topic came to be, which its id ends with.

@@ -6,18 +6,21 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits;
-use tidelog_core::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind};
+use tidelog_core::peer::{BadEnvelope, CopyBody, Envelope, GroupMessage, MessageKind};
 
 use super::brokers::joined;
-use super::{SimEvent, World};
+use super::{Phase, SimEvent, World};
 use crate::net::How;
-use crate::trace;
+use crate::{trace, words};
 
 /// One in so many routine envelopes travels as bytes.
 const SAMPLE: u64 = 32;
 
 /// A routine envelope has no more messages, and none of them more entries.
 const FEW: usize = 8;
+
+/// So many pieces of files in a thousand are damaged, until a run has had its share.
+const BAD_PIECES: u64 = 40;
 
 impl World {
     pub(super) fn peer_sends(&mut self, place: u32, at: u64, to: NodeId, envelope: Envelope) {
@@ -26,7 +29,11 @@ impl World {
         assert!(another, "broker {from} sends to broker {to}, which is not another broker");
         match is_routine(&envelope) {
             true => trace::routine(&mut self.digest, &envelope),
-            false => envelope.encode().iter().for_each(|bytes| self.digest.bytes(bytes)),
+            false => {
+                let written = envelope.encode();
+                written.iter().for_each(|bytes| self.digest.bytes(bytes));
+                self.samples.sent(&envelope, &written);
+            }
         }
         for message in &envelope.messages {
             if message.raft.kind == MessageKind::TimeoutNow {
@@ -72,7 +79,29 @@ impl World {
                 Err(error) => panic!("broker {} cannot read what broker {} wrote: {error}", to + 1, from + 1),
             };
         }
-        self.deliver(to, host.life, Input::Peer { from: NodeId(from + 1), envelope });
+        let life = host.life;
+        self.damage_pieces(to, &mut envelope);
+        self.deliver(to, life, Input::Peer { from: NodeId(from + 1), envelope });
+    }
+
+    /// Now and then a bit flips in a piece of a file, as in bad memory: the checksums of TCP do not see that.
+    fn damage_pieces(&mut self, to: u32, envelope: &mut Envelope) {
+        for copy in &mut envelope.copies {
+            let CopyBody::Piece { bytes, .. } = &mut copy.body else { continue };
+            let may = self.bad_pieces_left > 0 && self.phase == Phase::Chaos && !bytes.is_empty();
+            if may && self.piece_rng.per_mille(BAD_PIECES) {
+                self.bad_pieces_left -= 1;
+                let mut damaged = bytes.to_vec();
+                damaged[self.piece_rng.below(bytes.len() as u64) as usize] ^= 1 << self.piece_rng.below(8);
+                *bytes = damaged.into();
+                self.tally.fault("bad_piece");
+                let group = words::group_name(copy.group);
+                self.tell(
+                    Some(to),
+                    format!("fault: a bit flips in a piece of {group} on its way to broker {}", to + 1),
+                );
+            }
+        }
     }
 }
 
