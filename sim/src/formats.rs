@@ -33,9 +33,11 @@ const ENVELOPE_HEAD: usize = 10;
 /// Where a format has its version; a change and an envelope have something there that a number is wrong for, too.
 const VERSION: u32 = 1;
 
-/// Where a state blob has its start and its end, and the path to the producers in it: the owner's state, its first part, its bytes.
+/// Where a state blob has its start, its end and its segments, and the path to the producers in it: the owner's state, its first part, its bytes.
 const LOG_START: u32 = 2;
 const NEXT_OFFSET: u32 = 3;
+const SEGMENTS: u32 = 5;
+const BASE: u32 = 1;
 const OWNER: u32 = 7;
 const PARTS: u32 = 6;
 const PART: u32 = 3;
@@ -86,7 +88,11 @@ impl Samples {
     pub(crate) fn stored(&mut self, disk: &Disk) {
         for blob in disk.files().filter(|file| file.kind() == FileKind::State).filter_map(|file| disk.content(file)) {
             let Some(state) = Message::read(&blob) else { continue };
-            self.keep(Format::State, &blob);
+            // One that lost segments while it was made is whole only with the mark that says so.
+            let first = state.message(SEGMENTS).map_or(state.number(NEXT_OFFSET), |segment| segment.number(BASE));
+            if first <= state.number(LOG_START) {
+                self.keep(Format::State, &blob);
+            }
             let part = state.message(OWNER).and_then(|owner| owner.message(PARTS));
             if let Some(producers) = part.filter(|part| part.number(1) == PRODUCERS).and_then(|part| part.message(PART))
             {

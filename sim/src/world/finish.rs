@@ -415,8 +415,8 @@ fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
     small > 3 && 5 * small > pairs.count()
 }
 
-/// A segment that held twice what it may before its last batch came, and how much that was. Twice, since a leader only estimates what
-/// commits of groups take, and compaction may compress otherwise.
+/// A segment that held twice what it may before its last batch came, and how much that was. Twice, since one entry of
+/// groups appends several batches, and compaction may compress otherwise.
 fn overfull(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
     let limit = segment_bytes.saturating_mul(2);
     let files = process.broker.inspect().space().written.into_iter();
