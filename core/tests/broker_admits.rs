@@ -1,6 +1,7 @@
 //! A broker whose disk was wiped is admitted again at the request of an operator, and only if it asked.
 
 use tidelog_core::formation::Membership;
+use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, DirectoryId, NodeId, TopicId};
 use tidelog_core::kafka::messages::{
     AddRaftVoterRequest, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
@@ -245,4 +246,29 @@ fn what_is_asked_about_another_quorum_is_refused() {
     let request = AddRaftVoterRequest { cluster_id: Some("other".into()), voter_id: 2, ..Default::default() };
     let ResponseBody::AddRaftVoter(told) = house.ask(one, conn, 0, request) else { panic!("another answer") };
     assert_eq!(told.error_code, ErrorCode::InconsistentClusterId.code());
+}
+
+/// An operator puts the old disk back before the new one has caught up: its replicas are still members, and hear that they are to go.
+#[test]
+fn a_disk_that_was_replaced_ends_its_broker() {
+    let mut house = House::new(3);
+    house.ready();
+    let controller = controller(&house);
+    let node = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
+    let old = house.stop(node);
+    house.directories.insert(node, MADE_UP);
+    house.start(node, MemoryDisk::default(), 1);
+    house.settle();
+    house.pass(Duration::from_secs(2));
+    house.stop(node);
+    let conn = house.open(controller, 1);
+    assert_eq!(admit(&mut house, controller, conn, node, MADE_UP), ErrorCode::RequestTimedOut, "it does not vote yet");
+    house.directories.remove(&node);
+    house.bring_back(node, old);
+    house.pass(Duration::from_secs(3));
+    let halted = &house.homes[&node].halted;
+    assert!(
+        matches!(halted, Some(Halt::Foreign(why)) if why.contains("admitted on another data directory")),
+        "{halted:?}"
+    );
 }

@@ -1,13 +1,14 @@
 //! When clients may be let in: as soon as they can be told which brokers there are, and not before.
 
+use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::formation::Membership;
-use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::ResponseBody;
+use tidelog_core::id::{DirectoryId, NodeId, RequestId};
 use tidelog_core::kafka::messages::{ApiVersionsRequest, MetadataRequest};
+use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_request, decode_response};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
+use crate::support::house::{House, joined};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -101,4 +102,24 @@ fn who_observes_does_not_answer() {
     }
     assert_eq!(house.homes[&THREE].broker.status().membership, Membership::Observer);
     assert_eq!(told(&mut house, ONE), [1, 2, 3]);
+}
+
+/// So a client that is newer than the broker learns which version to ask in (KIP-511).
+#[test]
+fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+    let mut house = House::new(1);
+    house.ready();
+    let conn = house.open(ONE, 1);
+    // Key 18, version 99, correlation id 5, no client id, no tagged fields.
+    let request = decode_request(vec![0, 18, 0, 99, 0, 0, 0, 5, 0xff, 0xff, 0].into()).expect("its header can be read");
+    let (home, mut out) = (house.homes.get_mut(&ONE).expect("it lives"), Effects::default());
+    home.broker.step(house.now, Input::Request { conn, id: RequestId(1), request }, &mut out);
+    let Some(Effect::Respond { response, .. }) = out.effects.into_iter().next() else { panic!("no answer") };
+    let frame = joined(response.encode()).split_off(4).freeze();
+    let ResponseBody::ApiVersions(answer) = decode_response(frame, ApiKey::ApiVersions, 0).expect("version 0").body
+    else {
+        panic!("another answer")
+    };
+    assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
+    assert!(answer.api_keys.iter().any(|api| api.api_key == 18));
 }

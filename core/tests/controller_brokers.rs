@@ -74,6 +74,8 @@ fn nonsense_is_refused() {
         assert_rejected(apply(&mut cluster, register), ErrorCode::InvalidRegistration, "");
     }
     assert!(cluster.image.brokers().is_empty());
+    let longest = RegisterBroker { host: "x".repeat(255), rack: Some("x".repeat(255)), ..register(1) };
+    assert_eq!(apply(&mut cluster, longest), Ok(true));
 }
 
 const EMPTY: DirectoryId = DirectoryId([99; 16]);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog_core::coverage;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ClusterId, FileId, FileKind, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{FileId, FileKind, GroupId, Index, NodeId, Offset, ReplicaId, Term};
 use tidelog_core::log::Manifest;
 use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, Offer};
 use tidelog_core::raft::Conf;
@@ -62,13 +62,15 @@ fn body() -> impl Strategy<Value = CopyBody> {
 }
 
 fn lie() -> impl Strategy<Value = CopyMessage> {
-    (0u64..3, 0u64..4, number(), body()).prop_map(|(group, from, index, body)| CopyMessage {
-        group: GroupId(group),
-        from: ReplicaId(from),
-        to: ReplicaId(1),
-        index: Index(index),
-        body,
-    })
+    (prop_oneof![6 => Just(0), 1 => 1u64..3], prop_oneof![6 => 2u64..4, 1 => 0u64..5], number(), body()).prop_map(
+        |(group, from, index, body)| CopyMessage {
+            group: GroupId(group),
+            from: ReplicaId(from),
+            to: ReplicaId(1),
+            index: Index(index),
+            body,
+        },
+    )
 }
 
 proptest! {
@@ -80,14 +82,16 @@ proptest! {
         house.ready();
         let before = house.homes[&ONE].broker.status().groups[0].applied;
         for (at, message) in lies.into_iter().enumerate() {
-            let from = NodeId(2 + (at % 2) as u32);
+            // Mostly of the broker that has this replica.
+            let from = NodeId(2 + ((message.from.0 + u64::from(at % 8 == 7)) % 2) as u32);
             let envelope =
-                Envelope { cluster: ClusterId([7; 16]), from, to: ONE, copies: vec![message], ..Envelope::default() };
+                Envelope { cluster: house.cluster(ONE), from, to: ONE, copies: vec![message], ..Envelope::default() };
             house.inputs.push_back((ONE, Input::Peer { from, envelope }));
             house.settle();
             house.pass(Duration::from_millis(30));
         }
         house.pass(Duration::from_secs(3));
+        prop_assert_eq!(house.homes[&ONE].broker.status().strays, 0, "it has listened to them all");
         prop_assert!(!house.homes[&ONE].stopped);
         prop_assert!(!house.marks.contains_key(&(ONE, coverage::SNAPSHOT_INSTALLED)));
         let groups = house.homes[&ONE].broker.status().groups;

@@ -42,14 +42,14 @@ fn controller(house: &House) -> NodeId {
 
 /// Asks the controller to raise the level; the error, and what it says.
 fn upgrade(house: &mut House) -> (ErrorCode, String) {
-    raise(house, 1)
+    raise(house, 1, false)
 }
 
-/// The same to this level.
-fn raise(house: &mut House, max_version_level: i16) -> (ErrorCode, String) {
+/// The same to this level, or whether it would.
+fn raise(house: &mut House, max_version_level: i16, validate_only: bool) -> (ErrorCode, String) {
     let at = controller(house);
     let update = FeatureUpdateKey { feature: FEATURE.into(), max_version_level, ..FeatureUpdateKey::default() };
-    let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only: false };
+    let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only };
     let conn = connect(house, at);
     let ResponseBody::UpdateFeatures(response) = house.ask(at, conn, 2, request) else { panic!("another answer") };
     let error = ErrorCode::from_code(response.error_code).expect("a known code");
@@ -153,8 +153,19 @@ fn the_level_is_not_raised_while_a_broker_is_away() {
 #[test]
 fn a_level_may_be_asked_for_that_is_in_force_and_none_below_it() {
     let mut house = cluster([FeatureLevel(0); 3]);
-    assert_eq!(raise(&mut house, 0).0, ErrorCode::None);
-    assert_eq!(raise(&mut house, -1).0, ErrorCode::InvalidUpdateVersion);
+    assert_eq!(raise(&mut house, 0, false).0, ErrorCode::None);
+    assert_eq!(raise(&mut house, -1, false).0, ErrorCode::InvalidUpdateVersion);
     let mut house = cluster([FeatureLevel(1); 3]);
-    assert_eq!(raise(&mut house, 0).0, ErrorCode::InvalidUpdateVersion);
+    assert_eq!(raise(&mut house, 0, false).0, ErrorCode::InvalidUpdateVersion);
+}
+
+#[test]
+fn a_level_that_is_only_validated_is_not_in_force() {
+    let mut house = cluster([0, 1, 1].map(FeatureLevel));
+    assert_eq!(raise(&mut house, 1, true).0, ErrorCode::InvalidUpdateVersion);
+    replace(&mut house, NODES[0], FeatureLevel(1));
+    assert_eq!(raise(&mut house, 1, true).0, ErrorCode::None);
+    house.pass(Duration::from_secs(1));
+    let conn = connect(&mut house, NODES[0]);
+    assert_eq!(level(&mut house, NODES[0], conn), 0);
 }

@@ -2,7 +2,8 @@
 //! no more than it lacks.
 
 use tidelog_core::coverage;
-use tidelog_core::id::{ConnId, FileKind, NodeId};
+use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
+use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_core::peer::{CopyBody, Envelope};
 use tidelog_core::time::Duration;
 
@@ -275,4 +276,36 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
     house.spoils = |_| {};
     house.pass(Duration::from_secs(5));
     same(&house, first, away);
+}
+
+/// A lease is for the files of one checkpoint, in pieces: no other file of the leader is read for anybody, and nothing without a bound.
+#[test]
+fn a_pull_beyond_its_lease_is_refused() {
+    fn spoil(envelope: &mut Envelope, change: fn(&mut u64, &mut u64, &mut u32)) {
+        for copy in &mut envelope.copies {
+            if let CopyBody::Pull { file, at, len } = &mut copy.body {
+                change(file, at, len);
+            }
+        }
+    }
+    let spoils: [fn(&mut Envelope); 4] = [
+        |it| spoil(it, |file, _, _| *file = FileId::new(FileKind::Journal, 1, 1).raw()),
+        |it| spoil(it, |_, at, _| *at = u64::MAX / 2 + 1),
+        |it| spoil(it, |_, _, len| *len = 0),
+        |it| spoil(it, |_, _, len| *len = COPY_PIECE_BYTES_MAX + 1),
+    ];
+    let (mut house, first, away, home) = one_away(&[], 3, 80);
+    let refused = |house: &House| house.homes[&first].broker.status().copies_refused;
+    house.start(away, home.disk, home.boots + 1);
+    for (nth, spoils) in spoils.into_iter().enumerate() {
+        let before = refused(&house);
+        house.spoils = spoils;
+        house.pass(Duration::from_secs(1));
+        assert!(refused(&house) > before, "{nth}");
+    }
+    let before = refused(&house);
+    house.spoils = |_| {};
+    house.pass(Duration::from_secs(5));
+    same(&house, first, away);
+    assert_eq!(refused(&house), before);
 }

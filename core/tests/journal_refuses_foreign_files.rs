@@ -2,7 +2,7 @@
 //! stays readable.
 
 use bytes::Bytes;
-use tidelog_core::id::{DirectoryId, FileId, FileKind, GroupId, Index};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, GroupId, Index};
 use tidelog_core::journal::{Done, Identity, Journal};
 
 use crate::support::journal::*;
@@ -18,13 +18,30 @@ fn first_event(host: &mut Host) -> Done {
 }
 
 #[test]
-fn another_directory_is_refused() {
-    let mut host = Host::fresh().killed();
-    let other = Identity { directory: DirectoryId([1; 16]), ..identity(5) };
-    host.journal = Journal::open(host.settings, other, host.disk.listing());
-    assert!(matches!(first_event(&mut host), Done::Foreign(text) if text.contains("another cluster or directory")));
-    host.collect();
-    assert!(host.pending.is_empty(), "it does nothing more");
+fn another_directory_or_cluster_is_refused() {
+    let own = identity(5);
+    for other in [Identity { directory: DirectoryId([1; 16]), ..own }, Identity { cluster: ClusterId([1; 16]), ..own }]
+    {
+        let mut host = Host::fresh().killed();
+        host.journal = Journal::open(host.settings, other, host.disk.listing());
+        assert!(matches!(first_event(&mut host), Done::Foreign(text) if text.contains("another cluster or directory")));
+        host.collect();
+        assert!(host.pending.is_empty(), "it does nothing more");
+    }
+}
+
+#[test]
+fn a_file_that_was_listed_and_is_gone_ends_the_start() {
+    for (done, says) in [(0, "syncing the journal failed"), (1, "reading the journal failed")] {
+        let mut host = Host::fresh().killed();
+        for _ in 0..done {
+            host.collect();
+            assert!(host.finish_one());
+        }
+        host.disk.files.clear();
+        let event = first_event(&mut host);
+        assert!(matches!(&event, Done::Failed(text) if text.contains(says)), "{event:?}");
+    }
 }
 
 #[test]

@@ -464,3 +464,130 @@ struct Buried {
     #[prost(message, optional, tag = "5")]
     origin: Option<Origin>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two controllers, two brokers, two topics and two that were deleted.
+    fn snapshot() -> Snapshot {
+        let image = Image::new(ClusterId([7; 16]));
+        let id = |index| Bytes::copy_from_slice(&image.topic_id(Index(index)).0);
+        let origin = Some(command::Origin { node: NodeId(1), boot: 1, sequence: 1 }.into());
+        let directory = |node: u32| Bytes::from(vec![node as u8; 16]);
+        let member =
+            |node: u32| Member { node, replica: node.into(), directory: directory(node), voter: true, renewed: 0 };
+        let broker = |node| Broker {
+            node,
+            port: 1,
+            directory: directory(node),
+            sequences: vec![1, ORIGIN_WINDOW],
+            ..Broker::default()
+        };
+        let partition = |group| Partition {
+            group,
+            nodes: vec![1, 2],
+            replicas: vec![1, 3],
+            next_replica: 4,
+            ..Partition::default()
+        };
+        let topic = |index: u64| Topic {
+            id: id(index),
+            name: format!("t{index}"),
+            created_index: index,
+            former_deleted: Some(1),
+            origin: origin.clone(),
+            partitions: (0..2).map(|at| partition(index << GROUP_PARTITION_BITS | at)).collect(),
+            ..Topic::default()
+        };
+        let buried = |index: u64| Buried {
+            index,
+            id: id(index - 5),
+            name: "t".into(),
+            groups: vec![index],
+            origin: origin.clone(),
+        };
+        let mut topics = vec![topic(5), topic(9)];
+        topics.sort_by(|one, other| one.id.cmp(&other.id));
+        topics[0].partitions[1].founding_nodes = vec![1, 2];
+        topics[0].partitions[1].founding_replicas = vec![1, 2];
+        Snapshot {
+            applied: 9,
+            controllers: vec![member(1), member(2)],
+            controllers_ever: 2,
+            brokers: vec![broker(1), broker(2)],
+            topics,
+            tombstones: vec![buried(8), buried(9)],
+            ..image.snapshot()
+        }
+    }
+
+    fn read(snapshot: &Snapshot) -> Result<Image, SnapshotError> {
+        Image::decode(snapshot.encode_to_vec().into(), FeatureLevel::NEWEST)
+    }
+
+    #[track_caller]
+    fn refused(field: &'static str, spoil: fn(&mut Snapshot)) {
+        let mut snapshot = snapshot();
+        spoil(&mut snapshot);
+        assert_eq!(read(&snapshot).err(), Some(SnapshotError::Field(field)));
+    }
+
+    #[test]
+    fn what_is_spoiled_below_is_sound() {
+        assert_eq!(read(&snapshot()).map(|image| image.snapshot()), Ok(snapshot()));
+    }
+
+    #[test]
+    fn brokers_and_controllers_are_each_there_once() {
+        refused("controller", |it| it.controllers.reverse());
+        refused("controller", |it| it.controllers[1].node = 1);
+        refused("controller", |it| it.controllers[1].replica = 0);
+        refused("controller", |it| it.controllers[1].replica = 1);
+        refused("controller", |it| it.controllers[1].replica = 3);
+        refused("broker", |it| it.brokers.reverse());
+        refused("sequences", |it| it.brokers[0].sequences = vec![1, ORIGIN_WINDOW + 1]);
+        refused("sequences", |it| it.brokers[0].sequences = vec![1, 1]);
+        refused("port", |it| it.brokers[0].port = 1 << 16);
+    }
+
+    #[test]
+    fn topics_and_tombstones_are_of_entries_that_were_applied() {
+        refused("feature level", |it| it.version = 3);
+        refused("former deletion", |it| it.version = 1);
+        refused("topic", |it| it.topics.reverse());
+        refused("topic id", |it| it.applied = 8);
+        refused("topic id", |it| it.topics[0].created_index = 4);
+        refused("former deletion", |it| it.topics[0].former_deleted = Some(0));
+        refused("former deletion", |it| it.topics[0].former_deleted = Some(it.topics[0].created_index));
+        refused("topic name", |it| it.topics[0].name.clear());
+        refused("config", |it| it.topics[0].configs = [("no.such".into(), "1".into())].into());
+        refused("tombstone", |it| it.tombstones.reverse());
+        refused("tombstone", |it| it.tombstones[1].index = 10);
+        refused("tombstone", |it| it.tombstones[1].id = it.topics[0].id.clone());
+        refused("tombstone", |it| it.tombstones[1].id = it.tombstones[0].id.clone());
+        refused("tombstone", |it| it.tombstones[1].groups = vec![it.topics[0].partitions[0].group]);
+    }
+
+    #[test]
+    fn each_partition_has_a_group_and_replicas_of_its_own() {
+        fn last(snapshot: &mut Snapshot) -> &mut Partition {
+            &mut snapshot.topics[0].partitions[1]
+        }
+        refused("partitions", |it| it.topics[0].partitions.clear());
+        refused("group", |it| last(it).group -= 1);
+        refused("group", |it| last(it).group = it.topics[1].partitions[0].group);
+        refused("group", |it| last(it).group = 1);
+        refused("group", |it| last(it).group = 10 << GROUP_PARTITION_BITS);
+        refused("replicas", |it| (last(it).nodes, last(it).replicas) = (vec![], vec![]));
+        refused("replicas", |it| last(it).nodes = vec![1]);
+        refused("replicas", |it| last(it).nodes = vec![1, 1]);
+        refused("replicas", |it| last(it).nodes = vec![1, 3]);
+        refused("replicas", |it| last(it).replicas = vec![1, 1]);
+        refused("replicas", |it| last(it).replicas = vec![1, 4]);
+        refused("replicas", |it| last(it).founding_replicas = vec![1]);
+        refused("replicas", |it| last(it).founding_replicas = vec![1, 1]);
+        refused("replicas", |it| last(it).founding_replicas = vec![1, 3]);
+        refused("replicas", |it| last(it).founding_replicas = vec![1, 4]);
+    }
+}

@@ -188,3 +188,28 @@ impl Message {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_no_broker_says_is_no_message() {
+        let (directory, cluster) = (DirectoryId([1; 16]), ClusterId([2; 16]));
+        let hello = |voters: Vec<u32>| {
+            let voters = voters.into_iter().map(NodeId).collect();
+            Message::Hello { directory, voters, pledge: None, nonce: 1, echo: 2 }
+        };
+        let join = |len| Message::Join { directory, cluster, host: "h".repeat(len), port: 9092, renews: 3 };
+        let admitted =
+            |id| Message::Admitted { directory, cluster, admitted: directory, replica: ReplicaId(id), renews: 3 };
+        let most = VOTERS_MAX as u32;
+        for message in [hello((0..most).collect()), join(HOST_BYTES_MAX), admitted(1)] {
+            assert_eq!(Message::parse(message.to_wire()), Some(message));
+        }
+        let lists = [vec![], vec![1, 1], vec![2, 1], (0..=most).collect()];
+        for message in lists.into_iter().map(hello).chain([join(HOST_BYTES_MAX + 1), admitted(0)]) {
+            assert_eq!(Message::parse(message.to_wire()), None, "{message:?}");
+        }
+    }
+}

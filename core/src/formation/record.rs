@@ -55,12 +55,6 @@ impl Charter {
         self.members.iter().map(|seat| seat.node)
     }
 
-    /// The broker that wrote it.
-    pub fn founding_node(&self) -> NodeId {
-        let seat = self.members.iter().find(|seat| seat.directory == self.founder);
-        seat.expect("a charter's founder is a member").node
-    }
-
     fn is_sound(&self) -> bool {
         let ascending = self.members.windows(2).all(|pair| pair[0].node < pair[1].node);
         let distinct = self.members.iter().enumerate().all(|(at, seat)| {

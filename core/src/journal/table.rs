@@ -313,3 +313,68 @@ impl Table {
         assert_eq!(live, self.live, "runs are counted per file");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Term;
+
+    const A: GroupId = GroupId(1);
+    const B: GroupId = GroupId(2);
+
+    fn mark(applied: u64) -> Mark {
+        Mark { applied: Index(applied), applied_term: Term(1), body: bytes::Bytes::new() }
+    }
+
+    /// Entries in file 1.
+    fn append(table: &mut Table, id: GroupId, append: u64, (first, last): (u64, u64)) -> Result<(), Inconsistency> {
+        table.append(id, append, None, None, Some((Index(first), Index(last))), 1)
+    }
+
+    /// A group with a mark at 2, and entries 3 to 4 and 5 to 6 of its frames 1 and 2.
+    fn table() -> Table {
+        let mut table = Table::default();
+        let all = [append(&mut table, A, 1, (1, 4)), append(&mut table, A, 2, (5, 6)), table.mark(A, 3, mark(2))];
+        assert_eq!(all, [Ok(()); 3]);
+        table
+    }
+
+    #[test]
+    fn a_frame_follows_from_those_before_it() {
+        assert_eq!(append(&mut table(), A, 4, (7, 7)), Ok(()));
+        assert_eq!(append(&mut table(), B, 9, (1, 1)), Ok(()));
+        assert_eq!(table().mark(A, 4, mark(2)), Ok(()));
+        for (id, number, first) in [(A, 3, 7), (A, 5, 7), (A, 4, 6), (A, 4, 8), (B, 3, 1), (B, 4, 2)] {
+            assert!(append(&mut table(), id, number, (first, 9)).is_err(), "{id}: frame {number}, from {first}");
+        }
+        assert!(table().mark(A, 4, mark(1)).is_err());
+    }
+
+    #[test]
+    fn entries_that_are_written_again_move_only_if_they_are_of_that_frame() {
+        let mut table = table();
+        table.rewrite(A, 1, Index(4), Index(6), 2);
+        table.check();
+        let runs = table.get(A).expect("it is there").runs().map(|run| (run.first.0, run.last.0, run.sequence));
+        assert_eq!(runs.collect::<Vec<_>>(), [(3, 3, 1), (4, 4, 2), (5, 6, 1)]);
+    }
+
+    #[test]
+    fn a_base_names_each_group_once_and_leaves_no_gap() {
+        let restore = |id, runs: &[(u64, u64)]| {
+            let run =
+                |(first, last): &(u64, u64)| Run { first: Index(*first), last: Index(*last), append: 4, sequence: 1 };
+            let runs = runs.iter().map(run).collect();
+            table().restore(
+                id,
+                4,
+                BaseGroup { hard: HardState::default(), mark: Some(mark(2)), suspended: false, runs },
+            )
+        };
+        assert_eq!(restore(B, &[(3, 3), (4, 5)]), Ok(()));
+        assert!(restore(A, &[]).is_err());
+        for runs in [&[(2, 3)][..], &[(4, 5)], &[(3, 2)], &[(3, 3), (5, 5)]] {
+            assert!(restore(B, runs).is_err(), "{runs:?}");
+        }
+    }
+}

@@ -113,3 +113,47 @@ impl Segment {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::FileKind;
+    use crate::kafka::batch::{Builder, validate};
+
+    /// What is found in a segment of offsets 5 to 7, each with an entry in its index, of which this is believed.
+    fn found(believe: fn(&mut Segment, &mut Vec<Entry>)) -> Result<(), String> {
+        let (mut segment, mut content) = (Segment::new(Offset(5)), Vec::new());
+        for time in [20, 30, 10] {
+            let mut builder = Builder::new();
+            builder.push(Timestamp(time), None, Some(b"x"), &[]);
+            let stored = validate(Some(builder.build())).expect("a good batch").assign(segment.next, 1);
+            segment.append(&stored, Timestamp(0), 1);
+            content.extend([stored.head, stored.body].concat());
+        }
+        (segment.file, segment.written) = (Some(FileId::new(FileKind::Segment, 1, 1)), segment.len);
+        let Index::Memory(mut entries) = segment.index.clone() else { panic!("it is active") };
+        believe(&mut segment, &mut entries);
+        Segment { index: Index::Memory(entries), ..segment }.scrub(|_| Some(content.clone().into()))
+    }
+
+    #[test]
+    fn whatever_a_segment_says_of_its_batches_is_held_against_them() {
+        assert_eq!(found(|_, _| {}), Ok(()));
+        assert_eq!(found(|it, _| (it.base, it.next, it.sparse) = (Offset(4), Offset(9), true)), Ok(()));
+        for (found, says) in [
+            (found(|it, _| it.base = Offset(4)), "where 4 belongs"),
+            (found(|it, _| (it.base, it.sparse) = (Offset(6), true)), "where 6 belongs"),
+            (found(|it, _| it.next = Offset(9)), "9 belongs there"),
+            (found(|it, _| (it.next, it.sparse) = (Offset(7), true)), "7 belongs there"),
+            (found(|it, _| it.crc ^= 1), "checksum"),
+            (found(|it, _| it.max_timestamp = Timestamp(31)), "another largest timestamp than Timestamp"),
+            (found(|_, index| index[2].offset = Offset(8)), "no batch begins"),
+            (found(|_, index| index[1].position += 1), "is not at byte"),
+            (found(|_, index| index[2].max_timestamp = Timestamp(11)), "entry 2 has another"),
+            (found(|_, index| *index = index[1..].to_vec()), "does not begin"),
+            (found(|it, index| (it.sparse, *index) = (true, index[1..].to_vec())), "does not begin"),
+        ] {
+            assert!(found.as_ref().is_err_and(|found| found.contains(says)), "{says}: {found:?}");
+        }
+    }
+}

@@ -186,3 +186,36 @@ pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<Vec
     }
     Ok(entries)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::FileKind;
+
+    /// Reads these bytes as an index that was written just so.
+    fn read(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
+        let file = FileId::new(FileKind::SegmentIndex, 1, 1);
+        let written = Companion { file, len: bytes.len() as u64, crc: crc32c::crc32c(bytes), synced: true };
+        decode_index(Bytes::copy_from_slice(bytes), &written)
+    }
+
+    #[test]
+    fn a_good_checksum_does_not_make_an_index() {
+        let entries = [Entry { offset: Offset(3), position: 0, max_timestamp: Timestamp(9) }];
+        let bytes = encode_index(&entries);
+        assert_eq!(read(&bytes), Ok(entries.to_vec()));
+        let (format, parts) = (Err("the index has an unknown format"), Err("the index is not made of entries"));
+        for cut in 0..bytes.len() {
+            assert_eq!(
+                read(&bytes[..cut]),
+                if cut < INDEX_HEAD_BYTES { format.clone() } else { parts.clone() },
+                "{cut}"
+            );
+        }
+        for at in 0..INDEX_HEAD_BYTES {
+            let mut other = bytes.to_vec();
+            other[at] ^= 1;
+            assert_eq!(read(&other), format, "{at}");
+        }
+    }
+}

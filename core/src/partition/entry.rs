@@ -90,3 +90,51 @@ impl EntryHead {
         Some(Self { kind, stamp: Timestamp(stamp), rolls })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::Compacted;
+
+    fn goal(tombstones_to: i64, to: i64) -> Goal {
+        Goal { compacted: Compacted { to: Offset(to), tombstones_to: Offset(tombstones_to) }, segment_bytes: 100 }
+    }
+
+    #[test]
+    fn what_is_encoded_is_decoded_and_not_with_a_field_more() {
+        use EntryKind::*;
+        for kind in [
+            Produce,
+            Command,
+            Groups,
+            LogStart(Offset(0)),
+            LogStart(Offset(7)),
+            Compact(goal(0, 0)),
+            Compact(goal(2, 3)),
+        ] {
+            for rolls in [None, Some(false), Some(true)] {
+                let head = EntryHead { kind, stamp: Timestamp(9), rolls };
+                assert_eq!(EntryHead::decode(&head.encode()), Some(head));
+                assert_eq!(EntryHead::decode(&[&head.encode()[..], &[15 << 3, 1]].concat()), None);
+            }
+        }
+    }
+
+    #[test]
+    fn a_head_says_nothing_that_its_kind_can_not() {
+        let of = |kind| Wire { kind, ..Wire::default() };
+        for wire in [
+            of(0),
+            of(5),
+            of(6),
+            Wire { rolls: 3, ..of(1) },
+            Wire { log_start: 1, ..of(1) },
+            Wire { log_start: -1, ..of(4) },
+            Wire { compact: Some(goal(2, 3).into()), ..of(1) },
+            Wire { compact: Some(goal(-1, 3).into()), ..of(5) },
+            Wire { compact: Some(goal(4, 3).into()), ..of(5) },
+        ] {
+            assert_eq!(EntryHead::decode(&wire.encode_to_vec()), None, "{wire:?}");
+        }
+    }
+}

@@ -648,4 +648,38 @@ mod tests {
         state.version = 0;
         assert!(matches!(machine.read(state.encode_to_vec().into()), Err(Unreadable::Malformed(_))));
     }
+
+    #[test]
+    fn a_version_knows_the_entries_of_its_levels_and_no_others() {
+        let known = |kind, rolls, data: &Bytes| {
+            let context = EntryHead { kind, stamp: Timestamp(1), rolls }.encode();
+            let entry =
+                Committed { index: Index(1), term: Term(1), change: false, context, data: data.clone(), token: None };
+            (0..=FeatureLevel::NEWEST.0).find(|level| Content::of(&entry, FeatureLevel(*level)).is_some())
+        };
+        let (nothing, something) = (Bytes::new(), Bytes::from_static(b"?"));
+        assert_eq!(known(EntryKind::Produce, None, &something), Some(0));
+        assert_eq!(known(EntryKind::Produce, Some(false), &something), Some(2));
+        for kind in [EntryKind::LogStart(Offset(1)), EntryKind::Compact(Goal::default())] {
+            assert_eq!((known(kind, None, &nothing), known(kind, None, &something)), (Some(4), None), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn a_version_knows_the_parts_of_its_levels_and_each_in_its_place() {
+        let machine = partition(4_096);
+        let state = WireState::decode(machine.state(FeatureLevel::NEWEST.formats().checkpoint)).expect("a state");
+        let with = |more: &[&WirePart]| {
+            let parts = state.parts.iter().chain(more.iter().copied()).cloned().collect();
+            WireState { parts, ..state.clone() }
+        };
+        let groups = WirePart { kind: GROUPS, version: table::VERSION, bytes: Groups::default().encode() };
+        let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
+        for (part, since) in [(&groups, 3), (&goal, 4)] {
+            assert!(with(&[part]).parts(FeatureLevel(since)).is_ok());
+            assert!(matches!(with(&[part]).parts(FeatureLevel(since - 1)), Err(Unreadable::Newer(_))));
+        }
+        assert!(machine.read(with(&[&groups, &goal]).encode_to_vec().into()).is_ok());
+        assert!(matches!(machine.read(with(&[&goal, &groups]).encode_to_vec().into()), Err(Unreadable::Malformed(_))));
+    }
 }

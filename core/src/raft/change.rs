@@ -316,4 +316,31 @@ mod tests {
             Some(Change::default())
         );
     }
+
+    #[test]
+    fn a_leader_does_not_make_itself_a_learner() {
+        let before = Conf::of(&[member(1, 1, true), member(2, 2, true)]);
+        let target = [member(1, 1, false), member(2, 2, true)];
+        assert_eq!(Change::towards(&before, (&target, NOW), ReplicaId(1), |_| true), None);
+    }
+
+    #[test]
+    fn a_voter_stays_while_only_a_learner_is_to_follow_it_and_another_has_to_catch_up() {
+        let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(2, 3, true), member(4, 4, false)]);
+        let step = |votes| {
+            let target = [member(1, 1, true), member(2, 3, votes), member(4, 4, true)];
+            Change::towards(&before, (&target, NOW), ReplicaId(1), |_| false).map(|change| change.removed)
+        };
+        assert_eq!(step(false), None);
+        assert_eq!(step(true), Some(vec![ReplicaId(2)]));
+    }
+
+    #[test]
+    fn a_change_is_no_larger_than_a_group() {
+        let most = GROUP_MEMBERS_MAX;
+        for (removed, placed, fits) in [(2 * most, most, true), (2 * most + 1, 0, false), (0, most + 1, false)] {
+            let (removed, nodes) = (vec![ReplicaId(1); removed], vec![(NodeId(1), ReplicaId(1)); placed]);
+            assert_eq!(Change::decode(Change { removed, nodes, ..Change::default() }.encode()).is_ok(), fits);
+        }
+    }
 }

@@ -242,4 +242,33 @@ mod tests {
         joint.asked = Index(77);
         assert_eq!(Conf::decode(joint.encode()), Ok(joint));
     }
+
+    #[test]
+    fn the_halves_of_a_joint_configuration_do_not_contradict_each_other() {
+        // Replica 7 learns.
+        let joint = |outgoing: &[u64], next: &[u64]| {
+            let conf = Conf { outgoing: ids(outgoing.into()), learners_next: ids(next.into()), ..conf() };
+            Conf::decode(conf.encode()).is_ok()
+        };
+        assert!(joint(&[4], &[]));
+        assert!(!joint(&[7], &[]), "a learner votes");
+        assert!(!joint(&[4], &[4]), "a voter is to learn");
+        assert!(!joint(&[4], &[7]), "who is to learn does not vote");
+    }
+
+    #[test]
+    fn a_group_has_so_many_members_at_most() {
+        for (count, fits) in [(GROUP_MEMBERS_MAX as u64, true), (GROUP_MEMBERS_MAX as u64 + 1, false)] {
+            let members: Vec<_> = (1..=count).map(|id| (NodeId(1), ReplicaId(id), true)).collect();
+            assert_eq!(Conf::decode(Conf::of(&members).encode()).is_ok(), fits);
+        }
+    }
+
+    #[test]
+    fn a_sole_voter_with_a_learner_is_not_the_only_member() {
+        let own = (NodeId(1), ReplicaId(1), true);
+        let learning = Conf::of(&[own, (NodeId(2), ReplicaId(2), false)]);
+        assert!(learning.is_alone(own.1) && !learning.is_only(own.1));
+        assert!(Conf::of(&[own]).is_only(own.1));
+    }
 }

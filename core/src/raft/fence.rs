@@ -252,3 +252,101 @@ pub(super) fn outward(mut message: Message) -> Option<(ReplicaId, RaftMessage)> 
         },
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::id::NodeId;
+
+    const FAR: u64 = u64::MAX / 2;
+
+    #[test]
+    fn an_offer_is_of_an_entry_that_a_leader_of_its_term_can_have() {
+        let conf = Conf::of(&[(NodeId(1), ReplicaId(1), true)]).encode();
+        let refusal = |term, index, index_term, conf: &Bytes| {
+            let offer =
+                Offer { term: Term(term), index_term: Term(index_term), conf: conf.clone(), manifest: Bytes::new() };
+            Offered::judge(Index(index), &offer).err()
+        };
+        let (term, malformed) = (Some(Refused::Term), Some(Refused::Malformed));
+        for (offer, expected) in [
+            ((1, 1, 1), None),
+            ((TERM_MAX, FAR, 1), None),
+            ((0, 1, 1), term),
+            ((TERM_MAX + 1, 1, 1), term),
+            ((1, 0, 1), malformed),
+            ((1, FAR + 1, 1), malformed),
+            ((1, 1, 0), malformed),
+            ((1, 1, 2), malformed),
+        ] {
+            assert_eq!(refusal(offer.0, offer.1, offer.2, &conf), expected, "{offer:?}");
+        }
+        assert_eq!(refusal(1, 1, 1, &Bytes::new()), malformed);
+    }
+
+    /// What a follower with ten entries says to a message of term 3 that was changed so.
+    fn refusal(kind: MessageKind, change: impl FnOnce(&mut RaftMessage)) -> Option<Refused> {
+        let mut message = RaftMessage { kind, term: Term(3), ..RaftMessage::default() };
+        change(&mut message);
+        judge_message(&message, Index(10), None).err()
+    }
+
+    #[test]
+    fn numbers_leave_room_to_count_on() {
+        for (term, expected) in
+            [(0, Some(Refused::Term)), (1, None), (TERM_MAX, None), (TERM_MAX + 1, Some(Refused::Term))]
+        {
+            assert_eq!(refusal(MessageKind::Vote, |it| it.term = Term(term)), expected, "{term}");
+        }
+        for (index, expected) in [(Index(FAR), None), (Index(FAR + 1), Some(Refused::Malformed))] {
+            assert_eq!(refusal(MessageKind::Vote, |it| it.index = index), expected);
+            assert_eq!(refusal(MessageKind::Vote, |it| it.commit = index), expected);
+            assert_eq!(refusal(MessageKind::Vote, |it| it.reject_hint = index), expected);
+        }
+        assert_eq!(refusal(MessageKind::Heartbeat, |it| it.commit = Index(10)), None);
+        assert_eq!(refusal(MessageKind::Heartbeat, |it| it.commit = Index(11)), Some(Refused::BeyondLog));
+    }
+
+    #[test]
+    fn a_message_carries_only_what_its_kind_does() {
+        let malformed = Some(Refused::Malformed);
+        assert_eq!(refusal(MessageKind::Vote, |it| it.entries = vec![RaftEntry::default()]), malformed);
+        assert_eq!(refusal(MessageKind::Vote, |it| it.context = Bytes::from_static(CAMPAIGN_TRANSFER)), None);
+        for (kind, expected) in
+            [(MessageKind::Heartbeat, None), (MessageKind::Vote, malformed), (MessageKind::PreVote, malformed)]
+        {
+            assert_eq!(refusal(kind, |it| it.context = Bytes::from_static(b"?")), expected, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn entries_hang_together() {
+        let append = |(index, log_term), entries: &[(u64, u8, &'static [u8])]| {
+            let entry = |&(term, kind, data): &(u64, u8, &'static [u8])| RaftEntry {
+                term: Term(term),
+                kind,
+                data: Bytes::from_static(data),
+                ..RaftEntry::default()
+            };
+            let entries = entries.iter().map(entry).collect();
+            refusal(MessageKind::Append, |it| {
+                (it.index, it.log_term, it.entries) = (Index(index), Term(log_term), entries)
+            })
+        };
+        assert_eq!(append((0, 0), &[(1, NORMAL, b"?"), (1, CHANGE, b""), (3, NORMAL, b"")]), None);
+        for (refusal, what) in [
+            (append((0, 1), &[]), "a term before the first entry"),
+            (append((1, 0), &[]), "an entry without a term"),
+            (append((0, 0), &[(0, NORMAL, b"")]), "a first entry without one"),
+            (append((5, 2), &[(1, NORMAL, b"")]), "a term below the one before"),
+            (append((5, 1), &[(3, NORMAL, b""), (2, NORMAL, b"")]), "terms that fall"),
+            (append((5, 1), &[(4, NORMAL, b"")]), "a term above the leader's"),
+            (append((5, 1), &[(1, 1, b"")]), "an unknown kind"),
+            (append((5, 1), &[(1, CHANGE, b"?")]), "a change that is none"),
+        ] {
+            assert_eq!(refusal, Some(Refused::Malformed), "{what}");
+        }
+    }
+}

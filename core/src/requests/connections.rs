@@ -244,3 +244,93 @@ impl Connections {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONN: ConnId = ConnId(1);
+
+    /// One connection, and what its host is told.
+    struct Line(Connections, Effects);
+
+    impl Line {
+        /// With unanswered requests of these sizes, numbered from 0.
+        fn new(requests: &[u64]) -> Self {
+            let mut line = Self(Connections::default(), Effects::default());
+            line.0.opened(CONN, "client:1");
+            (0..).zip(requests).for_each(|(id, bytes)| assert!(line.asks(id, *bytes)));
+            line
+        }
+
+        fn asks(&mut self, id: u64, bytes: u64) -> bool {
+            self.0.enqueue(CONN, RequestId(id), bytes, &mut self.1)
+        }
+
+        fn ends(&mut self, id: u64, reply: Reply) -> &mut Self {
+            self.0.reply(CONN, RequestId(id), reply, &mut self.1);
+            self
+        }
+
+        fn throttle(&mut self) -> bool {
+            self.0.throttle(CONN, &mut self.1)
+        }
+
+        fn release(&mut self) -> &mut Self {
+            self.0.release(&mut self.1);
+            self
+        }
+
+        /// Since it was last asked.
+        fn told(&mut self) -> String {
+            self.0.check();
+            let word = |effect| match effect {
+                Effect::Mute { .. } => "mute",
+                Effect::Unmute { .. } => "unmute",
+                Effect::Close { .. } => "close",
+                other => panic!("{other:?}"),
+            };
+            self.1.effects.drain(..).map(word).collect::<Vec<_>>().join(" ")
+        }
+    }
+
+    #[test]
+    fn a_connection_is_muted_at_its_bound_and_heard_again_below_half_of_it() {
+        let most = CONNECTION_REQUESTS_MAX as u64;
+        let mut line = Line::new(&[1; CONNECTION_REQUESTS_MAX - 1]);
+        assert_eq!(line.told(), "");
+        assert!(line.asks(most - 1, 1));
+        (0..most / 2).for_each(|id| _ = line.ends(id, Reply::Silence));
+        assert_eq!(line.told(), "mute");
+        assert_eq!(line.ends(most / 2, Reply::Silence).told(), "unmute");
+
+        let half = CONNECTION_BYTES_MAX / 2;
+        let mut line = Line::new(&[half, 1, half - 2]);
+        assert_eq!(line.told(), "");
+        assert!(line.asks(3, 1));
+        assert_eq!(line.ends(0, Reply::Silence).told(), "mute");
+        assert_eq!(line.ends(1, Reply::Silence).told(), "unmute");
+    }
+
+    #[test]
+    fn of_two_reasons_the_first_mutes_and_the_last_unmutes() {
+        let mut line = Line::new(&[CONNECTION_BYTES_MAX]);
+        assert!(line.throttle() && !line.throttle());
+        assert_eq!(line.release().told(), "mute");
+        assert_eq!(line.ends(0, Reply::Silence).told(), "unmute");
+
+        assert!(line.throttle() && line.asks(1, CONNECTION_BYTES_MAX));
+        assert_eq!(line.ends(1, Reply::Silence).told(), "mute");
+        assert_eq!(line.release().told(), "unmute");
+    }
+
+    #[test]
+    fn nothing_follows_the_end_of_a_connection() {
+        let mut line = Line::new(&[1, 1]);
+        assert!(line.throttle() && !line.0.is_flushing(CONN));
+        assert_eq!(line.ends(0, Reply::Close(String::new())).told(), "mute close");
+        assert_eq!(line.ends(1, Reply::Silence).release().told(), "");
+        assert!(!line.throttle() && !line.asks(2, 1));
+        assert!(line.0.is_flushing(CONN), "the host will say that it is closed");
+    }
+}

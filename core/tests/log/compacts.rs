@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog_core::compute::Job;
-use tidelog_core::id::{FileIds, Offset};
+use tidelog_core::id::{FileId, FileIds, FileKind, Offset};
 use tidelog_core::kafka::batch::{Batch, Builder, Check, Record, validate, views};
-use tidelog_core::log::{Compacted, Done, Log, Manifest, Read, Settings};
+use tidelog_core::log::{Compacted, Done, Log, Manifest, NotNow, Read, Settings};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Timestamp;
 
@@ -425,4 +425,65 @@ fn what_is_left_of_segments_is_merged_up_to_their_size() {
     };
     assert_eq!(ends(400, 1), [5, 6]);
     assert_eq!(ends(400, 5), [2, 4, 5, 6]);
+}
+
+/// Four sealed segments of a record each, all of one key and each larger than what compaction reads at once; a fifth is active.
+fn of_one_key() -> (World, Vec<FileId>) {
+    let mut world = World::new();
+    for _ in 0..5 {
+        world.apply(Entry::Roll);
+        world.append(&[(Some(1), Some(400))]);
+    }
+    world.checkpoint();
+    world.pump_all();
+    world.mark(true);
+    world.pump_all();
+    let segments = world.log.files().filter(|file| file.kind() == FileKind::Segment).collect::<BTreeSet<_>>();
+    (world, segments.into_iter().collect())
+}
+
+/// What is damaged is not made into a file with a good checksum: the log stays as it is, and asks for its repair.
+#[test]
+fn damage_ends_a_compaction_and_is_told() {
+    let harms: [fn(&mut LateDisk, FileId); 6] = [
+        |disk, file| disk.flip(file, 200),
+        // Its magic, and its length.
+        |disk, file| disk.flip(file, 16),
+        |disk, file| disk.flip(file, 9),
+        |disk, file| disk.put(file, disk.content(file)[..350].to_vec()),
+        |disk, file| disk.put(file, Vec::new()),
+        |disk, file| disk.remove(file),
+    ];
+    for (nth, harm) in harms.into_iter().enumerate() {
+        let (mut world, segments) = of_one_key();
+        harm(&mut world.disk, segments[2]);
+        let before = world.disk.files();
+        world.compact(3, 0);
+        assert!(world.log.is_compacting());
+        world.pump_all();
+        assert_eq!(world.log.damage().map(|(file, _)| file), Some(segments[2]), "harm {nth}");
+        assert_eq!((world.log.is_compacting(), world.log.compacted()), (false, Compacted::default()), "harm {nth}");
+        assert_eq!(world.disk.files(), before, "harm {nth}");
+        assert_eq!(world.log.compact(world.aimed, 1_200, 7), Err(NotNow::NotReady), "harm {nth}");
+    }
+}
+
+/// Whenever retention takes the segments away that are being compacted, none of them comes back.
+#[test]
+fn retention_overtakes_a_compaction() {
+    for steps in 0..40 {
+        let (mut world, _) = of_one_key();
+        world.compact(3, 0);
+        (0..steps).for_each(|_| _ = world.pump(1));
+        world.apply(Entry::LogStart(Offset(4)));
+        for _ in 0..3 {
+            world.checkpoint();
+            world.pump_all();
+            world.mark(true);
+            world.pump_all();
+        }
+        let ends: Vec<_> = world.log.extents().map(|segment| segment.end).collect();
+        assert_eq!((ends, world.log.is_compacting(), world.log.damage()), (vec![Offset(5)], false, None), "{steps}");
+        assert_eq!(world.disk.files(), world.log.files().collect(), "{steps}");
+    }
 }

@@ -1,108 +1,309 @@
-//! Files that were copied take a log's place while commands of the old one are still out: what comes after is written as ever.
+//! A log takes copies of another's files: only what it lacks travels, nothing is believed that is not what its owner says, and no file is left
+//! behind.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, FileIds};
-use tidelog_core::log::{Done, Log, Manifest, Progress, SnapshotReceiver};
+use tidelog_core::disk::{DiskCommand, DiskError};
+use tidelog_core::id::{FileId, FileIds, FileKind};
+use tidelog_core::limits::COPIED_STATE_BYTES_MAX;
+use tidelog_core::log::{CopyId, Done, Log, Manifest, Progress, SnapshotReceiver};
 use tidelog_core::time::Timestamp;
 
 use super::support::{batch, settings};
 use crate::support::disk::MemoryDisk;
 
-fn content(disk: &MemoryDisk, file: FileId) -> Option<Bytes> {
-    disk.files.get(&file).map(|file| Bytes::copy_from_slice(file))
+const PIECE_BYTES: u32 = 1_000;
+
+/// A log on a disk that does everything at once.
+struct Replica {
+    log: Log,
+    disk: MemoryDisk,
+    ids: FileIds,
 }
 
-fn append(log: &mut Log, count: usize) {
-    for _ in 0..count {
-        let stored = batch(&[7, 8], 500).assign(log.next_offset(), 1);
-        if log.is_filled_by(stored.len()) {
-            log.roll();
-        }
-        log.append(stored, Timestamp(0));
+impl Replica {
+    /// With so many batches, of which six fill a segment. Its files are named after `boot`.
+    fn new(boot: u64, batches: usize) -> Self {
+        let mut replica = Self { log: Log::new(settings()), disk: MemoryDisk::default(), ids: FileIds::new(boot) };
+        replica.append(batches);
+        replica
     }
-}
 
-/// Runs a log until it wants nothing more.
-fn settle(log: &mut Log, disk: &mut MemoryDisk, ids: &mut FileIds) -> Vec<Done> {
-    let mut dones = Vec::new();
-    loop {
+    fn content(&self, file: FileId) -> Option<Bytes> {
+        self.disk.files.get(&file).map(|file| Bytes::copy_from_slice(file))
+    }
+
+    fn append(&mut self, count: usize) {
+        for _ in 0..count {
+            let stored = batch(&[7, 8], 500).assign(self.log.next_offset(), 1);
+            if self.log.is_filled_by(stored.len()) {
+                self.log.roll();
+            }
+            self.log.append(stored, Timestamp(0));
+        }
+    }
+
+    fn commands(&mut self) -> Vec<(u64, DiskCommand)> {
         let mut commands = Vec::new();
-        log.commands(ids, &mut commands);
-        if commands.is_empty() {
-            return dones;
+        self.log.commands(&mut self.ids, &mut commands);
+        commands
+    }
+
+    /// Runs the log until it wants nothing more.
+    fn settle(&mut self) -> Vec<Done> {
+        let mut dones = Vec::new();
+        loop {
+            let commands = self.commands();
+            if commands.is_empty() {
+                return dones;
+            }
+            for (tag, command) in commands {
+                dones.extend(self.log.done(tag, self.disk.run(&command)));
+            }
         }
-        for (tag, command) in commands {
-            dones.extend(log.done(tag, disk.run(&command)));
+    }
+
+    fn checkpoint(&mut self) -> Manifest {
+        self.log.checkpoint(Bytes::from_static(b"extra"), 2);
+        let ready = self.settle().into_iter().find_map(|done| match done {
+            Done::CheckpointReady(manifest) => Some(manifest),
+            _ => None,
+        });
+        self.log.checkpoint_marked();
+        self.settle();
+        ready.expect("a checkpoint comes to its end")
+    }
+
+    /// The first file of a kind.
+    fn file(&self, kind: FileKind) -> FileId {
+        self.log.files().filter(|file| file.kind() == kind).min().expect("there is one")
+    }
+
+    fn cut(&mut self, file: FileId, len: usize) {
+        self.disk.files.get_mut(&file).expect("it is there").truncate(len);
+    }
+
+    /// Takes the pieces that are asked for from `theirs`, and has the disk do one thing. False if nothing happened.
+    fn pull(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> bool {
+        let asks = files.asks();
+        for ask in &asks {
+            let content = FileId::from_raw(ask.file).and_then(|file| theirs.content(file)).expect("they have it");
+            let piece = content.slice(ask.at as usize..ask.at as usize + ask.len as usize);
+            files.piece(ask.file, ask.at, piece, &mut self.log, &mut self.ids).expect("it was asked for");
         }
+        let mut commands = Vec::new();
+        files.commands(&mut self.ids, &mut commands);
+        for (tag, command) in &commands {
+            files.done(*tag, self.disk.run(command), &mut self.log, &mut self.ids).expect("nothing breaks");
+        }
+        !asks.is_empty() || !commands.is_empty()
+    }
+
+    /// Pulls until it is ready, or has failed and nothing is left of it.
+    fn pull_all(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> Progress {
+        while files.progress() != Progress::Ready && !files.is_over() {
+            assert!(self.pull(files, theirs), "it stands still: {files:?}");
+        }
+        files.progress()
+    }
+
+    /// Becomes what `theirs` is. Gives how many bytes travelled.
+    fn install(&mut self, mut files: SnapshotReceiver, theirs: &Self) -> u64 {
+        assert_eq!(self.pull_all(&mut files, theirs), Progress::Ready);
+        let (copied, total) = files.bytes();
+        assert_eq!(copied, total, "it knew what had to");
+        self.log.install(files.take());
+        self.settle();
+        assert_eq!(self.log.next_offset(), theirs.log.next_offset());
+        self.is_tidy();
+        copied
+    }
+
+    fn is_tidy(&self) {
+        self.has_no_other_files();
+        assert_eq!(self.log.scrub(|file| self.content(file)), Ok(()));
+    }
+
+    fn has_no_other_files(&self) {
+        assert_eq!(self.disk.files.keys().copied().collect::<BTreeSet<_>>(), self.log.files().collect());
     }
 }
 
-fn checkpoint(log: &mut Log, disk: &mut MemoryDisk, ids: &mut FileIds) -> Manifest {
-    log.checkpoint(Bytes::from_static(b"extra"), 2);
-    let ready = settle(log, disk, ids).into_iter().find_map(|done| match done {
-        Done::CheckpointReady(manifest) => Some(manifest),
-        _ => None,
-    });
-    log.checkpoint_marked();
-    ready.expect("a checkpoint comes to its end")
+/// A log that was replaced while its first file was being made, and that command.
+fn replaced_in_mid_growth() -> (Replica, u64, DiskCommand) {
+    let (mut theirs, mut ours) = (Replica::new(1, 9), Replica::new(2, 3));
+    let mut files = SnapshotReceiver::new(theirs.checkpoint(), 1 << 20);
+    ours.log.flush();
+    let Ok([(tag, command @ DiskCommand::Allocate { .. })]) = <[_; 1]>::try_from(ours.commands()) else {
+        panic!("it grows")
+    };
+    assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Ready);
+    ours.log.install(files.take());
+    (ours, tag, command)
 }
 
 #[test]
 fn an_allocation_that_was_out_holds_nothing_up() {
-    let (mut theirs, mut their_disk, mut their_ids) = (Log::new(settings()), MemoryDisk::default(), FileIds::new(1));
-    append(&mut theirs, 9);
-    let manifest = checkpoint(&mut theirs, &mut their_disk, &mut their_ids);
+    let (mut ours, tag, command) = replaced_in_mid_growth();
+    ours.log.done(tag, ours.disk.run(&command));
+    ours.append(9);
+    ours.checkpoint();
+    assert_eq!((ours.log.unwritten_bytes(), ours.log.next_offset().0), (0, 36));
+    ours.is_tidy();
+}
 
-    let (mut log, mut disk, mut ids) = (Log::new(settings()), MemoryDisk::default(), FileIds::new(2));
-    append(&mut log, 3);
-    log.flush();
-    let mut out = Vec::new();
-    log.commands(&mut ids, &mut out);
-    assert!(matches!(out[..], [(_, DiskCommand::Allocate { .. })]), "it grows: {out:?}");
+#[test]
+fn a_disk_that_fails_the_former_log_ends_this_one() {
+    let (mut ours, tag, _) = replaced_in_mid_growth();
+    let error = DiskError::Io("no".into());
+    assert_eq!(ours.log.done(tag, Err(error.clone())), [Done::Failed(error)]);
+    assert!(!ours.log.is_usable());
+}
 
-    let mut files = SnapshotReceiver::new(manifest, 1 << 20);
-    while files.progress() != Progress::Ready {
-        assert!(matches!(files.progress(), Progress::Going), "{files:?}");
-        for ask in files.asks() {
-            let file = FileId::from_raw(ask.file).expect("a file of theirs");
-            let content = content(&their_disk, file).expect("they have it");
-            let piece = content.slice(ask.at as usize..ask.at as usize + ask.len as usize);
-            files.piece(ask.file, ask.at, piece, &mut log, &mut ids).expect("it was asked for");
-        }
-        let mut commands = Vec::new();
-        files.commands(&mut ids, &mut commands);
-        for (tag, command) in commands {
-            files.done(tag, disk.run(&command), &mut log, &mut ids).expect("nothing breaks");
-        }
+#[test]
+fn only_what_is_lacking_travels() {
+    let mut theirs = Replica::new(1, 15);
+    let manifest = theirs.checkpoint();
+    let travelled = |here| {
+        let mut ours = Replica::new(2, here);
+        ours.checkpoint();
+        ours.install(SnapshotReceiver::new(manifest.clone(), PIECE_BYTES), &theirs)
+    };
+    let batch = batch(&[7, 8], 500).assign(Default::default(), 1).len();
+    assert_eq!(travelled(0) - travelled(3), 3 * batch, "the beginning of a segment");
+    assert_eq!(travelled(14), manifest.state_len + batch, "whole segments, too");
+    assert_eq!(travelled(15), manifest.state_len);
+}
+
+/// Whenever another checkpoint is offered, and whether that is newer or older.
+#[test]
+fn what_came_of_one_offer_serves_the_next() {
+    let (mut older, mut newer) = (Replica::new(1, 9), Replica::new(2, 15));
+    let manifests = [older.checkpoint(), newer.checkpoint()];
+    let offers = [(&older, &manifests[0]), (&newer, &manifests[1])];
+    for [(first, before), (second, after)] in [offers, [offers[1], offers[0]]] {
+        let travelled = |steps| {
+            let (mut ours, mut files) = (Replica::new(3, 0), SnapshotReceiver::new(before.clone(), PIECE_BYTES));
+            (0..steps).for_each(|_| _ = ours.pull(&mut files, first));
+            files.renew(after.clone(), &mut ours.log);
+            ours.install(files, second)
+        };
+        let travelled: Vec<u64> = (0..30).map(travelled).collect();
+        assert!(travelled[29] + 3_000 < travelled[0], "a whole segment is kept: {travelled:?}");
     }
-    log.install(files.take());
-    for (tag, command) in out {
-        log.done(tag, disk.run(&command));
-    }
+}
 
-    append(&mut log, 9);
-    append(&mut theirs, 9);
-    checkpoint(&mut log, &mut disk, &mut ids);
-    assert_eq!((log.unwritten_bytes(), log.next_offset()), (0, theirs.next_offset()));
-    assert_eq!(log.scrub(|file| content(&disk, file)), Ok(()));
+#[test]
+fn what_is_given_up_leaves_no_file() {
+    let mut theirs = Replica::new(1, 15);
+    let manifest = theirs.checkpoint();
+    for steps in 0..30 {
+        let (mut ours, mut files) = (Replica::new(2, 8), SnapshotReceiver::new(manifest.clone(), PIECE_BYTES));
+        ours.checkpoint();
+        (0..steps).for_each(|_| _ = ours.pull(&mut files, &theirs));
+        files.give_up("no", &mut ours.log);
+        assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Failed("no"));
+        ours.is_tidy();
+    }
+}
+
+#[test]
+fn what_is_given_back_keeps_no_file_of_the_log() {
+    let (mut theirs, mut ours) = (Replica::new(1, 15), Replica::new(2, 8));
+    let mut files = SnapshotReceiver::new(theirs.checkpoint(), PIECE_BYTES);
+    ours.checkpoint();
+    let first = ours.file(FileKind::Segment);
+    assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Ready);
+    let received = files.take();
+    assert!(received.files().any(|file| file == first) && received.own_files().all(|file| file != first));
+    ours.log.give_back(&received);
+    ours.log.set_log_start(ours.log.next_offset());
+    ours.checkpoint();
+    assert_eq!(ours.content(first), None);
+}
+
+#[test]
+fn bytes_of_this_disk_that_turn_out_wrong_are_not_used_again() {
+    let mut theirs = Replica::new(1, 9);
+    let manifest = theirs.checkpoint();
+    let harms: [fn(&mut Replica, FileId); 3] = [
+        |ours, file| ours.disk.files.get_mut(&file).expect("it is there").flip(100),
+        |ours, file| ours.cut(file, 1_200),
+        |ours, file| _ = ours.disk.files.remove(&file),
+    ];
+    for harm in harms {
+        let (mut ours, mut files) = (Replica::new(2, 3), SnapshotReceiver::new(manifest.clone(), PIECE_BYTES));
+        ours.checkpoint();
+        let file = ours.file(FileKind::Segment);
+        harm(&mut ours, file);
+        assert!(matches!(ours.pull_all(&mut files, &theirs), Progress::Failed(_)) && files.distrusts());
+        files.renew(manifest.clone(), &mut ours.log);
+        ours.install(files, &theirs);
+    }
+}
+
+#[test]
+fn a_file_that_is_not_what_its_owner_says_is_not_taken() {
+    for kind in [FileKind::State, FileKind::Segment, FileKind::SegmentIndex] {
+        let (mut theirs, mut ours) = (Replica::new(1, 9), Replica::new(2, 0));
+        let mut files = SnapshotReceiver::new(theirs.checkpoint(), 1 << 20);
+        let file = theirs.file(kind);
+        theirs.disk.files.get_mut(&file).expect("it is there").flip(20);
+        assert!(matches!(ours.pull_all(&mut files, &theirs), Progress::Failed(_)) && !files.distrusts(), "{kind:?}");
+        ours.has_no_other_files();
+    }
+}
+
+#[test]
+fn a_state_that_is_empty_or_too_large_is_not_asked_for() {
+    let manifest = Replica::new(1, 1).checkpoint();
+    for (state_len, asked) in
+        [(0, false), (1, true), (COPIED_STATE_BYTES_MAX, true), (COPIED_STATE_BYTES_MAX + 1, false)]
+    {
+        let mut files = SnapshotReceiver::new(Manifest { state_len, ..manifest.clone() }, PIECE_BYTES);
+        assert_eq!((files.asks().is_empty(), files.is_over()), (!asked, !asked), "{state_len}");
+    }
+}
+
+/// A follower may ask for more than a file ever held: only less than was written is damage.
+#[test]
+fn who_lends_a_file_notices_that_it_is_short_or_gone() {
+    for kind in [FileKind::Segment, FileKind::SegmentIndex] {
+        let mut theirs = Replica::new(1, 9);
+        theirs.checkpoint();
+        let (_pinned, file) = (theirs.log.pin_snapshot().expect("it has a checkpoint"), theirs.file(kind));
+        let len = theirs.disk.files[&file].len();
+        let damage = |theirs: &mut Replica, asked: usize| {
+            theirs.log.copy(CopyId(1), file, 0, asked as u64);
+            let bytes = theirs.content(file).map(|bytes| bytes.slice(..asked.min(bytes.len())));
+            assert_eq!(theirs.settle(), [Done::Copied(CopyId(1), bytes)]);
+            theirs.log.damage().map(|(damaged, what)| (damaged, what.to_owned()))
+        };
+        assert_eq!(damage(&mut theirs, len + 1), None);
+        theirs.cut(file, 20);
+        assert_eq!(damage(&mut theirs, 20), None);
+        assert_eq!(damage(&mut theirs, 21), Some((file, "it ends after 20 bytes".into())));
+        theirs.disk.files.remove(&file);
+        assert_eq!(damage(&mut theirs, 1), Some((file, "it is missing".into())));
+    }
 }
 
 /// What a look into a broker stumbles over: each thing that can be wrong with a log's files.
 #[test]
 fn scrubbing_finds_what_is_not_as_it_was_written() {
-    let (mut log, mut disk, mut ids) = (Log::new(settings()), MemoryDisk::default(), FileIds::new(1));
-    append(&mut log, 20);
-    checkpoint(&mut log, &mut disk, &mut ids);
-    append(&mut log, 2);
-    assert_eq!(log.scrub(|file| content(&disk, file)), Ok(()));
+    let mut replica = Replica::new(1, 20);
+    replica.checkpoint();
+    replica.append(2);
+    replica.is_tidy();
+    let log = &replica.log;
     let files: Vec<FileId> = log.files().collect();
     assert!(files.len() > 4, "segments, indexes and a state: {files:?}");
     for file in files {
-        let missing = log.scrub(|asked| content(&disk, asked).filter(|_| asked != file));
+        let missing = log.scrub(|asked| replica.content(asked).filter(|_| asked != file));
         assert!(missing.is_err(), "{file} is missing");
         let damaged = log.scrub(|asked| {
-            let mut bytes = content(&disk, asked)?.to_vec();
+            let mut bytes = replica.content(asked)?.to_vec();
             if asked == file {
                 bytes[70] ^= 1;
             }

@@ -1,0 +1,128 @@
+//! What an operator is answered who changes a topic: its configuration, the number of its partitions, where its log starts.
+
+use tidelog_core::controller::COMMAND_BYTES_MAX;
+use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
+use tidelog_core::time::Duration;
+
+use crate::support::disk::MemoryDisk;
+use crate::support::house::House;
+use crate::support::requests::batch;
+
+const ONE: NodeId = NodeId(1);
+const CONN: ConnId = ConnId(1);
+
+/// One broker at this level, with a topic `t` of two partitions.
+fn broker(level: FeatureLevel) -> House {
+    let mut house = House::empty(1);
+    house.newest.insert(ONE, level);
+    house.start(ONE, MemoryDisk::default(), 1);
+    house.settle();
+    house.ready();
+    house.open(ONE, CONN.0);
+    assert_eq!(house.create(ONE, CONN, ("t", 2, 1), &[]), 0);
+    house
+}
+
+fn errors(codes: impl Iterator<Item = i16>) -> Vec<ErrorCode> {
+    codes.map(|code| ErrorCode::from_code(code).expect("a known code")).collect()
+}
+
+impl House {
+    /// Gives each of these topics this configuration.
+    fn alter(&mut self, topics: &[&str], configs: &[(&str, &str)], validate_only: bool) -> Vec<ErrorCode> {
+        let config =
+            |(name, value): &(&str, &str)| AlterableConfig { name: (*name).into(), value: Some((*value).into()) };
+        let resource = |name: &&str| AlterConfigsResource {
+            resource_type: 2,
+            resource_name: (*name).into(),
+            configs: configs.iter().map(config).collect(),
+        };
+        let request = AlterConfigsRequest { resources: topics.iter().map(resource).collect(), validate_only };
+        let ResponseBody::AlterConfigs(answer) = self.ask(ONE, CONN, 2, request) else { panic!("another answer") };
+        errors(answer.responses.iter().map(|response| response.error_code))
+    }
+
+    /// Has each of these topics grow to so many partitions.
+    fn widen(&mut self, topics: &[&str], count: i32, validate_only: bool) -> Vec<ErrorCode> {
+        let topic = |name: &&str| CreatePartitionsTopic { name: (*name).into(), count, assignments: None };
+        let request =
+            CreatePartitionsRequest { topics: topics.iter().map(topic).collect(), timeout_ms: 5_000, validate_only };
+        let ResponseBody::CreatePartitions(answer) = self.ask(ONE, CONN, 3, request) else { panic!("another answer") };
+        errors(answer.results.iter().map(|result| result.error_code))
+    }
+
+    /// Deletes the records of partition 0 of `t` below an offset.
+    fn delete_records(&mut self, offset: i64) -> (ErrorCode, i64) {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }],
+            timeout_ms: 5_000,
+        };
+        let ResponseBody::DeleteRecords(answer) = self.ask(ONE, CONN, 2, request) else { panic!("another answer") };
+        let partition = &answer.topics[0].partitions[0];
+        (ErrorCode::from_code(partition.error_code).expect("a known code"), partition.low_watermark)
+    }
+
+    fn partitions_of_t(&self) -> usize {
+        self.homes[&ONE].broker.inspect().topic("t").expect("it is there").1.len()
+    }
+}
+
+#[test]
+fn a_configuration_is_heeded_unless_it_was_refused_or_only_validated() {
+    let mut house = broker(FeatureLevel::NEWEST);
+    let takes = |house: &mut House| house.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0;
+    let small = ("max.message.bytes", "200");
+    assert_eq!(house.alter(&["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert_eq!(house.alter(&["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);
+    assert_eq!(house.alter(&["t"], &[small, small], false), [ErrorCode::InvalidRequest]);
+    assert_eq!(house.alter(&["t?"], &[small], false), [ErrorCode::InvalidTopicException]);
+    for value in ["soon", &"1".repeat(COMMAND_BYTES_MAX)] {
+        assert_eq!(house.alter(&["t"], &[small, ("retention.ms", value)], false), [ErrorCode::InvalidConfig]);
+    }
+    assert!(takes(&mut house));
+    assert_eq!(house.alter(&["t", "u"], &[small], false), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert!(!takes(&mut house));
+    assert_eq!(house.alter(&["t"], &[], false), [ErrorCode::None]);
+    assert!(takes(&mut house), "what is not named is the default again");
+}
+
+#[test]
+fn a_topic_gets_more_partitions_and_never_fewer() {
+    let mut house = broker(FeatureLevel::NEWEST);
+    for validate_only in [false, true] {
+        for count in [1, 2] {
+            assert_eq!(house.widen(&["t"], count, validate_only), [ErrorCode::InvalidPartitions]);
+        }
+        assert_eq!(house.widen(&["t"], TOPIC_PARTITIONS_MAX + 1, validate_only), [ErrorCode::PolicyViolation]);
+        assert_eq!(house.widen(&["t", "t"], 3, validate_only), [ErrorCode::InvalidRequest; 2]);
+        assert_eq!(house.widen(&["u"], 3, validate_only), [ErrorCode::UnknownTopicOrPartition]);
+    }
+    assert_eq!((house.widen(&["t"], TOPIC_PARTITIONS_MAX, true), house.partitions_of_t()), (vec![ErrorCode::None], 2));
+    assert_eq!((house.widen(&["t"], 3, false), house.partitions_of_t()), (vec![ErrorCode::None], 3));
+}
+
+#[test]
+fn records_are_deleted_up_to_the_end_at_most() {
+    let mut house = broker(FeatureLevel::NEWEST);
+    assert_eq!(house.produce(ONE, CONN, "t", batch(None, &["a", "b", "c"], 1)).error_code, 0);
+    assert_eq!(house.delete_records(4).0, ErrorCode::OffsetOutOfRange);
+    assert_eq!([2, 1, -1].map(|offset| house.delete_records(offset)), [2, 2, 3].map(|start| (ErrorCode::None, start)));
+}
+
+/// An older version could not apply any of it.
+#[test]
+fn nothing_is_changed_before_the_level_that_knows_of_it() {
+    let mut house = broker(FeatureLevel(3));
+    house.pass(Duration::from_secs(1));
+    let refused = [ErrorCode::UnsupportedVersion, ErrorCode::UnknownTopicOrPartition];
+    for validate_only in [false, true] {
+        assert_eq!(house.alter(&["t", "u"], &[("retention.ms", "1")], validate_only), refused);
+        assert_eq!(house.widen(&["t", "u"], 3, validate_only), refused);
+    }
+    assert_eq!(house.delete_records(0).0, ErrorCode::UnsupportedVersion);
+}
