@@ -209,6 +209,19 @@ fn deleted_records_are_excused_and_what_is_above_is_not() {
     script.breaks(&["unseen"]);
 }
 
+/// Found at seed 0x4c4bcb.
+#[test]
+fn what_goes_while_the_last_reader_is_on_its_way_is_excused() {
+    for (before, kinds) in [(2, &[][..]), (1, &["unseen"])] {
+        let mut script = three();
+        script.polled_with(99, 0, vec![seen(0, 100)], 1, true);
+        let id = script.invoke(5, Op::DeleteRecords { topic: "t".into(), partition: 0, before });
+        script.end(id, Outcome::Done);
+        script.polled_with(98, 2, vec![seen(2, 102)], 3, true);
+        script.breaks(kinds);
+    }
+}
+
 #[test]
 fn no_more_goes_than_was_deleted_and_that_stays_so() {
     for (start, kinds) in [(1, &["deletion-forgotten"][..]), (2, &[]), (3, &["retention"])] {

@@ -119,11 +119,6 @@ impl Ranges {
         let after = self.0.partition_point(|&(from, _)| from <= offset);
         after > 0 && offset < self.0[after - 1].1
     }
-
-    /// The lowest offset in any of them.
-    pub(super) fn start(&self) -> Option<i64> {
-        self.0.first().map(|&(from, _)| from)
-    }
 }
 
 /// One partition of one life of a topic.

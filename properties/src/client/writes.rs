@@ -95,14 +95,9 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
     }
 }
 
-/// Whether `offset` lies below where the final reads began.
+/// Whether `offset` lies below where the final reads began: for the last time, if retention overtook them.
 fn below_start(partition: &Partition<'_>, offset: i64) -> bool {
-    match partition.covered_final.start() {
-        Some(start) => offset < start,
-        None => {
-            partition.polls.iter().rev().find(|polled| polled.poll.is_final).is_some_and(|polled| offset < polled.next)
-        }
-    }
+    partition.polls.iter().rev().any(|polled| polled.poll.is_final && offset < polled.poll.from_offset)
 }
 
 fn evidence(view: &View<'_>, partition: &Partition<'_>, first: String) -> Vec<String> {

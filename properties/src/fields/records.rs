@@ -144,7 +144,8 @@ impl Fields {
             }
             is(format_args!("the number of wrong records of {name}-{index}"), data.record_errors.len(), 0)?;
             // A duplicate that is older than what is remembered has no offset; one that stood where the log does not start any more keeps its own.
-            let start = group.map_or(0, |group| self.committed(group).start).max(data.base_offset);
+            // Of a name that several topics had, nobody knows where the log starts.
+            let start = group.map_or(i64::MAX, |group| self.committed(group).start).max(data.base_offset);
             if data.base_offset >= 0 && !(0..=start).contains(&data.log_start_offset) {
                 return Err(format!("{name}-{index} has {} at {}", data.log_start_offset, data.base_offset));
             }

@@ -58,10 +58,10 @@ struct Baseline {
 }
 
 impl Run {
-    fn output(&self, select: &str, seconds: f64, more: &[String]) -> Result<Output, String> {
+    fn output(&self, select: &str, seconds: f64) -> Result<Output, String> {
         let mut command = Command::new("sh");
         command.args(["-c", LIMITED, &format!("{seconds:.0}")]).arg(&self.program);
-        command.args(self.flags.split(' ')).arg(&self.name).args(more);
+        command.args(self.flags.split(' ')).arg(&self.name);
         command.current_dir(&self.dir).env(SELECT, select).env("RUST_BACKTRACE", "0");
         command.env("PROPTEST_RNG_SEED", "1").env("PROPTEST_MAX_SHRINK_ITERS", "0");
         command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
@@ -77,7 +77,7 @@ impl Run {
 
     /// `None` if it does not pass.
     fn baseline(&self) -> Result<Option<Baseline>, String> {
-        let output = self.output("tell", 600.0, &[])?;
+        let output = self.output("tell", 600.0)?;
         if !output.status.success() {
             eprintln!("left out, since it does not pass without a mutation: {} {}", self.flags, self.name);
             return Ok(None);
@@ -90,9 +90,30 @@ impl Run {
 }
 
 impl Baseline {
-    fn with(&self, mutation: u32, more: &[String]) -> Result<Output, String> {
-        self.run.output(&mutation.to_string(), self.seconds * PATIENCE + 3.0, more)
+    fn with(&self, mutation: u32) -> Result<Output, String> {
+        self.run.output(&mutation.to_string(), self.seconds * PATIENCE + 3.0)
     }
+
+    /// What a seed says of a mutation.
+    fn verdict(&self, mutation: u32) -> Result<Verdict, String> {
+        let output = self.with(mutation)?;
+        let report = report(&output);
+        let caught = |by: &str| Verdict::Caught(format!("{by} at {}", self.run.name));
+        Ok(match report["failures"][0]["oracle"].as_str() {
+            Some(oracle) => caught(oracle),
+            None if output.status.code() == Some(LATE) => caught("hangs"),
+            None if report.is_null() => caught("aborts"),
+            None if report["trace_hash"] == self.trace => Verdict::Same,
+            None => Verdict::Passed,
+        })
+    }
+}
+
+/// Runs each without a mutation, and leaves out the few that fail so.
+fn passing(runs: &[Run], jobs: u8) -> Result<Vec<Baseline>, String> {
+    let passed: Vec<_> = jobs::map(runs, jobs, Run::baseline)?.into_iter().flatten().collect();
+    let enough = !runs.is_empty() && passed.len() * 10 >= runs.len() * 9;
+    if enough { Ok(passed) } else { Err("too many runs fail without any mutation".to_owned()) }
 }
 
 impl Judges {
@@ -104,11 +125,6 @@ impl Judges {
             flags: flags.to_owned(),
             name: name.to_owned(),
         };
-        let passing = |runs: &[Run]| {
-            let passed: Vec<_> = jobs::map(runs, jobs, Run::baseline)?.into_iter().flatten().collect();
-            let enough = !runs.is_empty() && passed.len() * 10 >= runs.len() * 9;
-            if enough { Ok(passed) } else { Err("too many runs fail without any mutation".to_owned()) }
-        };
         // Unit tests are a build of their own of the whole core, and do little: it is not worth optimising.
         let unit = "test --no-run -p tidelog-core --lib --config profile.release.package.tidelog-core.opt-level=0";
         let mut programs = build(&copy.dir, unit)?;
@@ -118,14 +134,14 @@ impl Judges {
         let simulator = &programs.remove(simulator.ok_or("cargo built no simulator")?);
         let mut tests = Vec::new();
         for program in &programs {
-            let listed = run(program, "--list --format", "terse").output("none", 60.0, &[])?;
+            let listed = run(program, "--list --format", "terse").output("none", 60.0)?;
             let listed = String::from_utf8_lossy(&listed.stdout);
             tests.extend(listed.lines().filter_map(|line| Some(run(program, "--exact", line.strip_suffix(": test")?))));
         }
-        let mut tests = passing(&tests)?;
+        let mut tests = passing(&tests, jobs)?;
         tests.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
-        let seeds = (1..=seeds).map(|seed| run(simulator, "run --json --seeds 1 --seed", &seed.to_string()));
-        let seeds = passing(&seeds.collect::<Vec<_>>())?;
+        let seeds = (1..=seeds).map(|seed| run(simulator, &seed_flags(""), &seed.to_string()));
+        let seeds = passing(&seeds.collect::<Vec<_>>(), jobs)?;
         for (what, runs) in [("tests", &tests), ("seeds", &seeds)] {
             let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
             let met = runs.iter().flat_map(|run| &run.met).collect::<BTreeSet<_>>().len();
@@ -160,42 +176,45 @@ impl Judges {
     pub(crate) fn test(&self, mutation: u32) -> Result<Judged, String> {
         let mut tests = Verdict::Unmet;
         for test in self.tests.iter().filter(|test| test.met.contains(&mutation)) {
-            if !test.with(mutation, &[])?.status.success() {
+            if !test.with(mutation)?.status.success() {
                 tests = Verdict::Caught(test.run.name.clone());
                 break;
             }
             tests = Verdict::Passed;
         }
-        Ok(Judged { tests, simulator: Verdict::Unmet, tries: 0 })
+        Ok(Judged { tests, ..Judged::default() })
     }
 
-    /// Runs the seeds that were not tried yet, until one catches the mutation or `tries` were run. `more` are flags of the simulator.
-    pub(crate) fn simulate(
-        &self,
-        mutation: u32,
-        judged: &mut Judged,
-        tries: usize,
-        more: &[String],
-    ) -> Result<(), String> {
+    /// Runs the seeds that were not tried yet, until one catches the mutation or `tries` were run.
+    pub(crate) fn simulate(&self, mutation: u32, judged: &mut Judged, tries: usize) -> Result<(), String> {
         for seed in self.seeds.iter().filter(|seed| seed.met.contains(&mutation)).take(tries).skip(judged.tries) {
             if judged.simulator.caught() {
                 break;
             }
-            let output = seed.with(mutation, more)?;
-            let report = report(&output);
-            let caught = |by: &str| Verdict::Caught(format!("{by} at {}", seed.run.name));
-            let verdict = match report["failures"][0]["oracle"].as_str() {
-                Some(oracle) => caught(oracle),
-                None if output.status.code() == Some(LATE) => caught("hangs"),
-                None if report.is_null() => caught("aborts"),
-                None if report["trace_hash"] == seed.trace => Verdict::Same,
-                None => Verdict::Passed,
-            };
-            judged.simulator = verdict.max(judged.simulator.clone());
+            judged.simulator = seed.verdict(mutation)?.max(judged.simulator.clone());
             judged.tries += 1;
         }
         Ok(())
     }
+
+    /// What all seeds say together.
+    pub(crate) fn verdict(&self, mutation: u32) -> Result<Verdict, String> {
+        let mut judged = Judged::default();
+        self.simulate(mutation, &mut judged, usize::MAX)?;
+        Ok(judged.simulator)
+    }
+
+    /// The same seeds without an oracle or a kind of fault, and no tests. They may take other courses, and meet other mutations.
+    pub(crate) fn without(&self, name: &str, jobs: u8) -> Result<Self, String> {
+        let thin = |seed: &Baseline| Run { flags: seed_flags(&format!(" --without={name}")), ..seed.run.clone() };
+        let seeds = passing(&self.seeds.iter().map(thin).collect::<Vec<_>>(), jobs)?;
+        Ok(Self { mutations: Vec::new(), tests: Vec::new(), seeds })
+    }
+}
+
+/// What runs the seed that comes behind it.
+fn seed_flags(more: &str) -> String {
+    format!("run{more} --json --seeds 1 --seed")
 }
 
 /// The sum of a line of the shell's `times`: `0m1.250s 0m0.010s`.

@@ -15,6 +15,7 @@ mod score;
 mod sites;
 mod table;
 
+use std::cmp::Reverse;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -49,6 +50,8 @@ enum Command {
     },
     /// Judges the mutations of these numbers.
     Try(Try),
+    /// Looks for a mutation that the seeds catch, and that escapes them all without an oracle or a kind of fault.
+    Ablate(Ablate),
 }
 
 #[derive(Debug, clap::Args)]
@@ -100,12 +103,23 @@ struct Try {
     /// As `list` and `judge` tell them.
     #[arg(required = true)]
     numbers: Vec<usize>,
-    /// Oracles and faults that the simulator does without.
-    #[arg(long, value_delimiter = ',')]
-    without: Vec<String>,
     /// Gives up after so many of the seeds that meet a mutation.
     #[arg(long)]
     tries: Option<usize>,
+}
+
+#[derive(Debug, clap::Args)]
+struct Ablate {
+    /// Where the copy and the judges are.
+    #[arg(long)]
+    dir: PathBuf,
+    /// The oracle or the kind of fault, as the simulator's `--without` takes it.
+    name: String,
+    /// The mutations to look at. Without any, those that no seed meets without the fault: first what most seeds meet with it.
+    numbers: Vec<usize>,
+    /// How many seeds run at the same time, to learn what they meet.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
 }
 
 #[derive(Debug, clap::Args)]
@@ -134,6 +148,7 @@ fn main() -> ExitCode {
         Command::Score(score) => tell(&score),
         Command::List { dir } => Judges::load(&dir).and_then(|judges| list(&judges)),
         Command::Try(args) => try_some(&args),
+        Command::Ablate(args) => ablate(&args),
     };
     if let Err(error) = done {
         eprintln!("tidelog-mutate: {error}");
@@ -172,7 +187,7 @@ fn sample(args: &Judge) -> Result<(), String> {
     let judge = |mutation: &&Mutation| {
         let before = known.get(&mutation.name);
         let mut judged = before.cloned().map_or_else(|| judges.test(mutation.number), Ok)?;
-        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX), &[])?;
+        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX))?;
         if before == Some(&judged) {
             return Ok(());
         }
@@ -184,18 +199,43 @@ fn sample(args: &Judge) -> Result<(), String> {
     jobs::map(&drawn, args.jobs, judge).map(drop)
 }
 
+fn numbered<'a>(judges: &'a Judges, numbers: &[usize]) -> Result<Vec<&'a Mutation>, String> {
+    let unknown =
+        |number| format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
+    numbers.iter().map(|number| judges.mutations.get(*number).ok_or_else(|| unknown(number))).collect()
+}
+
 fn try_some(args: &Try) -> Result<(), String> {
     let judges = Judges::load(&args.dir)?;
-    let without: Vec<String> = args.without.iter().map(|name| format!("--without={name}")).collect();
-    for number in &args.numbers {
-        let unknown =
-            || format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
-        let mutation = judges.mutations.get(*number).ok_or_else(unknown)?;
+    for mutation in numbered(&judges, &args.numbers)? {
         let mut judged = judges.test(mutation.number)?;
-        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX), &without)?;
+        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX))?;
         say_judged(mutation, &judged)?;
     }
     Ok(())
+}
+
+/// Tells of the first mutation that needs what is left out: where it is, how many seeds meet it with and without, and what catches it.
+fn ablate(args: &Ablate) -> Result<(), String> {
+    let judges = Judges::load(&args.dir)?;
+    let mut candidates = numbered(&judges, &args.numbers)?;
+    let without = judges.without(&args.name, args.jobs)?;
+    let met = |mutation: &Mutation| [&judges, &without].map(|judges| judges.meeting(mutation.number)[1]);
+    if candidates.is_empty() {
+        candidates.extend(judges.mutations.iter().filter(|mutation| matches!(met(mutation), [with, 0] if with > 0)));
+        candidates.sort_by_cached_key(|mutation| Reverse(met(mutation)));
+    }
+    for mutation @ Mutation { number, line, name } in &candidates {
+        let caught = judges.verdict(*number)?;
+        if caught.caught() && !without.verdict(*number)?.caught() {
+            let ([with, without], by) = (met(mutation), caught.word());
+            return say(&format!(
+                "{}\t{number}\t{}:{line}\t{with}\t{without}\t{by}\t{}\n",
+                args.name, name.file, name.change
+            ));
+        }
+    }
+    Err(format!("none of {} mutations needs `{}`; name others, or build with more seeds", candidates.len(), args.name))
 }
 
 fn list(judges: &Judges) -> Result<(), String> {

@@ -29,9 +29,10 @@ impl Name {
 }
 
 /// What a judge says, from the least to the most.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(crate) enum Verdict {
     /// No run comes by where it would make a difference.
+    #[default]
     Unmet,
     /// It makes a difference somewhere, but not to what is sent, written or told.
     Same,
@@ -62,7 +63,7 @@ impl Verdict {
 }
 
 /// What both judges said of a mutation.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Judged {
     pub(crate) tests: Verdict,
     pub(crate) simulator: Verdict,

@@ -237,6 +237,8 @@ impl World {
                 self.chartered(place, *cluster, *replica, members);
             }
             Event::Started => {
+                // Or the checkers of identities would have nothing to judge.
+                assert!(self.hosts[place as usize].member, "who takes part has said of which cluster it is a member");
                 self.hosts[place as usize].started_at = Some(self.now);
                 self.hosts[place as usize].started = self.hosts[place as usize].life;
                 self.tell(Some(place), format!("broker {node} has recovered"));
