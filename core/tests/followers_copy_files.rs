@@ -2,13 +2,15 @@
 //! no more than it lacks.
 
 use tidelog_core::coverage;
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
 use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_core::peer::{CopyBody, Envelope};
 use tidelog_core::time::Duration;
 
 use crate::support::house;
-use crate::support::house::House;
+use crate::support::house::{House, Seen};
 use crate::support::requests::batch;
 
 const ONE: NodeId = NodeId(1);
@@ -308,4 +310,36 @@ fn a_pull_beyond_its_lease_is_refused() {
     house.pass(Duration::from_secs(5));
     same(&house, first, away);
     assert_eq!(refused(&house), before);
+}
+
+/// Found at seeds 0x4c5dee and 0x4c5f36: the snapshot took the place of the repair, whose files stayed pinned and on the disk.
+#[test]
+fn a_snapshot_waits_until_a_repair_is_installed() {
+    let (mut house, first, away, mut home) = one_away(&[], 40, 0);
+    let segment =
+        home.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
+    segment.expect("it has records").1.flip(100);
+    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, CopyBody::Piece { .. }));
+    house.bring_back(away, home);
+    house.pass(Duration::from_secs(2));
+    // The mark of the repair stays on its way to the disk, while the replica falls far behind and is offered a snapshot.
+    house.watch = Some(|_, _, seen| match seen {
+        Seen::Event(Event::Installing { .. }) => Some("begins".to_owned()),
+        Seen::Event(Event::Healed { .. }) => Some("healed".to_owned()),
+        Seen::Event(Event::Installed { .. }) => Some("installed".to_owned()),
+        _ => None,
+    });
+    house.slow = |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Journal);
+    house.slow_on = Some(away);
+    house.loses = |_, _, _| false;
+    house.pass(Duration::from_secs(1));
+    assert_eq!(house.log, ["begins"]);
+    house.cut_off.insert(away);
+    produce(&mut house, ConnId(2), 80);
+    house.cut_off.clear();
+    house.pass(Duration::from_secs(2));
+    house.hurry();
+    house.is_tidy(away);
+    assert_eq!(house.log, ["begins", "healed", "begins", "installed"]);
+    same(&house, first, away);
 }

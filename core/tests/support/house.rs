@@ -59,6 +59,8 @@ pub(crate) struct House {
     pub(crate) muted: BTreeSet<(NodeId, ConnId)>,
     /// Which disk commands are kept waiting until [`House::hurry`].
     pub(crate) slow: fn(&DiskCommand) -> bool,
+    /// The only broker whose disk is so slow, if not all are.
+    pub(crate) slow_on: Option<NodeId>,
     kept: Vec<(NodeId, OpId, DiskCommand)>,
     pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
     /// The voters that a broker is told of, where those are not all brokers.
@@ -110,6 +112,7 @@ impl House {
             names: BTreeMap::new(),
             muted: BTreeSet::new(),
             slow: |_| false,
+            slow_on: None,
             kept: Vec::new(),
             directories: BTreeMap::new(),
             lists: BTreeMap::new(),
@@ -272,7 +275,9 @@ impl House {
                 }
                 self.inputs.push_back((to, Input::Peer { from: node, envelope }));
             }
-            Effect::Disk { op, command } if (self.slow)(&command) => self.kept.push((node, op, command)),
+            Effect::Disk { op, command } if (self.slow)(&command) && self.slow_on.is_none_or(|slow| slow == node) => {
+                self.kept.push((node, op, command))
+            }
             Effect::Disk { op, command } => {
                 let result = home.disk.run(&command);
                 self.inputs.push_back((node, Input::DiskDone { op, result }));

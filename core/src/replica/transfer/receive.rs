@@ -222,7 +222,10 @@ impl Replicas {
     /// Everything that was copied is durable: one mark makes it the replica.
     fn install_begins(&mut self, group: GroupId, cx: &mut Cx<'_>) {
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let Some(download) = &replica.transfer.download else { return };
+        // A repair does not freeze the group: a snapshot may be copied while its mark is on the way. The tick comes back to it.
+        let Some(download) = replica.transfer.download.as_ref().filter(|_| !replica.transfer.is_installing()) else {
+            return;
+        };
         let Offered { term, index, index_term, .. } = download.offered;
         let repairs_files = replica.repairs(&download.offered);
         if !repairs_files && !replica.raft.installable(term, index, index_term) {
