@@ -18,8 +18,21 @@ fn number() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), 1u64..40, Just(u64::MAX), Just(u64::MAX / 2), any::<u64>()]
 }
 
+/// Mostly this one: so lies fit each other, and get beyond the first check.
+fn mostly(usual: u64) -> impl Strategy<Value = u64> {
+    prop_oneof![6 => Just(usual), 1 => number()]
+}
+
+/// The state that offers name, and its usual length.
+fn state() -> (FileId, u64) {
+    (FileId::new(FileKind::State, 1, 5), 8)
+}
+
 fn file() -> impl Strategy<Value = u64> {
-    prop_oneof![any::<u64>(), (1u64..3, 1u64..60).prop_map(|(boot, n)| FileId::new(FileKind::State, boot, n).raw())]
+    prop_oneof![
+        mostly(state().0.raw()),
+        (1u64..3, 1u64..60).prop_map(|(boot, n)| FileId::new(FileKind::State, boot, n).raw())
+    ]
 }
 
 fn conf() -> impl Strategy<Value = Bytes> {
@@ -34,8 +47,8 @@ fn conf() -> impl Strategy<Value = Bytes> {
 }
 
 fn manifest() -> impl Strategy<Value = Bytes> {
-    let made = (number(), any::<u32>(), 0i64..100, 0i64..100).prop_map(|(state_len, state_crc, a, b)| {
-        let state = FileId::new(FileKind::State, 1, 5);
+    let made = (mostly(state().1), any::<u32>(), 0i64..100, 0i64..100).prop_map(|(state_len, state_crc, a, b)| {
+        let state = state().0;
         let (log_start, next_offset) = (Offset(a.min(b)), Offset(a.max(b)));
         Manifest { state, state_len, state_crc, next_offset, log_start, removed_below: Offset(a) }.encode()
     });
@@ -43,11 +56,13 @@ fn manifest() -> impl Strategy<Value = Bytes> {
 }
 
 fn body() -> impl Strategy<Value = CopyBody> {
-    let offer = (number(), number(), conf(), manifest()).prop_map(|(term, index_term, conf, manifest)| {
+    let offer = (mostly(30), mostly(1), conf(), manifest()).prop_map(|(term, index_term, conf, manifest)| {
         CopyBody::Offer(Offer { term: Term(term), index_term: Term(index_term), conf, manifest })
     });
-    let piece = (file(), number(), proptest::collection::vec(any::<u8>(), 0..5_000))
-        .prop_map(|(file, at, bytes)| CopyBody::Piece { file, at, bytes: bytes.into() });
+    let piece =
+        (mostly(state().0.raw()), mostly(0), mostly(state().1), any::<u8>()).prop_map(|(file, at, len, byte)| {
+            CopyBody::Piece { file, at, bytes: vec![byte; len.min(5_000) as usize].into() }
+        });
     prop_oneof![
         4 => offer,
         2 => (file(), number(), any::<u32>()).prop_map(|(file, at, len)| CopyBody::Pull { file, at, len }),
@@ -62,7 +77,7 @@ fn body() -> impl Strategy<Value = CopyBody> {
 }
 
 fn lie() -> impl Strategy<Value = CopyMessage> {
-    (prop_oneof![6 => Just(0), 1 => 1u64..3], prop_oneof![6 => 2u64..4, 1 => 0u64..5], number(), body()).prop_map(
+    (prop_oneof![6 => Just(0), 1 => 1u64..3], prop_oneof![6 => 2u64..4, 1 => 0u64..5], mostly(39), body()).prop_map(
         |(group, from, index, body)| CopyMessage {
             group: GroupId(group),
             from: ReplicaId(from),

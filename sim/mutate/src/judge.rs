@@ -208,6 +208,9 @@ impl Judges {
     pub(crate) fn without(&self, name: &str, jobs: u8) -> Result<Self, String> {
         let thin = |seed: &Baseline| Run { flags: seed_flags(&format!(" --without={name}")), ..seed.run.clone() };
         let seeds = passing(&self.seeds.iter().map(thin).collect::<Vec<_>>(), jobs)?;
+        if seeds.len() < self.seeds.len() {
+            return Err(format!("not all seeds pass without `{name}`: what escapes the others might not escape them"));
+        }
         Ok(Self { mutations: Vec::new(), tests: Vec::new(), seeds })
     }
 }

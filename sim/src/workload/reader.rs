@@ -28,6 +28,8 @@ pub(super) struct Reader {
     places: Option<Vec<Place>>,
     ends: BTreeMap<Place, i64>,
     positions: BTreeMap<Place, i64>,
+    /// Retention has overtaken it, and no poll has told the history yet where it goes on.
+    overtaken: bool,
     doing: Underway<Doing>,
     last_failure: String,
 }
@@ -39,6 +41,7 @@ impl Reader {
             places: None,
             ends: BTreeMap::new(),
             positions: BTreeMap::new(),
+            overtaken: false,
             doing: Underway::default(),
             last_failure: "no call has failed".to_owned(),
         }
@@ -70,7 +73,7 @@ impl Program for Reader {
             let partitions =
                 places.into_iter().map(|(topic, partition)| Assignment { topic, partition, from }).collect();
             (Doing::Assign, Operation::Assign { partitions })
-        } else if self.unfinished().is_some() {
+        } else if self.overtaken || self.unfinished().is_some() {
             let polls = self
                 .positions
                 .iter()
@@ -105,6 +108,7 @@ impl Program for Reader {
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
             }
             (Doing::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
+                self.overtaken = false;
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
                 for (place, op) in polls {
                     let Some(next) = self.positions.get(&place).copied() else {
@@ -121,6 +125,7 @@ impl Program for Reader {
                 if matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) {
                     // What it was about to read is gone meanwhile.
                     self.positions.clear();
+                    self.overtaken = true;
                 }
                 let ops: Vec<OpId> = match doing {
                     Doing::End(_, op) => vec![op],
@@ -136,7 +141,7 @@ impl Program for Reader {
 
     fn idle(&self) -> bool {
         let known = self.places.as_ref().is_some_and(|places| places.len() == self.ends.len());
-        known && self.doing.is_idle() && self.unfinished().is_none()
+        known && self.doing.is_idle() && !self.overtaken && self.unfinished().is_none()
     }
 
     fn waiting_for(&self) -> String {
