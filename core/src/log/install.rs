@@ -91,6 +91,8 @@ impl Log {
             }
             Op::Copy { copy, file, range } => vec![self.copy_done(copy, file, range, result)],
             Op::ReadState | Op::Remove => Vec::new(),
+            // The file stayed, and was over before it was shortened.
+            Op::Trim if matches!(result, Err(DiskError::Missing)) => Vec::new(),
             Op::AllocateSegment { .. }
             | Op::AllocateIndex
             | Op::AllocateState

@@ -161,6 +161,27 @@ fn a_disk_that_fails_the_former_log_ends_this_one() {
     assert!(!ours.log.is_usable());
 }
 
+/// Found at seed 0x4c68d1: the broker took it for a disk that fails.
+#[test]
+fn a_file_that_the_former_log_was_shortening_may_be_gone() {
+    let (mut theirs, mut ours) = (Replica::new(1, 15), Replica::new(2, 8));
+    let mut files = SnapshotReceiver::new(theirs.checkpoint(), PIECE_BYTES);
+    ours.log.flush();
+    let mut shortening = None;
+    for _ in 0..20 {
+        for (tag, command) in ours.commands() {
+            match command {
+                DiskCommand::Truncate { .. } => shortening = Some(tag),
+                _ => drop(ours.log.done(tag, ours.disk.run(&command))),
+            }
+        }
+    }
+    assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Ready);
+    ours.log.install(files.take());
+    assert_eq!(ours.log.done(shortening.expect("a sealed segment gives room back"), Err(DiskError::Missing)), []);
+    assert!(ours.log.is_usable());
+}
+
 #[test]
 fn only_what_is_lacking_travels() {
     let mut theirs = Replica::new(1, 15);
