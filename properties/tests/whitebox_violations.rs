@@ -300,6 +300,19 @@ fn committed_dropped() {
     script.breaks(&["committed-dropped"]);
 }
 
+/// Found at seed 0x4c6b21. Broker 3 has not heard of term 3, whose leader committed entry 2 without it.
+#[test]
+fn what_a_later_leader_committed_may_be_dropped_for_a_leader_before_it() {
+    for (term, broken) in [(2, &[][..]), (4, &["committed-dropped"])] {
+        let mut script = Script::led();
+        script.append(1, 2, 1).append(3, 2, 1).say(1, Event::Deposed { group: GROUP, term: Term(1) });
+        script.vote(1, 3, 10).vote(2, 3, 10).say(1, elected(3)).append(1, 3, 3).say(1, persisted(3, 3));
+        script.append(2, 2, 1).append(2, 3, 3).say(2, persisted(3, 3)).say(1, applied(2, 1)).say(1, applied(3, 3));
+        script.append(3, 2, term);
+        script.breaks(broken);
+    }
+}
+
 #[test]
 fn persisted_unknown() {
     let mut script = Script::led();

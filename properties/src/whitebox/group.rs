@@ -323,7 +323,11 @@ impl Group {
     }
 
     fn appended(&mut self, at: At, id: ReplicaId, (index, term): (Index, Term), digest: u64, broken: &mut Vec<Broken>) {
-        let committed = self.applied.get(place(index)).map(|applied| applied.term);
+        // An entry may be committed by a later leader, and a replica outside that one's majority still obey a leader of a term
+        // between the two (Raft, 5.4.2): such a replica drops nothing that it was counted on for.
+        let newest = self.applied.last().map(|applied| applied.term);
+        let binds = |committed: &Term| *committed == term || newest <= Some(term.max(*committed));
+        let committed = self.applied.get(place(index)).map(|applied| applied.term).filter(binds);
         let replica = self.replicas.get_mut(&id).expect("`here` names replicas that are known");
         if index == Index(0) || index > replica.last().next() {
             let sentence = format!("entry {index} was appended to a log that ends at {}.", replica.last());
