@@ -314,6 +314,16 @@ fn what_a_later_leader_committed_may_be_dropped_for_a_leader_before_it() {
 }
 
 #[test]
+fn a_later_leader_excuses_only_what_it_committed_itself() {
+    let mut script = Script::led();
+    script.say(1, Event::Deposed { group: GROUP, term: Term(1) });
+    script.vote(1, 3, 10).vote(2, 3, 10).say(1, elected(3)).append(1, 2, 3).say(1, persisted(2, 3));
+    script.append(2, 2, 3).say(2, persisted(2, 3)).say(1, applied(2, 3));
+    script.append(3, 1, 2);
+    script.breaks(&["committed-dropped"]);
+}
+
+#[test]
 fn persisted_unknown() {
     let mut script = Script::led();
     script.append(2, 2, 1).say(2, persisted(2, 2));

@@ -67,6 +67,8 @@ pub(super) struct Group {
     entries: BTreeMap<(Index, Term), Entry>,
     /// What is committed, as far as any replica has applied it; the first has index 1.
     applied: Vec<Applied>,
+    /// From which index on entries were committed by the leader of which term, at the latest: the newest there was when they were applied.
+    committers: BTreeMap<Index, Term>,
     leaders: BTreeMap<Term, At>,
     configs: BTreeMap<Index, Config>,
     replicas: BTreeMap<ReplicaId, Replica>,
@@ -86,6 +88,7 @@ impl Group {
             id,
             entries: BTreeMap::new(),
             applied: Vec::new(),
+            committers: BTreeMap::new(),
             leaders: BTreeMap::new(),
             configs: BTreeMap::new(),
             replicas: BTreeMap::new(),
@@ -325,10 +328,11 @@ impl Group {
     fn appended(&mut self, at: At, id: ReplicaId, (index, term): (Index, Term), digest: u64, broken: &mut Vec<Broken>) {
         // An entry may be committed by a later leader, and a replica outside that one's majority still obey a leader of a term
         // between the two (Raft, 5.4.2): such a replica drops nothing that it was counted on for.
-        let newest = self.applied.last().map(|applied| applied.term);
-        let binds = |committed: &Term| *committed == term || newest <= Some(term.max(*committed));
-        let committed = self.applied.get(place(index)).map(|applied| applied.term).filter(binds);
         let replica = self.replicas.get_mut(&id).expect("`here` names replicas that are known");
+        let obeyed = if replica.started { term.max(replica.hard.0) } else { term };
+        let committer = self.committers.range(..=index).next_back().map(|(_, term)| *term);
+        let binds = |committed: &Term| *committed == term || committer <= Some(obeyed.max(*committed));
+        let committed = self.applied.get(place(index)).map(|applied| applied.term).filter(binds);
         if index == Index(0) || index > replica.last().next() {
             let sentence = format!("entry {index} was appended to a log that ends at {}.", replica.last());
             broken.push(("log-gap", sentence, Vec::new()));

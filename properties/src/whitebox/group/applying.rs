@@ -113,6 +113,10 @@ impl Group {
             broken.push(("offset-went-back", sentence, Vec::new()));
         }
         self.applied.push(applied);
+        let newest = self.leaders.keys().next_back().map_or(term, |newest| term.max(*newest));
+        if self.committers.values().next_back() != Some(&newest) {
+            self.committers.insert(index, newest);
+        }
         let holds = |id| self.replicas.get(&id).is_some_and(|replica| replica.holds(index, term));
         let mut configs = self.configs.range(..index).rev().map(|(_, config)| config);
         let Some(config) = configs.next() else {
