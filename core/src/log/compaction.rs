@@ -80,6 +80,9 @@ pub(super) struct Compaction {
     /// The one that is read, and how many bytes of it were.
     input: usize,
     at: u64,
+    /// The CRC-32C of those bytes, and the offset behind them. That of a batch does not cover its offset and its epoch: what has changed
+    /// there would go into the new file, under a new checksum.
+    so_far: (u32, Offset),
     /// So much is read next: more than usual for a batch that is larger.
     piece: u64,
     ahead: Ahead,
@@ -109,7 +112,7 @@ impl Log {
         self.compacted
     }
 
-    /// Up to where it is compacted, or partly is already.
+    /// For checks: up to where it is compacted, or partly is already.
     pub fn compacting_to(&self) -> Offset {
         self.compaction.as_ref().map_or(self.compacted.to, |compaction| compaction.goal.to)
     }
@@ -160,6 +163,7 @@ impl Log {
             inputs,
             input: first_new,
             at: 0,
+            so_far: (0, Offset(0)),
             piece: self.settings.compaction_bytes,
             ahead: Ahead::Unread,
             keys: Keys::Gathering(Some(last)),
@@ -231,7 +235,7 @@ impl Log {
         };
         if let Some(damage) = damage {
             compaction.step = Step::Next;
-            self.compaction_found(&damage);
+            self.compaction_found(damage);
         }
         self.end_abandoned();
     }
@@ -258,7 +262,7 @@ impl Log {
     }
 
     /// The segment that is read is damaged.
-    fn compaction_found(&mut self, damage: &Damage) {
+    fn compaction_found(&mut self, damage: impl std::fmt::Display) {
         let file = self.input().and_then(|segment| segment.file);
         if let Some(file) = file {
             self.suspect(file, &ReadError::Damaged { file, what: damage.to_string() });
@@ -421,36 +425,42 @@ impl Log {
 
     /// A piece of a segment was read: the whole batches in it go on.
     fn compaction_read(&mut self, bytes: &Bytes) {
-        let Some(compaction) = &mut self.compaction else { return };
-        let (mut whole, mut wanted, mut reached) = (0, 0, compaction.reached);
+        let input = self.input().map(|input| (input.base, input.next, input.len, input.crc));
+        let (Some((base, end, len, crc)), Some(compaction)) = (input, &mut self.compaction) else {
+            return self.abandon_compaction();
+        };
+        let (sum, mut reached) = if compaction.at == 0 { (0, base) } else { compaction.so_far };
+        let (mut whole, mut wanted) = (0, 0);
         let damage = loop {
             match Header::read(&bytes[whole..]) {
+                Ok(header) if header.base_offset < reached.0 || header.last_offset() >= end.0 => {
+                    break Some(format!("offset {} where {reached} or a later one was written", header.base_offset));
+                }
                 Ok(header) if header.total_bytes() <= bytes.len() - whole => {
                     whole += header.total_bytes();
-                    reached = Offset(header.last_offset().saturating_add(1));
+                    reached = Offset(header.last_offset() + 1);
                 }
                 Ok(header) => {
                     wanted = header.total_bytes() as u64;
                     break None;
                 }
                 Err(Damage::Short) => break None,
-                Err(damage) => break Some(damage),
+                Err(damage) => break Some(damage.to_string()),
             }
         };
-        let Some(len) = self.input().map(|input| input.len) else { return self.abandon_compaction() };
-        let Some(compaction) = &mut self.compaction else { return };
-        let left = len - compaction.at;
+        let (left, sum) = (len - compaction.at, crc32c::crc32c_append(sum, &bytes[..whole]));
         let asked = compaction.piece.min(left);
         match damage {
-            _ if (bytes.len() as u64) < asked => self.compaction_found(&Damage::Short),
+            _ if (bytes.len() as u64) < asked => self.compaction_found(Damage::Short),
+            None if whole as u64 == left && sum != crc => self.compaction_found("it is not what its checksum says"),
             None if whole > 0 => {
-                compaction.at += whole as u64;
+                (compaction.at, compaction.so_far) = (compaction.at + whole as u64, (sum, reached));
                 compaction.piece = self.settings.compaction_bytes;
                 compaction.ahead = Ahead::Read(bytes.slice(..whole), reached);
             }
             None if asked < wanted && wanted <= left => compaction.piece = wanted,
-            None => self.compaction_found(&Damage::Short),
-            Some(damage) => self.compaction_found(&damage),
+            None => self.compaction_found(Damage::Short),
+            Some(damage) => self.compaction_found(damage),
         }
     }
 

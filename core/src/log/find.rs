@@ -134,7 +134,8 @@ impl Log {
         let Piece { expect, gaps, .. } = piece;
         let mut next = expect;
         let mut largest = NEVER;
-        for view in views(bytes, Check::Header) {
+        // Of those that are passed over, too: a flipped bit may have made a batch older.
+        for view in views(bytes, Check::Crc) {
             let view = match view {
                 Ok(view) => view,
                 Err(damage) => return need.damaged(damage),
@@ -144,9 +145,6 @@ impl Log {
             }
             next = Offset(view.last_offset().0.saturating_add(1));
             if view.last_offset() >= search.from && view.max_timestamp() >= search.at_least {
-                if let Some(Err(damage)) = views(view.bytes().clone(), Check::Crc).next() {
-                    return need.damaged(damage);
-                }
                 return Outcome::Candidate(Some(Candidate { batch: view.bytes().clone(), next }));
             }
             if view.last_offset() >= search.start {

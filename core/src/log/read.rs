@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::op::{Op, bytes_of};
 use super::plan::{Fetch, Goal, Need, Outcome, Piece, Purpose, ReadError, ReadId};
 use super::segment::{Entry, Index, Segment, decode_index, floor};
-use super::{Condition, Done, Log};
+use super::{Done, Log};
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, Offset};
 use crate::kafka::batch::{Check, Damage, HEADER_BYTES, Header, views};
@@ -91,14 +91,6 @@ impl Log {
         self.reads.pending.contains_key(&read)
             && (self.reads.wanted.contains(&read)
                 || self.ops.iter().any(|(tag, op)| out(op) && !self.stale.contains(tag)))
-    }
-
-    /// Whether its state is at the disk, or about to be asked for.
-    pub fn is_restoring(&self) -> bool {
-        match &self.condition {
-            Condition::Restoring { asked, .. } => !asked || self.ops.values().any(|op| matches!(op, Op::ReadState)),
-            Condition::Usable | Condition::Full | Condition::Failed => false,
-        }
     }
 
     /// Reads whole batches that begin below an offset, from the one that holds `from` on, to at most `max_bytes`; but if `at_least_one`,
@@ -268,12 +260,16 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
             break;
         }
         let total = header.total_bytes();
-        if header.last_offset() >= fetch.from.0 {
+        let wanted = header.last_offset() >= fetch.from.0;
+        if wanted {
             match left.checked_sub(total as u64) {
                 Some(rest) => left = rest,
                 None if fetch.at_least_one && start.is_none() => left = 0,
                 None => break,
             }
+        }
+        // Where there are gaps, the next batch does not show that one which is passed over has lost its last records.
+        if wanted || piece.gaps.is_some() {
             let Some(batch) = rest.get(..total) else {
                 if start.is_some() {
                     break;
@@ -286,8 +282,8 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
                 }
                 return need.damaged(damage);
             }
-            start.get_or_insert(at);
         }
+        start = start.or(wanted.then_some(at));
         at += total as u64;
         piece.expect = Offset(header.last_offset().saturating_add(1));
     }

@@ -253,6 +253,9 @@ impl SnapshotReceiver {
         self.manifest = manifest;
         self.stage = Stage::Blob;
         self.begin();
+        if let Stage::Failed(why) = self.stage {
+            self.give_up(why, local);
+        }
     }
 
     /// Gives everything up; [`SnapshotReceiver::commands`] removes the files, and then it is [over](SnapshotReceiver::is_over).
