@@ -6,6 +6,7 @@ use super::offsets::RECORD_BYTES;
 use super::{Caller, Cx, Groups, Hears, Key, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::TopicInfo;
+use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::part::{Guard, Part};
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::subscription::{is_of_consumers, subscribed_by};
@@ -180,6 +181,8 @@ impl Groups {
             for name in names {
                 let ignores_members = cx.planted(Mutant::ExpireWhileRebalancing);
                 let runs = leader.groups.get(name).is_some_and(|group| !group.is_empty()) && !ignores_members;
+                // Who is joining may read what nobody did in the last generation.
+                let stable = leader.groups.get(name).is_some_and(Group::is_stable);
                 let generation = fold.generation(name).map(|generation| &generation.metadata);
                 let empty = !runs && generation.is_none_or(|it| it.members.is_empty() || ignores_members);
                 let subscribed = std::cell::OnceCell::new();
@@ -201,7 +204,9 @@ impl Groups {
                     let old = |since: Timestamp| since.0.saturating_add(retention) <= wall.0;
                     match generation {
                         Some(group) if empty => old(offset.committed_at.max(group.since)),
-                        Some(group) => old(offset.committed_at) && is_of_consumers(group) && !read(group, topic),
+                        Some(group) => {
+                            stable && old(offset.committed_at) && is_of_consumers(group) && !read(group, topic)
+                        }
                         None => old(offset.committed_at),
                     }
                 };

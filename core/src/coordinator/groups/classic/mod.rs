@@ -280,6 +280,11 @@ impl Group {
         self.members.is_empty()
     }
 
+    /// Whether its members are those of its last generation, and have their assignments.
+    pub(crate) fn is_stable(&self) -> bool {
+        self.phase == Phase::Stable
+    }
+
     /// The state of a group without members, by the name that Kafka tells.
     pub(crate) const EMPTY: &str = "Empty";
 
