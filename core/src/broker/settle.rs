@@ -391,8 +391,9 @@ impl Broker {
 
     /// Another broker is most likely down: what it led has no leader until one says that it leads.
     pub(super) fn broker_lost(&mut self, node: NodeId) {
+        // It may have been heard during the recovery.
+        self.cluster.broker_lost(node);
         if matches!(self.phase, Phase::Running) {
-            self.cluster.broker_lost(node);
             if !self.config.mutants.planted(Mutant::LostLeaderAwaited) {
                 self.replicas.broker_lost(node);
             }
