@@ -259,7 +259,7 @@ impl Broker {
         let Some(replica) = self.replicas.get(message.group) else { return };
         if self.replicas.refused_messages() == before.misfits {
             replica.check_answered(message, said);
-        } else if replica.raft.check_sender(from, message.group, message.from, message.to).is_ok() {
+        } else if replica.raft.validate_sender(from, message.group, message.from, message.to).is_ok() {
             assert!(matches!(message.body, CopyBody::Offer(_) | CopyBody::Pull { .. }), "a complaint has a cause");
         }
     }

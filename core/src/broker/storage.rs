@@ -128,7 +128,7 @@ impl Storage {
         self.operations.values().filter(of_group).count() as u64
     }
 
-    /// Whether files other than those of the journal and of the formation come and go.
+    /// For checks: whether files other than those of the journal and of the formation come and go.
     pub(super) fn moves_files(&self) -> bool {
         self.operations.values().any(|owner| matches!(owner, Owner::Group(..) | Owner::Cleanup))
     }

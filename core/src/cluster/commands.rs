@@ -71,12 +71,12 @@ impl Commands {
         self.open.remove(&origin.sequence).map(|submission| submission.purpose)
     }
 
-    /// Whether a command is under way for a request.
+    /// For checks: whether a command is under way for a request.
     pub(crate) fn is_open(&self, token: Token) -> bool {
         self.open.values().any(|open| open.purpose == Purpose::Request(token))
     }
 
-    /// Whether each command is sent again in time.
+    /// For checks: whether each command is sent again in time.
     pub(crate) fn is_due_by(&self, now: Instant) -> bool {
         self.open.values().all(|open| open.next_send <= now + RETRY_AFTER)
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::{AlterConfigs, Change, Command, CreatePartitions, Origin};
 use super::describe::{BROKER, TOPIC};
-use super::image::{Applied, Image, Rejection};
+use super::image::{Image, Rejection};
 use super::{COMMAND_BYTES_MAX, apply, names};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
@@ -210,9 +210,4 @@ pub fn partition_result(name: &str, result: &Result<(), Rejection>) -> CreatePar
         error_code: rejection.map_or(ErrorCode::None, |rejection| rejection.error).code(),
         error_message: rejection.map(|rejection| rejection.message.clone()),
     }
-}
-
-/// What came of a command, without what only the image tells.
-pub fn outcome(applied: &Result<Applied, Rejection>) -> Result<(), Rejection> {
-    applied.as_ref().map(drop).map_err(Clone::clone)
 }

@@ -360,10 +360,10 @@ impl Image {
 
     /// Whether the cluster can hold so many partitions more.
     fn has_room(&self, partitions: u64) -> Result<(), Rejection> {
-        if self.partitions_total() + partitions > PARTITIONS_TOTAL_MAX {
+        if self.partitions() as u64 + partitions > PARTITIONS_TOTAL_MAX {
             let message = format!(
                 "The cluster holds {} partitions; with {partitions} more it would hold more than {PARTITIONS_TOTAL_MAX}.",
-                self.partitions_total()
+                self.partitions()
             );
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }

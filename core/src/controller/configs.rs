@@ -371,7 +371,7 @@ pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), Conf
     if value.len() > CONFIG_VALUE_BYTES_MAX {
         return Err(invalid(format!("Value must be no longer than {CONFIG_VALUE_BYTES_MAX} bytes")));
     }
-    check(definition.rule, value).map_err(invalid)?;
+    obeys(definition.rule, value).map_err(invalid)?;
     match definition.only(level) {
         Some(only) if !means_the_same(definition.rule, value, only) => {
             Err(ConfigError::NoEffect { name: definition.name, value: short(value), only })
@@ -388,7 +388,7 @@ fn one_of(value: &str, allowed: &[&str]) -> Result<(), String> {
     if allowed.contains(&value) { Ok(()) } else { Err(format!("String must be one of: {}", allowed.join(", "))) }
 }
 
-fn check(rule: Rule, value: &str) -> Result<(), String> {
+fn obeys(rule: Rule, value: &str) -> Result<(), String> {
     let value = value.trim();
     let int = || value.parse::<i32>().map_err(|_| "Not a number of type INT".to_owned());
     match rule {

@@ -467,11 +467,6 @@ impl Image {
         })
     }
 
-    /// How many partitions all topics have together.
-    pub fn partitions_total(&self) -> u64 {
-        self.groups.len() as u64
-    }
-
     /// The tombstone of a deleted topic, while it is kept.
     pub fn tombstone(&self, id: TopicId) -> Option<&Tombstone> {
         self.buried.get(&id).map(|index| &self.tombstones[index])

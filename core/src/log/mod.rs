@@ -376,7 +376,7 @@ impl Log {
         self.epochs = Epochs::default();
     }
 
-    /// The last epoch seen.
+    /// For checks: the last epoch seen.
     pub fn last_epoch(&self) -> Option<i32> {
         self.epochs.last()
     }
@@ -402,7 +402,7 @@ impl Log {
         }
     }
 
-    /// How many bytes were appended that no marked checkpoint covers: they would have to be applied again.
+    /// For checks: how many bytes were appended that no marked checkpoint covers: they would have to be applied again.
     pub fn unsynced_bytes(&self) -> u64 {
         self.appended_bytes - self.marked_bytes
     }

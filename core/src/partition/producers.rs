@@ -1,7 +1,7 @@
 //! What a partition remembers of idempotent producers (KIP-98): enough to recognise a batch that was sent twice, and one that
 //! was sent too early.
 //!
-//! Part of the replicated state: [`Producers::check`] and [`Producers::record`] are called at apply, with the entry's group
+//! Part of the replicated state: [`Producers::verdict`] and [`Producers::record`] are called at apply, with the entry's group
 //! time, and give the same on every replica. Nothing here knows a clock, an offset's meaning, or the leader.
 //!
 //! Answers that need a reason:
@@ -176,7 +176,7 @@ impl Producers {
     }
 
     /// Judges a batch against what its producer sent before. A batch without producer id is always to be appended.
-    pub fn check(&self, batch: &Batch) -> Verdict {
+    pub fn verdict(&self, batch: &Batch) -> Verdict {
         let Some(id) = batch.producer_id() else {
             return Verdict::Append;
         };
@@ -221,7 +221,7 @@ impl Producers {
         })
     }
 
-    /// Remembers a batch that was appended at `base_offset`, as [`Producers::check`] said. One without producer id leaves nothing.
+    /// Remembers a batch that was appended at `base_offset`, as [`Producers::verdict`] said. One without producer id leaves nothing.
     pub fn record(&mut self, batch: &Batch, base_offset: Offset, group_time: Timestamp) {
         let Some(id) = batch.producer_id() else { return };
         let seen = Seen {

@@ -419,7 +419,7 @@ impl Machine {
         if !self.mutants.planted(Mutant::NeverExpires) {
             producers.expire(self.group_time, silence_ms);
         }
-        let verdict = match producers.check(&batch) {
+        let verdict = match producers.verdict(&batch) {
             Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
                 if self.mutants.planted(Mutant::SequenceGapAccepted) =>
             {
@@ -520,7 +520,7 @@ impl Machine {
     pub(crate) fn begins_anywhere(&self, batch: &Batch) -> bool {
         let Fold::Partition(Partition { producers, .. }) = &self.fold else { return false };
         let unknown = batch.producer_id().is_some_and(|id| producers.last(id).is_none());
-        unknown && batch.base_sequence() > 0 && producers.check(batch) == Verdict::Append
+        unknown && batch.base_sequence() > 0 && producers.verdict(batch) == Verdict::Append
     }
 
     fn command(&mut self, index: Index, mut command: Command) -> Outcome {
@@ -553,7 +553,7 @@ impl Machine {
     pub(crate) fn proposed(&mut self, batch: &Batch) -> Bytes {
         if let (true, Fold::Partition(Partition { producers, .. })) =
             (self.mutants.planted(Mutant::ProducersEarly), &mut self.fold)
-            && producers.check(batch) == Verdict::Append
+            && producers.verdict(batch) == Verdict::Append
         {
             producers.record(batch, self.log.next_offset(), self.group_time);
         }

@@ -175,7 +175,7 @@ impl Replicas {
         self.send_files(node, message);
     }
 
-    /// Whether a log is not compacted as far as its group wants.
+    /// For checks: whether a log is not compacted as far as its group wants.
     pub(crate) fn is_behind_goal(&self) -> bool {
         self.running.values().any(|replica| replica.is_behind_goal())
     }

@@ -388,7 +388,7 @@ impl Replica {
             && self.transfer.is_idle()
     }
 
-    /// Whether the file is one of its own.
+    /// For checks: whether the file is one of its own.
     pub(crate) fn has_file(&self, file: FileId) -> bool {
         self.machine.log.files().any(|known| known == file) || self.transfer.files().contains(&file)
     }
@@ -398,7 +398,7 @@ impl Replica {
         self.transfer.is_installing()
     }
 
-    /// How many leases ought to have ended. Only for a moment.
+    /// For checks: how many leases ought to have ended. Only for a moment.
     pub(crate) fn overdue_leases(&self, limit: u32) -> u64 {
         self.transfer.overdue(&self.raft, limit)
     }

@@ -372,7 +372,7 @@ impl Replicas {
         !self.dirty.is_empty()
     }
 
-    /// Whether some segments were not read from end to end since the start, and are about to be.
+    /// For checks: whether some segments were not read from end to end since the start, and are about to be.
     pub(crate) fn scrubs(&self) -> bool {
         !self.scrubs.is_empty()
     }

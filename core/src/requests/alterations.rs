@@ -43,6 +43,7 @@ pub(super) struct Alteration {
 }
 
 impl Alteration {
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(at, part): (usize, &Part)| match part.result {
             Some(_) => Wait::Image,

@@ -118,7 +118,7 @@ impl Connections {
         }
     }
 
-    /// Whether any connection waits for [`Connections::release`].
+    /// For checks: whether any connection waits for [`Connections::release`].
     pub(crate) fn any_throttled(&self) -> bool {
         !self.throttled.is_empty()
     }
@@ -197,7 +197,7 @@ impl Connections {
         }
     }
 
-    /// Whether the host will say that an answer has been sent, or that the connection is closed.
+    /// For checks: whether the host will say that an answer has been sent, or that the connection is closed.
     pub(crate) fn is_flushing(&self, conn: ConnId) -> bool {
         self.open.get(&conn).is_some_and(|connection| connection.flushing || connection.closing)
     }

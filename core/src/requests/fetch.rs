@@ -96,6 +96,7 @@ impl Fetch {
         self.parts.iter().filter_map(|part| part.group)
     }
 
+    /// For checks: what is waited for.
     fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(at, part): (usize, &Part)| {
             let group = part.group?;
@@ -204,14 +205,14 @@ impl Fetches {
                 continue;
             }
             let left = fetch.round.left();
-            if let Some(group) = part.group.filter(|group| part.may_read(cx, *group)) {
+            if let Some((group, from)) = part.group.and_then(|group| Some((group, part.reads_from(cx, group)?))) {
                 part.state = State::Asked;
                 let below = cx.view.partition(group).map(|partition| partition.bound(fetch.isolation_level));
                 cx.asks.push(Ask::Read {
                     group,
                     below: below.unwrap_or(Offset(0)),
                     waiter: Waiter::new(Kind::Fetch, key, at),
-                    from: Offset(part.wanted.fetch_offset),
+                    from,
                     max_bytes: u64::try_from(part.wanted.partition_max_bytes).unwrap_or(0).min(left),
                     at_least_one: fetch.round.taken == 0,
                 });
@@ -440,9 +441,9 @@ impl Part {
         self.records.iter().map(|slice| slice.len() as u64).sum()
     }
 
-    /// Whether records can be read here. If not, says why.
-    fn may_read(&mut self, cx: &Cx<'_>, group: GroupId) -> bool {
-        let verdict = cx.view.partition(group).and_then(|partition| self.check(cx, &partition));
+    /// From where records are read, if they can be. If not, says why.
+    fn reads_from(&mut self, cx: &Cx<'_>, group: GroupId) -> Option<Offset> {
+        let verdict = cx.view.partition(group).and_then(|partition| self.validate(cx, &partition));
         match verdict {
             Ok(()) => {}
             Err(error) => {
@@ -453,34 +454,29 @@ impl Part {
                     false if self.by_id => ErrorCode::UnknownTopicId,
                     false => ErrorCode::UnknownTopicOrPartition,
                 };
-                return false;
+                return None;
             }
         }
-        let diverging = self.divergence(cx.view, group);
-        if diverging.is_some() {
-            self.diverging = diverging;
-            return false;
+        let (from, fetched) = (Offset(self.wanted.fetch_offset), self.wanted.last_fetched_epoch);
+        if fetched < 0 {
+            return Some(from);
         }
-        true
+        // A client whose log ends in a later epoch than this one stands behind all of it: out of range, once the leader is sure that it leads.
+        let Some((epoch, end)) = cx.view.epoch_end(group, fetched) else { return Some(Offset(i64::MAX)) };
+        if end < from || epoch < fetched {
+            // Where the log of the client is another (KIP-595).
+            self.diverging = Some(EpochEndOffset { epoch, end_offset: end.0 });
+            return None;
+        }
+        Some(from)
     }
 
-    fn check(&self, cx: &Cx<'_>, partition: &PartitionView) -> Result<(), ErrorCode> {
+    fn validate(&self, cx: &Cx<'_>, partition: &PartitionView) -> Result<(), ErrorCode> {
         let early = cx.planted(Mutant::RangeErrorBeforeBarrier) && partition.leading;
         if let (Err(error), false) = (partition.serves_in, early) {
             return Err(error);
         }
-        partition.check_epoch(self.wanted.current_leader_epoch)
-    }
-
-    /// Where the log of the client, which ends in `last_fetched_epoch`, is another (KIP-595).
-    fn divergence(&self, view: &dyn View, group: GroupId) -> Option<EpochEndOffset> {
-        let fetched = self.wanted.last_fetched_epoch;
-        if fetched < 0 {
-            return None;
-        }
-        let (epoch, end) = view.epoch_end(group, fetched).unwrap_or((-1, Offset(-1)));
-        let diverges = end.0 < self.wanted.fetch_offset || epoch < fetched;
-        diverges.then_some(EpochEndOffset { epoch, end_offset: end.0 })
+        partition.validate_epoch(self.wanted.current_leader_epoch)
     }
 
     fn give(&mut self, cx: &Cx<'_>, records: Vec<Bytes>) {

@@ -79,6 +79,7 @@ pub(super) struct OffsetLookup {
 }
 
 impl OffsetLookup {
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(at, part): (usize, &Part)| {
             let waiter = Waiter::new(Kind::ListOffsets, key, at);
@@ -302,7 +303,7 @@ fn may_answer(cx: &Cx<'_>, group: Option<GroupId>, epoch: i32) -> Result<GroupId
     if let (Err(error), false) = (partition.serves_in, early) {
         return Err(error);
     }
-    partition.check_epoch(epoch)?;
+    partition.validate_epoch(epoch)?;
     Ok(group)
 }
 

@@ -68,6 +68,7 @@ impl AutoCreates {
         self.0.retain(|_, other| *other != waiter);
     }
 
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
         all.extend(self.0.values().copied().map(Wait::Command));
     }

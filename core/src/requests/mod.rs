@@ -461,7 +461,7 @@ impl Requests {
         self.groups.count(view)
     }
 
-    /// What every request under way waits for. Panics if one waits for nothing, or has no deadline.
+    /// For checks: what every request under way waits for. Panics if one waits for nothing, or has no deadline.
     pub(crate) fn waits(&self, now: Instant) -> Vec<Wait> {
         let mut waits = Vec::new();
         self.produces.requests.check(now, produce::Produce::waits, &mut waits);

@@ -131,7 +131,7 @@ impl<T: Debug> Table<T> {
         keys.into_iter().filter_map(|key| Some((key, self.remove(key)?))).collect()
     }
 
-    /// The deadline of a request, if it has not passed.
+    /// For checks: the deadline of a request, if it has not passed.
     pub(super) fn deadline_of(&self, key: Key) -> Option<Instant> {
         let deadline = self.open.get(&key)?.deadline?;
         self.deadlines.contains(&(deadline, key)).then_some(deadline)

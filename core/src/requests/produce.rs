@@ -100,6 +100,7 @@ pub(super) struct Produce {
 }
 
 impl Produce {
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(at, part): (usize, &Part)| match part.slot {
             Slot::Proposed { group, .. } => Some(Wait::Group(Waiter::new(Kind::Produce, key, at), group)),

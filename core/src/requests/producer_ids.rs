@@ -83,6 +83,7 @@ impl ProducerIds {
         }
     }
 
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
         let in_line = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
         assert!(

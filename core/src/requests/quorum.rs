@@ -96,6 +96,7 @@ pub(super) struct AddVoter {
 }
 
 impl AddVoter {
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let command = Wait::Command(Waiter::new(Kind::AddVoter, key, 0));
         vec![if self.result.is_some() { Wait::Registration(self.node) } else { command }]

@@ -48,6 +48,7 @@ pub(super) struct TopicsRequest {
 }
 
 impl TopicsRequest {
+    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let command = |at| Wait::Command(Waiter::new(Kind::Topics, key, at));
         match &self.parts {

@@ -48,7 +48,7 @@ impl PartitionView {
     }
 
     /// What is wrong with the epoch that a client believes in (KIP-320); negative is any.
-    pub(super) fn check_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
+    pub(super) fn validate_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
         match claimed {
             ..0 => Ok(()),
             _ if claimed < self.epoch() => Err(ErrorCode::FencedLeaderEpoch),

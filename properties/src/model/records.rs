@@ -208,7 +208,8 @@ impl Model {
         let name = self.cluster.named(&topic.topic, topic.topic_id)?;
         let (log, epoch) = self.led(node, (&name, wanted.partition), wanted.current_leader_epoch)?;
         let (last, end) = (wanted.last_fetched_epoch, log.epoch_end(epoch, wanted.last_fetched_epoch));
-        if last > epoch || (last >= 0 && end.end_offset < wanted.fetch_offset) {
+        refuse(last > epoch, ErrorCode::OffsetOutOfRange)?;
+        if last >= 0 && end.end_offset < wanted.fetch_offset {
             return Ok(Found::Diverging(end));
         }
         refuse(!(log.start..=log.end()).contains(&wanted.fetch_offset), ErrorCode::OffsetOutOfRange)?;

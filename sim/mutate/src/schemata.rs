@@ -18,6 +18,9 @@ use crate::table::Name;
 pub(crate) const ROOMS: [&str; 10] =
     ["raft", "journal", "log", "partition", "replica", "requests", "cluster", "formation", "controller", "broker"];
 
+/// Files that only checks run.
+const ASIDE: [&str; 3] = ["check.rs", "audit.rs", "scrub.rs"];
+
 /// The variable that selects a mutation in every program of the copy.
 pub(crate) const SELECT: &str = "TIDELOG_MUTATION";
 
@@ -133,7 +136,7 @@ fn sources(core: &Path) -> Result<Vec<Source>, String> {
     for room in ROOMS {
         let module = core.join(format!("{room}.rs"));
         let paths = if module.exists() { vec![module] } else { files(&core.join(room))? };
-        for path in paths {
+        for path in paths.into_iter().filter(|path| !ASIDE.iter().any(|aside| path.ends_with(aside))) {
             let text = read(&path)?;
             let found = sites::find(&text).map_err(|error| format!("{}: {error}", path.display()))?;
             let beside = path.parent().unwrap_or(core);

@@ -3,6 +3,7 @@
 //! A site is a piece of code with text around it that asks, at run time, whether one of its mutations is selected. Text is only put in, on
 //! the same line: what panics in the copy names the line of the original.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use proc_macro2::Span;
@@ -12,6 +13,9 @@ use syn::{BinOp, Block, Expr, ImplItemFn, ItemFn, ReturnType, Signature, Stmt, T
 
 /// Traits that only tell what a value is.
 const TOLD: [&str; 3] = ["Debug", "Display", "Error"];
+
+/// What the docstring of a function says if no broker runs it.
+const ASIDE: [&str; 3] = ["The planted bug", "Plants a bug", "For checks"];
 
 /// A text that goes in at an offset of the file; it may replace what stands there.
 #[derive(Debug)]
@@ -57,13 +61,7 @@ pub(crate) struct Found {
 /// Finds the sites of a file. Fails if it is not Rust.
 pub(crate) fn find(text: &str) -> syn::Result<Found> {
     let file = syn::parse_file(text)?;
-    let name = |line: &'_ str| {
-        let (before, _) = line.split_once("planted(")?;
-        let (_, named) = before.rsplit_once("let ")?;
-        Some(named.split(' ').next()?.to_owned())
-    };
-    let planted = text.lines().filter_map(name).collect();
-    let mut finder = Finder { text, found: Found::default(), planted, condition: None };
+    let mut finder = Finder { text, found: Found::default(), fixed: BTreeMap::new(), condition: None };
     finder.visit_file(&file);
     Ok(finder.found)
 }
@@ -71,8 +69,8 @@ pub(crate) fn find(text: &str) -> syn::Result<Found> {
 struct Finder<'a> {
     text: &'a str,
     found: Found,
-    /// Names of what says whether a bug is planted.
-    planted: Vec<String>,
+    /// Variables of this function that only say whether a bug is planted, and what they are without one.
+    fixed: BTreeMap<String, bool>,
     /// The expression that a whole condition is: its negation is there already.
     condition: Option<Range<usize>>,
 }
@@ -109,15 +107,31 @@ impl Finder<'_> {
         &self.text[span.byte_range()]
     }
 
-    /// A bug that is planted on purpose: not there in a usual build.
-    fn planted(&self, span: Span) -> bool {
-        self.code(span).contains("planted(")
+    /// What a condition always is in a usual build, in which no bug is planted.
+    fn fixed(&self, expr: &Expr) -> Option<bool> {
+        match expr {
+            Expr::MethodCall(call) if call.method == "planted" => Some(false),
+            Expr::Call(call) if self.code(call.func.span()) == "planted" => Some(false),
+            Expr::Path(_) => self.fixed.get(self.code(expr.span())).copied(),
+            // `let (true, ..) = (planted, ..)`
+            Expr::Let(bound) if self.code(bound.pat.span()).starts_with("(true,") => match &*bound.expr {
+                Expr::Tuple(tuple) => tuple.elems.first().and_then(|first| self.fixed(first)).filter(|holds| !holds),
+                _ => None,
+            },
+            Expr::Paren(inner) => self.fixed(&inner.expr),
+            Expr::Unary(syn::ExprUnary { op: syn::UnOp::Not(_), expr, .. }) => self.fixed(expr).map(|holds| !holds),
+            Expr::Binary(syn::ExprBinary { op: op @ (BinOp::And(_) | BinOp::Or(_)), left, right, .. }) => {
+                let (decides, sides) = (matches!(op, BinOp::Or(_)), [self.fixed(left), self.fixed(right)]);
+                if sides.contains(&Some(decides)) { Some(decides) } else { sides[0].and(sides[1]) }
+            }
+            _ => None,
+        }
     }
 
     /// What only says something to a test, or to a report: nobody misses it.
     fn told(&self, span: Span) -> bool {
         let code = self.code(span);
-        code.contains("Sometimes(") || code.contains(".check(") || code.contains(".check_") || self.planted(span)
+        code.contains("Sometimes(") || code.contains(".check(") || code.contains(".check_")
     }
 
     fn site(&mut self, span: Span, ways: &[&str], patches: Vec<Patch>) {
@@ -140,11 +154,12 @@ impl Finder<'_> {
 
     fn function(&mut self, attributes: &[syn::Attribute], signature: &Signature, body: &Block) {
         // What asserts, and what a planted bug does, are no part of a broker.
-        let planted = |attribute: &syn::Attribute| self.code(attribute.span()).contains("planted bug");
+        let aside = |attribute: &syn::Attribute| ASIDE.iter().any(|words| self.code(attribute.span()).contains(words));
         let asserts = signature.ident == "check" || signature.ident.to_string().starts_with("check_");
-        if signature.constness.is_some() || asserts || attributes.iter().any(planted) {
+        if signature.constness.is_some() || asserts || attributes.iter().any(aside) {
             return;
         }
+        self.fixed.clear();
         let defaults = defaults(&signature.output);
         if !defaults.is_empty() && !body.stmts.is_empty() {
             let ways: Vec<&str> = defaults.iter().map(|(way, _)| *way).collect();
@@ -170,7 +185,7 @@ impl Finder<'_> {
 
     /// The condition of a branch.
     fn condition(&mut self, expr: &Expr) {
-        if !binds(expr) {
+        if !binds(expr) && self.fixed(expr).is_none() {
             let open = "crate::mutation::condition($0, ".to_owned();
             self.wrap(expr.span(), &["negated", "always true", "always false"], open, ")".to_owned());
             self.condition = Some(expr.span().byte_range());
@@ -181,8 +196,7 @@ impl Finder<'_> {
     /// `a && b` and `a || b`: each side counts.
     fn sides(&mut self, left: &Expr, right: &Expr, and: bool) {
         for (side, way) in [(left, "left side does not count"), (right, "right side does not count")] {
-            let planted = self.planted.iter().any(|name| self.code(side.span()) == name);
-            if !binds(side) && !planted {
+            if !binds(side) && self.fixed(side).is_none() {
                 let close = if and { format!(") || {})", is(0)) } else { format!(") && !{})", is(0)) };
                 self.wrap(side.span(), &[way], "((".to_owned(), close);
             }
@@ -295,7 +309,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_stmt(&mut self, stmt: &'ast Stmt) {
         let droppable = match stmt {
-            Stmt::Expr(Expr::Call(_) | Expr::MethodCall(_) | Expr::Assign(_) | Expr::Try(_), Some(_)) => true,
+            Stmt::Expr(Expr::Call(_) | Expr::MethodCall(_) | Expr::Try(_), Some(_)) => true,
+            Stmt::Expr(Expr::Assign(assign), Some(_)) => self.fixed(&assign.right) != Some(false),
             Stmt::Expr(Expr::Binary(binary), Some(_)) => !matches!(binary.op, BinOp::Eq(_)),
             Stmt::Expr(Expr::ForLoop(_), None) => true,
             _ => false,
@@ -308,16 +323,30 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_expr_if(&mut self, branch: &'ast syn::ExprIf) {
         let only_told = matches!(&branch.then_branch.stmts[..], [told] if self.told(told.span()));
-        if only_told {
-            // Whether it is told matters to nobody.
-        } else if !self.planted(branch.cond.span()) {
+        let fixed = self.fixed(&branch.cond);
+        // Whether it is told matters to nobody.
+        if !only_told && fixed != Some(false) {
             self.condition(&branch.cond);
             self.visit_block(&branch.then_branch);
-        } else if self.code(branch.cond.span()).starts_with('!') {
-            self.visit_block(&branch.then_branch);
         }
-        if let Some((_, other)) = &branch.else_branch {
+        if let Some((_, other)) = branch.else_branch.as_ref().filter(|_| fixed != Some(true)) {
             self.visit_expr(other);
+        }
+    }
+
+    fn visit_local(&mut self, local: &'ast syn::Local) {
+        visit::visit_local(self, local);
+        let name = self.code(local.pat.span()).to_owned();
+        match local.init.as_ref().and_then(|init| self.fixed(&init.expr)) {
+            Some(holds) => self.fixed.insert(name, holds),
+            None => self.fixed.remove(&name),
+        };
+    }
+
+    // How much room a buffer has at first decides nothing.
+    fn visit_expr_call(&mut self, call: &'ast syn::ExprCall) {
+        if !self.code(call.func.span()).ends_with("::with_capacity") {
+            visit::visit_expr_call(self, call);
         }
     }
 
@@ -329,9 +358,19 @@ impl<'ast> Visit<'ast> for Finder<'_> {
         self.visit_block(&repeated.body);
     }
 
+    fn visit_expr_match(&mut self, choice: &'ast syn::ExprMatch) {
+        self.visit_expr(&choice.expr);
+        let never = self.fixed(&choice.expr).map(|holds| (!holds).to_string());
+        for arm in &choice.arms {
+            if never.as_deref() != Some(self.code(arm.pat.span())) {
+                self.visit_arm(arm);
+            }
+        }
+    }
+
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
         match &arm.guard {
-            Some((_, guard)) if self.planted(guard.span()) => return,
+            Some((_, guard)) if self.fixed(guard) == Some(false) => return,
             Some((_, guard)) => self.condition(guard),
             None => {}
         }
@@ -339,10 +378,10 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_binary(&mut self, binary: &'ast syn::ExprBinary) {
-        if self.planted(binary.span()) {
-            return;
-        }
+        let never = |decides| [&binary.left, &binary.right].iter().any(|side| self.fixed(side) == Some(decides));
         match binary.op {
+            BinOp::And(_) if never(false) => return,
+            BinOp::Or(_) if never(true) => return,
             BinOp::And(_) => self.sides(&binary.left, &binary.right, true),
             BinOp::Or(_) => self.sides(&binary.left, &binary.right, false),
             BinOp::Lt(_) => self.relation(binary, "<="),
@@ -396,6 +435,19 @@ mod tests {
         assert_eq!(ways("fn f() -> Self { if m.planted(X) { g(5); } }"), Vec::<String>::new());
         assert_eq!(ways("fn check(&self) { g(5); } /// The planted bug.\nfn f() { g(5); }"), Vec::<String>::new());
         assert_eq!(ways("fn f() -> Self { let m = a.planted(X); b || m }"), ["left side does not count"]);
+        assert_eq!(
+            ways("/// For checks.\nfn f() { g(5); } fn g() -> Self { Vec::with_capacity(5) }"),
+            Vec::<String>::new()
+        );
         assert_eq!(ways("#[cfg(test)] mod tests { fn f() {  g(5); } }"), Vec::<String>::new());
+    }
+
+    #[test]
+    fn what_stands_beside_a_planted_bug_is_mutated_like_all_else() {
+        let beside = ["negated", "always true", "always false", "left side does not count", "left out"];
+        assert_eq!(ways("fn f() -> Self { if a && !m.planted(X) { g(); } }"), beside);
+        assert_eq!(ways("fn f() -> Self { let p = m.planted(X); if p && a < b { g(); } else { 5 } }"), ["one more"]);
+        assert_eq!(ways("fn f() -> Self { if !m.planted(X) { 5 } else { g(); } }"), ["one more"]);
+        assert_eq!(ways("fn f() -> Self { match m.planted(X) { true => a < b, false => 5 } }"), ["one more"]);
     }
 }

@@ -3,6 +3,7 @@
 //! Promises: every message to raft-rs has passed the checks of `fence`, and is from a member on its own node. Does not know how
 //! messages travel.
 
+use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Group;
@@ -16,7 +17,7 @@ impl Group {
     /// A message from a member at `node`.
     pub fn receive(&mut self, node: NodeId, message: GroupMessage) -> Result<(), Refused> {
         let GroupMessage { group, from, to, raft } = message;
-        self.check_sender(node, group, from, to)?;
+        self.validate_sender(node, group, from, to)?;
         self.learn_address(node, from);
         if self.frozen {
             // As if it were lost: the answer to it is about to change.
@@ -41,6 +42,12 @@ impl Group {
             && message.reject
             && message.index <= matched
         {
+            return Ok(());
+        }
+        // Nobody was asked for a vote before the log is durable, and raft-rs asserts that of who wins.
+        let log = &self.raw.raft.raft_log;
+        let asked = self.raw.raft.state != StateRole::Candidate || log.persisted == log.last_index();
+        if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject && !asked {
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
@@ -68,7 +75,7 @@ impl Group {
     ///
     /// # Errors
     /// If it does not.
-    pub fn check_sender(&self, node: NodeId, group: GroupId, from: ReplicaId, to: ReplicaId) -> Result<(), Refused> {
+    pub fn validate_sender(&self, node: NodeId, group: GroupId, from: ReplicaId, to: ReplicaId) -> Result<(), Refused> {
         // A replica that is not a member yet may not know the members, though they know it: it accepts unknown senders.
         let new = !self.conf.contains(self.setup.replica);
         let member = self.places.get(&from).map_or(new, |place| *place == node);

@@ -27,7 +27,7 @@ impl Group {
         to: ReplicaId,
         offer: &Offered,
     ) -> Result<Admission, Refused> {
-        self.check_sender(node, self.setup.group, from, to)?;
+        self.validate_sender(node, self.setup.group, from, to)?;
         self.learn_address(node, from);
         if self.frozen {
             return Ok(Admission::Held);

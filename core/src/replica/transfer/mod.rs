@@ -109,7 +109,7 @@ impl Transfer {
         !self.leases.is_empty()
     }
 
-    /// How many leases ought to have ended: this replica does not lead, the member has all that the files cover, or it was
+    /// For checks: how many leases ought to have ended: this replica does not lead, the member has all that the files cover, or it was
     /// silent for twice as many ticks as it may be. Only for a moment.
     pub(crate) fn overdue(&self, raft: &Group, limit: u32) -> u64 {
         let over = |(to, lease): &(&ReplicaId, &Lease)| {
@@ -134,7 +134,7 @@ impl Replicas {
     pub(crate) fn copy_message(&mut self, node: NodeId, message: CopyMessage, cx: &mut Cx<'_>) {
         let CopyMessage { group, from, to, index, body } = message;
         let Some(replica) = self.running.get_mut(&group) else { return };
-        if replica.raft.check_sender(node, group, from, to).is_err() {
+        if replica.raft.validate_sender(node, group, from, to).is_err() {
             return self.misfit(group, node, cx);
         }
         let fits = match body {

@@ -52,7 +52,7 @@ pub(crate) struct Pulls {
 }
 
 impl Pulls {
-    /// Whether a member waits for a piece, and none is read although there is room.
+    /// For checks: whether a member waits for a piece, and none is read although there is room.
     pub(crate) fn is_stalled(&self) -> bool {
         !self.waiting.is_empty() && self.reading.len() < COPY_READS_MAX
     }

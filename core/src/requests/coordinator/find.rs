@@ -43,6 +43,7 @@ pub(in crate::requests) struct Finds {
 }
 
 impl Find {
+    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, _: Key) -> Vec<Wait> {
         vec![Wait::Image]
     }
@@ -184,6 +185,7 @@ impl Finds {
         }
     }
 
+    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, all: &mut Vec<Wait>) {
         all.extend(self.creates.then_some(Wait::Command(CREATES)));
     }

@@ -49,7 +49,7 @@ impl<P, H> Flight<P, H> {
         std::mem::take(&mut self.lost).then(|| self.under_way.iter().map(|(part, _)| part).collect())
     }
 
-    /// Whether an entry is in the hands of the partition.
+    /// For checks: whether an entry is in the hands of the partition.
     pub(in crate::requests) fn is_under_way(&self) -> bool {
         !self.under_way.is_empty() && !self.lost
     }

@@ -395,7 +395,7 @@ impl Groups {
         counted
     }
 
-    /// What the requests wait for. Panics if one is forgotten.
+    /// For checks: what the requests wait for. Panics if one is forgotten.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
         for (partition, leader) in &self.leaders {
             leader.check();
@@ -479,9 +479,8 @@ fn waits(cx: &Cx<'_>, body: &RequestBody) -> bool {
         RequestBody::OffsetDelete(request) => soon(&request.group_id),
         RequestBody::DeleteGroups(request) => request.groups_names.iter().any(soon),
         RequestBody::DescribeGroups(request) => request.groups.iter().any(soon),
-        RequestBody::OffsetFetch(request) => {
-            soon(&request.group_id) || request.groups.iter().any(|group| soon(&group.group_id))
-        }
+        RequestBody::OffsetFetch(request) if request.groups.is_empty() => soon(&request.group_id),
+        RequestBody::OffsetFetch(request) => request.groups.iter().any(|group| soon(&group.group_id)),
         RequestBody::OffsetCommit(request) => soon(&request.group_id) || offsets::is_ahead(cx, request),
         RequestBody::ListGroups(_) => {
             let begins = |partition| cx.view.partition(partition).is_ok_and(|it| it.leading && it.serves_in.is_err());

@@ -46,6 +46,7 @@ pub(in crate::requests) struct Queries {
 }
 
 impl Query {
+    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, key: Key) -> Vec<Wait> {
         let open = self.leads.iter().enumerate().filter(|(_, (_, leads))| leads.is_none());
         open.map(|(at, (partition, _))| Wait::Group(Waiter::new(Kind::GroupsQuery, key, at), *partition)).collect()
