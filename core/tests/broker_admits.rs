@@ -12,6 +12,7 @@ use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::house::House;
+use crate::support::peers::{others, strict, topic};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const MADE_UP: DirectoryId = DirectoryId([77; 16]);
@@ -271,4 +272,34 @@ fn a_disk_that_was_replaced_ends_its_broker() {
         matches!(halted, Some(Halt::Foreign(why)) if why.contains("admitted on another data directory")),
         "{halted:?}"
     );
+}
+
+/// It hears the history one entry at a time, and until its admission that names the former disk, and the replicas which that one had.
+#[test]
+fn a_new_disk_neither_begins_the_replicas_of_the_former_nor_takes_itself_for_replaced() {
+    let mut house = strict(3, |house| house.settings.append_bytes = 1);
+    let group = topic(&mut house, "t", 3);
+    house.ready();
+    let [wiped, _] = others(controller(&house));
+    let former = house.partition(wiped).replica;
+    // The others begin a life without it: they keep all that they have, for it.
+    house.stop(wiped);
+    others(wiped).into_iter().for_each(|node| house.restart(node));
+    house.directories.insert(wiped, MADE_UP);
+    house.start(wiped, MemoryDisk::default(), 1);
+    house.pass(Duration::from_secs(1));
+    house.recovered.clear();
+    house.spoils = |envelope| {
+        let mut laden = 0;
+        envelope.messages.retain(|message| {
+            laden += usize::from(!message.raft.entries.is_empty());
+            message.raft.entries.is_empty() || laden == 1
+        });
+    };
+    let at = controller(&house);
+    let conn = house.open(at, 1);
+    assert_eq!(admit(&mut house, at, conn, wiped, MADE_UP), ErrorCode::None);
+    house.ready();
+    assert!(!house.recovered.contains(&(wiped, group, former)), "{:?}", house.recovered);
+    assert!(house.partition(wiped).votes);
 }

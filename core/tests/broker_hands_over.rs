@@ -1,11 +1,17 @@
 //! A broker that is to end hands its leadership over to others first.
 
-use tidelog_core::effect::Input;
-use tidelog_core::id::NodeId;
+use bytes::Bytes;
+use tidelog_core::effect::{Effect, Input};
+use tidelog_core::halt::Halt;
+use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
+use crate::support::disk::MemoryDisk;
 use crate::support::house;
 use crate::support::house::House;
+use crate::support::peers::{others, serves, step, strict, topic};
+use crate::support::requests::{batch, produce};
 
 /// Brokers that serve as leaders, one entry per group.
 fn leaders(house: &House) -> Vec<NodeId> {
@@ -58,4 +64,74 @@ fn a_lonely_broker_ends_at_once() {
     house.inputs.push_back((NodeId(1), Input::Stop));
     house.settle();
     assert!(house.homes[&NodeId(1)].stopped);
+}
+
+/// The offer is lost, so there is always a follower that could take over, and none does.
+#[test]
+fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to() {
+    let mut house = strict(3, |_| {});
+    let leader = serves(&house, GroupId::CONTROLLER);
+    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    for (ms, halted) in [(500, None), (499, None), (1, Some(Halt::Stopped))] {
+        house.inputs.push_back((leader, Input::Stop));
+        house.settle();
+        house.pass(Duration::from_millis(ms));
+        house.inputs.push_back((leader, Input::Wake));
+        house.settle();
+        assert_eq!(house.homes[&leader].halted, halted);
+    }
+}
+
+#[test]
+fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
+    let mut house = strict(3, |_| {});
+    let leader = serves(&house, GroupId::CONTROLLER);
+    let offers = |effect: &Effect| match effect {
+        Effect::Send { envelope, .. } => envelope.messages.iter().any(|it| it.raft.kind == MessageKind::TimeoutNow),
+        _ => false,
+    };
+    assert!(step(&mut house, leader, Input::Stop).effects.iter().any(offers));
+}
+
+#[test]
+fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_not() {
+    let mut running = strict(3, |_| {});
+    let [follower, _] = others(serves(&running, GroupId::CONTROLLER));
+    let mut forming = House::empty(3);
+    forming.start(follower, MemoryDisk::default(), 1);
+    forming.settle();
+    for house in [&mut running, &mut forming] {
+        // All its timers are due.
+        house.now.mono = house.now.mono + Duration::from_millis(100);
+        let out = step(house, follower, Input::Stop);
+        assert!(matches!(out.effects.last(), Some(Effect::Halt(Halt::Stopped))), "{out:?}");
+        house.now.wall.0 += 3 * 3_600_000;
+        for input in [Input::Wake, Input::Stop] {
+            let out = step(house, follower, input);
+            assert!(out.effects.is_empty() && out.events.is_empty(), "{out:?}");
+        }
+    }
+}
+
+/// Whoever restarts it must not take it for an orderly end.
+#[test]
+fn a_broker_that_cannot_go_on_while_it_hands_over_ends_for_that_reason() {
+    let mut house = strict(3, |_| {});
+    let stopping = serves(&house, GroupId::CONTROLLER);
+    let groups = ["t", "u"].map(|name| (name, topic(&mut house, name, 3)));
+    house.ready();
+    let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&house, group)));
+    let (name, leader) = leaders.find(|(_, leader)| *leader != stopping).expect("they are spread");
+    house.spoils = |envelope| {
+        envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+        let entries = envelope.messages.iter_mut().flat_map(|message| &mut message.raft.entries);
+        // A kind of entry that only a newer version knows.
+        entries.filter(|entry| !entry.data.is_empty()).for_each(|entry| entry.context = Bytes::from_static(&[8, 9]));
+    };
+    house.inputs.push_back((stopping, Input::Stop));
+    let conn = house.open(leader, 1);
+    house.send(leader, conn, 11, &produce(name, batch(None, &["x"], 1)));
+    house.pass(Duration::from_millis(100));
+    let halted = &house.homes[&stopping].halted;
+    assert!(matches!(halted, Some(Halt::Newer(_))), "{halted:?}");
 }

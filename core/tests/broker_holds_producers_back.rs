@@ -21,6 +21,7 @@ fn house() -> (House, ConnId) {
 fn with(settings: Settings) -> (House, ConnId) {
     let mut house = House::empty(1);
     house.settings = settings;
+    house.strict = true;
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
     house.ready();
@@ -114,4 +115,14 @@ fn a_limit_of_nothing_is_a_limit() {
     house.pass(Duration::from_secs(1));
     assert!(house.muted.is_empty(), "the checkpoint is done");
     all_produced(&house, sent);
+}
+
+/// So many bytes may be unwritten, not one fewer: with a limit of none, a broker that has written all is not behind.
+#[test]
+fn at_the_limit_of_unwritten_bytes_nobody_is_held_back() {
+    let (mut house, conn) = with(Settings { unwritten_bytes_max: 0, ..Settings::simulation() });
+    house.pass(Duration::from_secs(1));
+    produce(&mut house, conn, 3_000);
+    assert!(house.muted.is_empty());
+    all_produced(&house, 1);
 }

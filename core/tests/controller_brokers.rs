@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidelog_core::controller::BROKERS_MAX;
 use tidelog_core::controller::command::{
-    AdmitBroker, Command, Lost, Origin, RegisterBroker, RenewController, RenewReplicas,
+    AdmitBroker, Command, CreatePartitions, Lost, Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas,
 };
 use tidelog_core::controller::image::{Applied, Controller, Image, Rejection};
 use tidelog_core::id::{DirectoryId, GroupId, Index, NodeId, ReplicaId};
@@ -230,5 +230,66 @@ fn a_full_cluster_takes_no_broker_but_those_it_knows() {
         assert_eq!(apply(&mut cluster, broker), Ok(true));
     }
     assert_rejected(admit(&mut cluster, most + 1, EMPTY), ErrorCode::InvalidRequest, "too many brokers");
+    let one_more = RegisterBroker { node: NodeId(most + 1), directory: EMPTY, ..register(1) };
+    assert_rejected(apply(&mut cluster, one_more), ErrorCode::InvalidRegistration, "too many brokers");
     assert_eq!(admit(&mut cluster, most, EMPTY), Ok(false));
+}
+
+/// Clients are told it as a number with a sign.
+#[test]
+fn the_id_of_a_broker_fits_kafkas_protocol() {
+    for (node, fits) in [((1 << 31) - 1, true), (1 << 31, false)] {
+        let command = Command::RegisterBroker(RegisterBroker { node: NodeId(node), ..register(1) });
+        assert_eq!(Command::decode(command.encode(), FeatureLevel::NEWEST).is_ok(), fits, "{node}");
+    }
+}
+
+#[test]
+fn a_directory_stays_with_its_broker_and_a_member_of_the_controller_with_its_directory() {
+    let mut cluster = founded();
+    cluster.delete(name("a")).unwrap();
+    let fresh = RegisterBroker { directory: EMPTY, ..register(3) };
+    assert_rejected(apply(&mut cluster, fresh), ErrorCode::DuplicateBrokerRegistration, "is a member");
+    assert_rejected(admit(&mut Cluster::new(2), 3, DirectoryId([2; 16])), ErrorCode::DuplicateVoter, "disk copied?");
+}
+
+#[test]
+fn the_last_sixteen_directories_of_a_broker_are_remembered() {
+    let (mut admitted, mut registered) = (founded(), Cluster::new(3));
+    let directories = || (100..118).map(|byte| DirectoryId([byte; 16]));
+    for directory in directories() {
+        admit(&mut admitted, 3, directory).unwrap();
+        apply(&mut registered, RegisterBroker { directory, ..register(3) }).unwrap();
+    }
+    for cluster in [admitted, registered] {
+        let retired = directories().filter(|directory| cluster.image.brokers()[&NodeId(3)].has_retired(*directory));
+        assert!(retired.eq(directories().skip(1).take(16)));
+    }
+}
+
+#[test]
+fn a_newcomer_renews_nothing_of_others_and_its_own_replica_from_its_first_life_on() {
+    let mut cluster = founded();
+    let directory = DirectoryId([4; 16]);
+    admit(&mut cluster, 4, directory).unwrap();
+    let renewed = cluster.apply(Command::RenewController(RenewController { node: NodeId(4), directory, boot: 1 }));
+    assert_eq!(renewed, Ok(Applied::ControllerRenewed { node: NodeId(4), repeated: false }));
+    apply(&mut cluster, register(4)).unwrap();
+    let known = cluster.image.applied();
+    assert_eq!(renew(&mut cluster, 4, Lost::AllBut(BTreeSet::new()), known), Ok((0, 0)));
+}
+
+/// The digest is kept in snapshots and compared between brokers, which may be of two versions: so are the ids that each gives out by itself.
+#[test]
+fn what_comes_of_changes_to_brokers_and_topics_is_as_it_was() {
+    let mut cluster = founded();
+    let (origin, known) = (cluster.origin(), cluster.image.applied());
+    cluster.apply(Command::RaiseLevel(RaiseLevel { origin, level: FeatureLevel(4) })).unwrap();
+    admit(&mut cluster, 3, EMPTY).unwrap();
+    admit(&mut cluster, 2, EMPTY).unwrap_err();
+    renew(&mut cluster, 1, Lost::AllBut(BTreeSet::new()), known).unwrap();
+    cluster.apply(Command::RenewController(RenewController { node: NodeId(3), directory: EMPTY, boot: 5 })).unwrap();
+    let widen = CreatePartitions { origin: cluster.origin(), topic: "a".into(), count: 3, assignment: vec![] };
+    cluster.apply(Command::CreatePartitions(widen)).unwrap();
+    assert_eq!(cluster.image.digest(), 6_788_285_352_490_785_845);
 }

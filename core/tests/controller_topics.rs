@@ -121,13 +121,13 @@ fn counts_are_refused_as_kafka_does() {
 fn partitions_of_all_topics_together_are_bounded() {
     let mut cluster = Cluster::new(1);
     // Asserting the whole image after each of twenty large topics is slow: once is enough.
-    while cluster.image.partitions_total() < PARTITIONS_TOTAL_MAX {
+    while cluster.image.partitions() < PARTITIONS_TOTAL_MAX as usize {
         let create = cluster.topic(&format!("t{}", cluster.index), TOPIC_PARTITIONS_MAX, 1);
         cluster.index += 1;
         cluster.image.apply(Index(cluster.index), Command::CreateTopic(create)).unwrap();
     }
     cluster.image.check();
-    assert_eq!(cluster.image.partitions_total(), PARTITIONS_TOTAL_MAX);
+    assert_eq!(cluster.image.partitions(), PARTITIONS_TOTAL_MAX as usize);
     let one_more = cluster.topic("more", 1, 1);
     let says = "The cluster holds 200000 partitions; with 1 more";
     assert_rejected(cluster.image.validate_create(&one_more), ErrorCode::PolicyViolation, says);

@@ -5,7 +5,7 @@ use tidelog_core::coverage;
 use tidelog_core::effect::Input;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
-use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, PartitionData};
+use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::peer::{CopyBody, Envelope};
 use tidelog_core::time::Duration;
@@ -267,7 +267,14 @@ fn a_controller_whose_state_is_damaged_heals() {
     let (mut house, follower) = laden();
     let mut home = house.stop(follower);
     spoil_state(&mut home.disk, false);
+    house.cut_off.insert(follower);
     house.bring_back(follower, home);
+    // Until then it hangs up: its clients are better served by another broker than by silence, or by a cluster without topics.
+    let conn = house.open(follower, 1);
+    house.answers.clear();
+    house.send(follower, conn, 12, &MetadataRequest::default().into());
+    assert_eq!((house.answers.len(), house.homes[&follower].broker.status().connections), (0, 0));
+    house.cut_off.clear();
     house.pass(Duration::from_secs(2));
     has_healed(&mut house, follower);
     let topics = |node: &NodeId| house.homes[node].broker.status().topics;

@@ -1,8 +1,9 @@
 //! Brokers of two versions in one cluster: nothing is written that the older one does not know, until an operator raises the feature level.
 //! From then on the older version is refused, by the others and by its own disk.
 
+use tidelog_core::disk::DiskCommand;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::id::{ConnId, FileKind, NodeId};
 use tidelog_core::kafka::messages::{
     ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FeatureUpdateKey, UpdateFeaturesRequest,
 };
@@ -12,6 +13,7 @@ use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
 use crate::support::house::House;
+use crate::support::peers::others;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -162,10 +164,36 @@ fn a_level_may_be_asked_for_that_is_in_force_and_none_below_it() {
 #[test]
 fn a_level_that_is_only_validated_is_not_in_force() {
     let mut house = cluster([0, 1, 1].map(FeatureLevel));
+    house.strict = true;
     assert_eq!(raise(&mut house, 1, true).0, ErrorCode::InvalidUpdateVersion);
     replace(&mut house, NODES[0], FeatureLevel(1));
     assert_eq!(raise(&mut house, 1, true).0, ErrorCode::None);
     house.pass(Duration::from_secs(1));
     let conn = connect(&mut house, NODES[0]);
     assert_eq!(level(&mut house, NODES[0], conn), 0);
+}
+
+#[test]
+fn the_level_is_not_raised_while_a_broker_is_away_that_was_lost_during_a_recovery() {
+    let mut house = cluster([FeatureLevel(0); 3]);
+    house.newest.clear();
+    for node in NODES {
+        house.restart(node);
+        house.ready();
+    }
+    let away = controller(&house);
+    let [slow, other] = others(away);
+    house.slow = |command| matches!(command, DiskCommand::Read { file, .. } if file.kind() == FileKind::Journal);
+    house.restart(slow);
+    house.pass(Duration::from_secs(1));
+    house.stop(away);
+    house.lose(away);
+    house.settle();
+    house.hurry();
+    house.ready();
+    while controller(&house) != slow {
+        house.restart(other);
+        house.ready();
+    }
+    assert_eq!(upgrade(&mut house).0, ErrorCode::InvalidUpdateVersion, "broker {away} is away");
 }

@@ -4,13 +4,15 @@
 use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
+use tidelog_core::id::{ConnId, FileId, FileKind, GroupId, NodeId};
+use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_core::peer::{CopyBody, Envelope};
 use tidelog_core::time::Duration;
 
 use crate::support::house;
 use crate::support::house::{House, Seen};
+use crate::support::peers::{others, said, serves, strict, topic};
 use crate::support::requests::batch;
 
 const ONE: NodeId = NodeId(1);
@@ -342,4 +344,24 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
     house.is_tidy(away);
     assert_eq!(house.log, ["begins", "healed", "begins", "installed"]);
     same(&house, first, away);
+}
+
+/// It does not hear the commands one by one: all it has is the image that came of them.
+#[test]
+fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others() {
+    let mut house = strict(3, |house| (house.settings.checkpoint_bytes, house.settings.window_bytes) = (1, 1));
+    topic(&mut house, "gone", 3);
+    let leader = serves(&house, GroupId::CONTROLLER);
+    let [at, _] = others(leader);
+    house.cut_off.insert(at);
+    let conn = house.open(leader, 1);
+    let topics = vec![DeleteTopicState { name: Some("gone".into()), ..DeleteTopicState::default() }];
+    house.ask(leader, conn, 6, DeleteTopicsRequest { topics, timeout_ms: 500, ..DeleteTopicsRequest::default() });
+    let new = topic(&mut house, "new", 3);
+    house.pass(Duration::from_millis(500));
+    house.cut_off.clear();
+    house.pass(Duration::from_millis(500));
+    assert_eq!(said(&house, at, "caught up with the controller"), 1, "{:?}", house.notes);
+    let groups: Vec<_> = house.homes[&at].broker.status().groups.iter().map(|it| it.group).collect();
+    assert_eq!(groups, [GroupId::CONTROLLER, new]);
 }

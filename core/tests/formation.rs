@@ -295,7 +295,7 @@ fn a_charter_copied_to_another_directory_is_refused() {
     assert!(matches!(halted(&house, ONE), Some(Halt::Foreign(why)) if why.contains("copied")));
 }
 
-fn charter() -> Charter {
+pub(crate) fn charter() -> Charter {
     let seat = |node: u32| Seat {
         node: NodeId(node),
         directory: DirectoryId([0x10 + node as u8; 16]),
@@ -342,7 +342,7 @@ fn formats_stay_readable() {
 #[test]
 fn a_record_names_the_feature_level() {
     let record = Record::Charter(Charter { level: FeatureLevel(1), ..charter() }, Role::Member(ReplicaId(2)));
-    let written = Written { directory: DirectoryId([0x12; 16]), record, opened: 3, number: 4, level: FeatureLevel(1) };
+    let written = Written { directory: DirectoryId([0x12; 16]), record, opened: 3, number: 1, level: FeatureLevel(1) };
     let bytes = written.encode();
     assert_eq!(Written::decode(&bytes, FeatureLevel::NEWEST), Ok(written));
     assert_eq!(Written::decode(&bytes, FeatureLevel::FIRST), Err(NoRecord::Version(3)));

@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::id::{GroupId, Index};
-use tidelog_core::journal::{Done, Settings};
+use tidelog_core::journal::{Done, Mark, Settings, Ticket};
 
 use crate::support::journal::*;
 
@@ -156,4 +156,81 @@ fn a_full_disk_is_said_and_tried_again() {
     host.settle();
     assert_eq!(host.journal.durable(), ticket);
     assert_eq!(host.killed().recover().groups[&A].mark.as_ref().map(|mark| mark.applied), Some(Index(index)));
+}
+
+#[test]
+fn a_failed_block_ends_the_journal_and_is_not_acknowledged() {
+    let mut host = Host::with(settings());
+    host.journal.append(A, entries(1..=1, 1, 10), None, None);
+    host.collect();
+    let block = host.pending.iter().find(|(_, command)| matches!(command, DiskCommand::Write { .. }));
+    let done = host.journal.done(block.expect("it is written").0, Err(DiskError::Io("gone".into())));
+    assert!(matches!(&done[..], [Done::Failed(text)] if text.contains("writing the journal failed")), "{done:?}");
+    assert_eq!(host.journal.durable(), Ticket::default());
+}
+
+#[test]
+fn a_commit_does_not_overtake_a_vote() {
+    let mut host = Host::fresh();
+    host.journal.hard_state(A, hard(1, 1, 1), true);
+    host.journal.hard_state(A, hard(2, 2, 1), false);
+    host.journal.hard_state(A, hard(2, 2, 2), true);
+    host.settle();
+    assert_eq!(host.killed().recover().groups[&A].hard, hard(2, 2, 2));
+}
+
+#[test]
+fn a_seal_is_due_only_in_an_open_journal_and_acknowledges_nothing() {
+    let mut host = Host::start(MemoryDisk::default(), 1, settings());
+    while host.events.is_empty() {
+        assert!(!host.journal.is_idle_unsealed());
+        assert_eq!((host.journal.durable(), host.journal.refused()), (Ticket::default(), 0));
+        host.collect();
+        host.finish_one();
+    }
+    host.events.clear();
+    let ticket = host.journal.append(A, entries(1..=1, 1, 10), None, None);
+    host.settle();
+    host.journal.seal();
+    assert!(!host.journal.is_idle_unsealed(), "it was asked for already");
+    host.settle();
+    assert_eq!(host.events, [Done::Durable(ticket)]);
+}
+
+/// A mark whose frame is so long: a frame has a header of 56 bytes, and a mark 20 before its body.
+fn mark_of(frame: u64) -> Mark {
+    Mark { body: vec![1; frame as usize - 56 - 20].into(), ..mark(1, 1) }
+}
+
+#[test]
+fn a_block_takes_frames_up_to_its_bound() {
+    for (last, blocks) in [(2048, 1), (2049, 2)] {
+        let mut host = Host::with(Settings { block_bytes_max: 4096, ..roomy() });
+        let writes = host.disk.writes.len();
+        // Frames of 1024, 56 and 64 bytes.
+        host.journal.append(A, entries(1..=1, 1, 903), Some(Index(1)), Some(hard(1, 1, 0)));
+        host.journal.forget(B);
+        host.journal.lift_suspension(vec![GroupId(3)]);
+        host.journal.mark(A, mark_of(904));
+        host.journal.install(B, mark_of(last));
+        host.settle();
+        assert_eq!(host.disk.writes.len() - writes, blocks);
+    }
+}
+
+#[test]
+fn a_block_may_end_with_the_last_byte_of_its_file() {
+    for (more, files) in [(0, 1), (8, 2)] {
+        let mut host = Host::with(roomy());
+        // Beside its frames a block of one group has a header of 48 bytes, and two directories of 64.
+        host.journal.mark(A, mark_of(FIRST - host.last_block().len - 48 - 2 * 64 + more));
+        host.settle();
+        assert_eq!(host.journal.opened(), files);
+    }
+}
+
+#[test]
+#[should_panic(expected = "appended entries are contiguous")]
+fn entries_with_a_gap_are_never_written() {
+    Host::fresh().journal.append(A, vec![entry(1, 1, 10), entry(3, 1, 10)], None, None);
 }

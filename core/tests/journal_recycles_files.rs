@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use tidelog_core::id::{GroupId, Index};
+use tidelog_core::journal::Settings;
 
 use crate::support::journal::model::{Op, World, op};
 use crate::support::journal::*;
@@ -121,6 +122,83 @@ fn a_group_made_again_shares_nothing_with_its_former_self() {
     host.settle();
     let again = host.killed().recover().groups[&A].clone();
     assert_eq!((again.hard, again.entries), (hard(0, 0, 0), entries(1..=2, 9, 50)));
+}
+
+#[test]
+fn pressure_begins_one_file_before_the_most_and_all_of_them_are_recovered() {
+    for (files_max, needed) in [(3, 2), (12, 11)] {
+        let mut host = Host::with(Settings { files_max, ..settings() });
+        let mut index = 0;
+        while !host.journal.pressure() {
+            index += 1;
+            host.write(A, index, 6000);
+        }
+        assert_eq!(host.journal.files_needed(), needed);
+        assert_eq!(host.killed().recover().groups[&A].entries, entries(1..=index, 1, 6000));
+    }
+}
+
+#[test]
+fn exactly_what_is_carried_leaves_its_file() {
+    for (carried, needed) in [(&[1, 2, 3, 4, 5][..], 1), (&[1, 3, 4, 5], 2)] {
+        let mut host = Host::with(roomy());
+        host.journal.append(A, entries(1..=3, 1, 6000), None, None);
+        host.journal.append(A, entries(4..=5, 1, 6000), None, None);
+        host.settle();
+        let old = host.last_block();
+        host.write(B, 1, FIRST);
+        host.journal.rewrite(A, carried.iter().map(|index| entry(*index, 1, 6000)).collect());
+        host.settle();
+        assert_eq!(host.journal.files_needed(), needed);
+        if needed == 1 {
+            // The newest base lists the old file, and yet a start has nothing to look for in it.
+            host.flip(old, 200);
+        }
+        assert_eq!(host.killed().recover().groups[&A].entries, entries(1..=5, 1, 6000));
+    }
+}
+
+#[test]
+fn a_truncation_behind_the_end_of_a_log_changes_nothing() {
+    let mut host = Host::fresh();
+    host.write(A, 1, 10);
+    host.journal.append(A, Vec::new(), Some(Index(5)), None);
+    host.write(A, 2, 10);
+    assert_eq!(host.killed().recover().groups[&A].entries, entries(1..=2, 1, 10));
+}
+
+#[test]
+fn a_start_writes_over_the_file_before_the_newest_only_if_that_is_known_to_be_synced() {
+    for sealed in [false, true] {
+        let mut host = Host::with(roomy());
+        let old = host.write(A, 1, FIRST - 2048).file;
+        // The block that opens the next file lets go of all entries.
+        host.journal.mark(A, mark(2, 1));
+        host.journal.append(A, entries(3..=3, 1, 4000), None, None);
+        host.journal.mark(A, mark(3, 1));
+        host.settle();
+        let newest = host.last_block().file;
+        if sealed {
+            host.seal();
+        }
+        let opened = host.restarted().0.last_block().file;
+        assert!(old != newest && opened != newest);
+        assert_eq!(opened == old, sealed);
+    }
+}
+
+#[test]
+fn a_start_takes_along_what_stands_in_the_files_that_hold_least() {
+    let mut host = Host::with(roomy());
+    host.write(A, 1, 20_000);
+    host.write(GroupId(3), 1, FIRST - 16_000);
+    host.journal.mark(GroupId(3), mark(1, 1));
+    (1..=3).for_each(|index| _ = host.write(B, index, 100));
+    // The only free files are the spares, which are too short for A's entry.
+    let (host, first) = host.restarted();
+    assert_eq!(host.journal.files_needed(), 2);
+    assert!(host.last_block().len < 4096, "A's entry stays where it is");
+    assert_eq!(host.restarted().1, first);
 }
 
 proptest! {

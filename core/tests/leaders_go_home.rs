@@ -7,9 +7,11 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::{MetadataRequest, MetadataRequestTopic};
+use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
 use crate::support::house::House;
+use crate::support::peers::{serves, strict, topic};
 use crate::support::requests::batch;
 
 /// Leader and first replica of each partition, as clients are told.
@@ -100,4 +102,67 @@ fn who_has_just_come_back_leads_nothing_yet() {
     assert_eq!(asked(&house), before);
     house.pass(Duration::from_secs(3));
     assert_eq!((strayed(&mut house, NodeId(1)), asked(&house)), (0, before + 2));
+}
+
+/// The first replica of the one partition has just come back, and no offer to lead will reach it. Gives who leads in its stead.
+fn deaf_to_offers() -> (House, NodeId) {
+    // Ten longest election times are a second.
+    let mut house = strict(3, |house| {
+        let settings = &mut house.settings;
+        (settings.heartbeat_ticks, settings.election_ticks_min, settings.election_ticks_max) = (1, 3, 5);
+    });
+    let group = topic(&mut house, "t", 3);
+    house.ready();
+    let first = serves(&house, group);
+    restart(&mut house, first);
+    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    let leader = serves(&house, group);
+    assert_ne!(leader, first);
+    (house, leader)
+}
+
+/// Lets time pass until a first replica is asked to lead, and gives how many milliseconds that took.
+fn until_asked(house: &mut House) -> u64 {
+    let (before, since) = (asked(house), house.now.mono);
+    while asked(house) == before && house.now.mono.since(since) < Duration::from_secs(4) {
+        house.pass(house.settings.tick);
+    }
+    house.now.mono.since(since).as_millis()
+}
+
+/// A partition takes no records while it is offered.
+#[test]
+fn who_did_not_take_over_waits_as_long_again() {
+    let (mut house, _) = deaf_to_offers();
+    until_asked(&mut house);
+    let waited = until_asked(&mut house);
+    assert!((1_000..1_300).contains(&waited), "{waited} ms");
+}
+
+#[test]
+fn who_was_silent_meanwhile_waits_from_when_it_is_heard_again() {
+    let (mut house, leader) = deaf_to_offers();
+    let first = NodeId(partitions(&mut house, leader)[0].1 as u32);
+    house.pass(Duration::from_millis(600));
+    house.cut_off.insert(first);
+    house.pass(Duration::from_millis(400));
+    house.cut_off.clear();
+    let waited = until_asked(&mut house);
+    assert!((1_000..1_300).contains(&waited), "{waited} ms");
+}
+
+#[test]
+fn a_broker_offers_one_partition_at_a_time_and_each_in_the_end() {
+    let mut house = strict(2, |_| {});
+    let conn = house.open(NodeId(1), 1);
+    assert_eq!(house.create(NodeId(1), conn, ("t", 4, 2), &[]), 0);
+    house.ready();
+    restart(&mut house, NodeId(2));
+    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    until_asked(&mut house);
+    let waited = until_asked(&mut house);
+    assert!((100..500).contains(&waited), "the first offer stood for {waited} ms");
+    house.spoils = |_| {};
+    house.pass(Duration::from_secs(4));
+    assert_eq!(strayed(&mut house, NodeId(1)), 0);
 }

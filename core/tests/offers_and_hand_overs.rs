@@ -4,31 +4,7 @@ use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
 use tidelog_core::peer::MessageKind;
 use tidelog_core::raft::{Admission, Conf, Offered, Refused};
 
-use crate::support::group::Lone;
-
-fn voters(ids: &[u32]) -> Conf {
-    Conf::of(&ids.iter().map(|id| (NodeId(*id), ReplicaId((*id).into()), true)).collect::<Vec<_>>())
-}
-
-/// Replica 3 of three, in term 2, with five entries of term 1.
-fn follower() -> Lone {
-    let mut lone = Lone::new(ReplicaId(3), voters(&[1, 2, 3]));
-    lone.say(1, MessageKind::Heartbeat, Term(2), Index(0)).expect("a leader's word");
-    lone.settle();
-    lone
-}
-
-/// The same as the leader of term 2, which serves: replica 1 has its first entry, and 2 is not heard.
-fn leader() -> Lone {
-    let mut lone = Lone::new(ReplicaId(3), voters(&[1, 2, 3]));
-    lone.campaign(Term(2), &[1]);
-    lone.say(1, MessageKind::VoteResponse, Term(2), Index(0)).expect("a member's vote");
-    lone.settle();
-    lone.say(1, MessageKind::AppendResponse, Term(2), Index(6)).expect("it has the entry");
-    lone.settle();
-    assert!(lone.group.serving());
-    lone
-}
+use crate::support::group::{Lone, follower, leader, voters};
 
 fn offer(mut lone: Lone, term: u64, (index, index_term): (u64, u64), members: &[u32]) -> Result<Admission, Refused> {
     let offer = Offered { term: Term(term), index: Index(index), index_term: Term(index_term), conf: voters(members) };

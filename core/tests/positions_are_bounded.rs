@@ -69,9 +69,11 @@ fn a_group_with_more_positions_than_fit_into_an_entry_is_deleted_whole() {
     let mut house = coordinator(count as i32);
     assert_eq!(commit(&mut house, &group, 0..count as i32, 0), vec![ErrorCode::None; count]);
     assert_eq!(positions(&mut house, &group), count);
+    let before = house.partition(ONE).commit;
     for expected in [ErrorCode::None, ErrorCode::GroupIdNotFound] {
         let request = DeleteGroupsRequest { groups_names: vec![group.clone()] };
         let ResponseBody::DeleteGroups(answer) = house.ask(ONE, CONN, 2, request) else { panic!("another answer") };
         assert_eq!((answer.results[0].error_code, positions(&mut house, &group)), (expected.code(), 0));
     }
+    assert!(house.partition(ONE).commit.0 > before.0 + 1, "it went in several entries");
 }

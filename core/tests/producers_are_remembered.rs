@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use prost::Message as _;
 use tidelog_core::id::{Offset, ProducerId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::batch::{Batch, Builder, validate};
@@ -21,7 +22,7 @@ fn batch(id: i64, epoch: i16, sequence: i32, count: usize) -> Batch {
 
 /// Judges a batch and records it if it is to be appended.
 fn offer(producers: &mut Producers, batch: &Batch, offset: i64, time: i64) -> Verdict {
-    let verdict = producers.check(batch);
+    let verdict = producers.verdict(batch);
     if verdict == Verdict::Append {
         producers.record(batch, Offset(offset), Timestamp(time));
     }
@@ -171,6 +172,8 @@ fn a_new_producer_begins_at_zero() {
     assert!(producers.is_empty());
     assert_eq!(offer(&mut producers, &batch(4, 0, 0, 5), 0, 0), Verdict::Append);
     assert_eq!(offer(&mut producers, &batch(4, 0, 5, 1), 5, 0), Verdict::Append);
+    assert!(!producers.is_empty());
+    assert_eq!(producers.verdict(&batch(0, 0, 5, 1)), OUT_OF_ORDER, "the lowest id, too");
 }
 
 #[test]
@@ -186,7 +189,7 @@ fn a_forgotten_producer_goes_on_where_it_was() {
     // What was before it is not known to be a duplicate.
     assert_eq!(offer(&mut producers, &batch(4, 0, 0, 5), 7, 200), OUT_OF_ORDER);
     let again = Producers::decode(producers.encode()).expect("our own table");
-    assert_eq!(again.check(&batch(3, 0, 9, 1)), Verdict::Append, "that something was forgotten is remembered");
+    assert_eq!(again.verdict(&batch(3, 0, 9, 1)), Verdict::Append, "that something was forgotten is remembered");
 }
 
 #[test]
@@ -207,9 +210,9 @@ fn an_heir_goes_on_where_it_was_in_the_former_topic() {
     assert_eq!(offer(&mut producers, &batch(1_999, 3, 7, 1), 2, 0), Verdict::Append);
     // A replica that loads a checkpoint sets it again: it is a fact of the topic.
     let mut again = Producers::decode(producers.encode()).expect("our own table");
-    assert_eq!(again.check(&batch(7, 0, 9, 1)), OUT_OF_ORDER);
+    assert_eq!(again.verdict(&batch(7, 0, 9, 1)), OUT_OF_ORDER);
     again.inherit(ProducerId(2_000));
-    assert_eq!(again.check(&batch(7, 0, 9, 1)), Verdict::Append);
+    assert_eq!(again.verdict(&batch(7, 0, 9, 1)), Verdict::Append);
     assert_eq!(again, producers);
 }
 
@@ -257,8 +260,8 @@ fn fewer_batches_can_be_remembered() {
     for sequence in 0..2 {
         offer(&mut producers, &batch(1, 0, sequence, 1), sequence.into(), 0);
     }
-    assert_eq!(producers.check(&batch(1, 0, 1, 1)), duplicate(1, 1));
-    assert_eq!(producers.check(&batch(1, 0, 0, 1)), Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(producers.verdict(&batch(1, 0, 1, 1)), duplicate(1, 1));
+    assert_eq!(producers.verdict(&batch(1, 0, 0, 1)), Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber));
 }
 
 /// Golden: a table of version 1 stays readable.
@@ -268,9 +271,81 @@ fn the_first_table_stays_readable() {
     let producers = Producers::decode(Bytes::from_static(bytes)).expect("it is good");
     assert_eq!(producers.last(ProducerId(7)), Some((2, 4)));
     assert_eq!(
-        producers.check(&batch(7, 2, 0, 5)),
+        producers.verdict(&batch(7, 2, 0, 5)),
         Verdict::Duplicate { base_offset: Offset(9), timestamp: Timestamp(1_001) }
     );
-    assert_eq!(producers.check(&batch(3, 0, 8, 1)), Verdict::Append);
+    assert_eq!(producers.verdict(&batch(3, 0, 8, 1)), Verdict::Append);
     assert_eq!(producers.encode(), Bytes::from_static(bytes));
+}
+
+/// A table as a checkpoint holds it, to write those that no broker does.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Table {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(message, repeated, tag = "3")]
+    rows: Vec<Row>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Row {
+    #[prost(int64, tag = "1")]
+    id: i64,
+    #[prost(uint64, tag = "3")]
+    run: u64,
+    #[prost(message, repeated, tag = "5")]
+    batches: Vec<Sequences>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Sequences {
+    #[prost(int32, tag = "1")]
+    first: i32,
+    #[prost(int32, tag = "2")]
+    last: i32,
+}
+
+fn row(id: i64, batches: &[(i32, i32)]) -> Row {
+    let batches: Vec<_> = batches.iter().map(|&(first, last)| Sequences { first, last }).collect();
+    Row { id, run: batches.len() as u64, batches }
+}
+
+fn table(version: u32, rows: Vec<Row>) -> Option<Producers> {
+    Producers::decode(Table { version, rows }.encode_to_vec().into()).ok()
+}
+
+#[test]
+fn a_table_that_no_broker_wrote_is_refused() {
+    let singles: Vec<(i32, i32)> = (0..=PRODUCER_BATCHES_REMEMBERED as i32).map(|at| (at, at)).collect();
+    let sound = vec![row(0, &[(0, 0)]), row(1, &singles[1..])];
+    assert_eq!(table(1, sound.clone()).map(|producers| producers.len()), Some(2));
+    assert_eq!((table(0, sound.clone()), table(2, sound)), (None, None));
+    for rows in [
+        vec![row(-1, &[(0, 0)])],
+        vec![row(1, &[(0, 0)]), row(1, &[(1, 1)])],
+        vec![row(1, &[])],
+        vec![row(1, &singles)],
+        vec![row(1, &[(-1, 0)])],
+        vec![row(1, &[(0, 0), (1, -1)])],
+    ] {
+        assert_eq!(table(1, rows.clone()), None, "{rows:?}");
+    }
+}
+
+/// Clients take DUPLICATE_SEQUENCE_NUMBER for success. Sequences go round, so what is far behind may as well be ahead, and not here.
+#[test]
+fn only_what_is_surely_in_the_log_is_called_a_duplicate() {
+    let last = (1 << 30) + 5;
+    let producers = table(1, vec![Row { run: 1 << 40, ..row(1, &[(last, last)]) }]).expect("a table");
+    let known = Verdict::Reject(ErrorCode::DuplicateSequenceNumber);
+    let cases = [
+        (last - 1, 2, known),
+        (last - 1, 3, OUT_OF_ORDER),
+        (6, 1, known),
+        (5, 1, OUT_OF_ORDER),
+        (last + 2, 1, OUT_OF_ORDER),
+    ];
+    for (first, count, verdict) in cases {
+        assert_eq!(producers.verdict(&batch(1, 0, first, count)), verdict, "{count} from {first} on");
+    }
 }

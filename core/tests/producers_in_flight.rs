@@ -178,3 +178,56 @@ fn a_batch_before_it_that_was_on_its_way_does_not_make_up_for_it() {
     assert_eq!(send(&mut house, node, conn, 3), away);
     assert_eq!((send(&mut house, node, conn, 2), send(&mut house, node, conn, 3)), (NONE, NONE));
 }
+
+/// Batches of these sequences are both proposed, and both lost with their leader. When that leads again: how many of those that follow
+/// the second are told to come again, before one hears of the gap.
+fn behind_two_that_were_lost(sequences: [i32; 2]) -> usize {
+    let (mut house, _) = house();
+    let node = house.leader();
+    let conn = house.open(node, 3);
+    house.answers.clear();
+    house.cut_off.insert(node);
+    for sequence in sequences {
+        house.send(node, conn, 11, &produce("t", batch(Some((7, 0, sequence)), &["x"], 1)));
+    }
+    house.pass(Duration::from_secs(6));
+    let lost = told(&house)[1];
+    house.cut_off.clear();
+    house.pass(Duration::from_secs(1));
+    house.until_leads(node);
+    (1..10).take_while(|nth| send(&mut house, node, conn, sequences[1] + nth) == lost).count()
+}
+
+#[test]
+fn batches_that_are_lost_together_both_count_among_the_five_under_way() {
+    assert_eq!(behind_two_that_were_lost([1, 2]), 3);
+}
+
+#[test]
+fn a_lost_batch_that_does_not_follow_the_one_before_is_the_first_of_five() {
+    assert_eq!(behind_two_that_were_lost([1, 70]), 4);
+}
+
+#[test]
+fn the_sixth_that_is_turned_away_is_the_first_of_five_again() {
+    let (mut house, node) = house();
+    let conn = house.open(node, 3);
+    let (away, early) = (ErrorCode::NotLeaderOrFollower.code(), ErrorCode::OutOfOrderSequenceNumber.code());
+    (1..=6).for_each(|sequence| assert_eq!(send(&mut house, node, conn, sequence), away));
+    house.until_leads(node);
+    assert_eq!(
+        [7, 8, 9, 10, 11].map(|sequence| send(&mut house, node, conn, sequence)),
+        [away, away, away, away, early]
+    );
+}
+
+/// A new epoch begins at zero, whatever became of the old one.
+#[test]
+fn a_batch_of_another_epoch_is_not_behind_one_that_was_refused() {
+    let (mut house, node) = house();
+    let conn = house.open(node, 3);
+    assert_eq!(send(&mut house, node, conn, 1), ErrorCode::NotLeaderOrFollower.code());
+    house.until_leads(node);
+    let told = house.produce(node, conn, "t", batch(Some((7, 1, 2)), &["x"], 1));
+    assert_eq!(told.error_code, ErrorCode::OutOfOrderSequenceNumber.code());
+}

@@ -5,7 +5,7 @@ use tidelog_core::coverage;
 use tidelog_core::id::{ConnId, NodeId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::BEGINNERS_HELD_MAX;
+use tidelog_core::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
 use tidelog_core::time::Duration;
 
 use crate::support::house::House;
@@ -23,7 +23,7 @@ fn create(house: &mut House) {
     house.pass(Duration::from_secs(1));
 }
 
-fn delete(house: &mut House) {
+pub(crate) fn delete(house: &mut House) {
     let conn = house.open(ONE, 1_000 + house.homes[&ONE].next_request);
     let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -207,4 +207,29 @@ fn who_passes_over_what_found_no_topic_begins_with_the_next() {
     // It has heard of both, and has given the first up.
     assert_eq!(send_on(&mut house, ONE, conn, id, 4), (NONE, 0));
     assert_eq!(send_on(&mut house, ONE, conn, id, 3).0, EARLY);
+}
+
+/// The partition sees that gap by itself, and with so many batches under way the producer has heard of the first refusal.
+#[test]
+fn who_may_not_begin_anywhere_is_not_held_back_but_told_of_its_gap() {
+    let mut house = House::new(1);
+    house.ready();
+    let (id, conn) = (producer(&mut house, ONE), house.open(ONE, 3));
+    let in_flight = 1 + BATCHES_BEHIND_MAX as i32;
+    for sequence in 0..in_flight {
+        assert_eq!(send_on(&mut house, ONE, conn, id, sequence).0, UNKNOWN);
+    }
+    create(&mut house);
+    assert_eq!(send_on(&mut house, ONE, conn, id, in_flight).0, EARLY);
+}
+
+#[test]
+fn an_heir_that_begins_at_zero_keeps_its_order_too() {
+    let (mut house, id) = outlived(1);
+    delete(&mut house);
+    let conn = house.open(ONE, 3);
+    assert_eq!(send_on(&mut house, ONE, conn, id, 0).0, UNKNOWN);
+    create(&mut house);
+    let told = [1, 0, 1].map(|sequence| send_on(&mut house, ONE, conn, id, sequence).0);
+    assert_eq!(told, [UNKNOWN, NONE, NONE]);
 }

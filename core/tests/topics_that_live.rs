@@ -36,7 +36,7 @@ fn set(house: &mut House, node: NodeId, conn: ConnId, (name, value): (&str, Opti
 }
 
 /// Where a log is to start; where it does, and the error.
-fn delete_records(house: &mut House, node: NodeId, conn: ConnId, offset: i64) -> (i64, i16) {
+pub(crate) fn delete_records(house: &mut House, node: NodeId, conn: ConnId, offset: i64) -> (i64, i16) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 5_000 };
@@ -54,7 +54,7 @@ fn write(house: &mut House, node: NodeId, conn: ConnId, count: usize) {
 }
 
 /// Brokers that keep records for a week, as nodes do, in segments of so many bytes.
-fn cluster(nodes: u32, segment_bytes: u64) -> House {
+pub(crate) fn cluster(nodes: u32, segment_bytes: u64) -> House {
     let mut house = House::empty(nodes);
     house.settings.topics.clear();
     house.settings.segment_bytes_max = segment_bytes;
@@ -343,7 +343,7 @@ fn segments_end_by_their_age_where_the_time_in_the_log_is_ahead() {
 }
 
 /// A batch of one producer, each record with its key; no value is a tombstone.
-fn keyed(producer: (i64, i16, i32), records: &[(&str, Option<&str>)], at: i64) -> Bytes {
+pub(crate) fn keyed(producer: (i64, i16, i32), records: &[(&str, Option<&str>)], at: i64) -> Bytes {
     let mut builder = Builder::new().producer(ProducerId(producer.0), producer.1, producer.2);
     for (key, value) in records {
         builder.push(Timestamp(at), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
@@ -352,7 +352,7 @@ fn keyed(producer: (i64, i16, i32), records: &[(&str, Option<&str>)], at: i64) -
 }
 
 /// The offsets and keys of all records, as a reader meets them who begins at the start.
-fn read(house: &mut House, node: NodeId, conn: ConnId, end: i64) -> Vec<(i64, Bytes)> {
+pub(crate) fn read(house: &mut House, node: NodeId, conn: ConnId, end: i64) -> Vec<(i64, Bytes)> {
     let (mut seen, mut from) = (Vec::new(), 0);
     while from < end {
         let answer = house.fetch(node, conn, "t", from, 100);
@@ -441,4 +441,36 @@ fn a_compacted_topic_keeps_the_newest_of_each_key_and_whom_it_fenced() {
         ErrorCode::InvalidProducerEpoch.code(),
         "nothing of its successor is left, and it is fenced all the same"
     );
+}
+
+#[test]
+fn a_segment_ends_with_the_deletion_of_its_last_record_and_not_before() {
+    for (offset, files) in [(2, 1), (3, 0)] {
+        let mut house = cluster(1, 1 << 20);
+        let conn = house.open(ONE, 1);
+        assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
+        write(&mut house, ONE, conn, 3);
+        assert_eq!(delete_records(&mut house, ONE, conn, offset), (offset, 0));
+        house.pass(Duration::from_millis(200));
+        assert_eq!(segment_files(&house), files);
+        write(&mut house, ONE, conn, 3);
+        assert_eq!(segment_files(&house), 1);
+    }
+}
+
+#[test]
+fn an_operator_sees_how_much_of_a_log_is_compacted() {
+    let mut house = cluster(1, 1_500);
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[("cleanup.policy", "compact")]), 0);
+    // Each is a segment, and none replaces another.
+    let (value, now) = ("x".repeat(1_000), house.now.wall.0);
+    let batches = [(0, "a"), (1, "b"), (2, "c")].map(|(nth, key)| keyed((7, 0, nth), &[(key, Some(&value))], now));
+    let size = batches[0].len() as i64;
+    batches.into_iter().for_each(|batch| assert_eq!(house.produce(ONE, conn, "t", batch).error_code, 0));
+    house.pass(Duration::from_secs(5));
+    let answer = house.ask(ONE, conn, 4, DescribeLogDirsRequest { topics: None });
+    let ResponseBody::DescribeLogDirs(answer) = answer else { panic!("another answer") };
+    let told = &answer.results[0].topics[0].partitions[0];
+    assert_eq!((told.partition_size, told.compacted_to, told.compacted_bytes), (3 * size, 2, 2 * size));
 }

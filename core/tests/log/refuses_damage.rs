@@ -142,6 +142,8 @@ fn manifests_are_judged() {
     }
     assert!(Manifest::decode(bytes::Bytes::from_static(b"\xff\xff")).is_err());
     assert!(Manifest::decode(bytes::Bytes::new()).is_err());
+    let of_version_2 = [&[8, 2], &manifest.encode()[2..]].concat();
+    assert!(Manifest::decode(of_version_2.into()).is_err());
 }
 
 /// Golden: a manifest of version 1 stays readable.

@@ -1,134 +1,13 @@
 //! A log takes copies of another's files: only what it lacks travels, nothing is believed that is not what its owner says, and no file is left
 //! behind.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
 use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileId, FileIds, FileKind};
+use tidelog_core::id::{FileId, FileKind};
 use tidelog_core::limits::COPIED_STATE_BYTES_MAX;
-use tidelog_core::log::{CopyId, Done, Log, Manifest, Progress, SnapshotReceiver};
-use tidelog_core::time::Timestamp;
+use tidelog_core::log::{CopyId, Done, Manifest, Progress, SnapshotReceiver};
 
-use super::support::{batch, settings};
-use crate::support::disk::MemoryDisk;
-
-const PIECE_BYTES: u32 = 1_000;
-
-/// A log on a disk that does everything at once.
-struct Replica {
-    log: Log,
-    disk: MemoryDisk,
-    ids: FileIds,
-}
-
-impl Replica {
-    /// With so many batches, of which six fill a segment. Its files are named after `boot`.
-    fn new(boot: u64, batches: usize) -> Self {
-        let mut replica = Self { log: Log::new(settings()), disk: MemoryDisk::default(), ids: FileIds::new(boot) };
-        replica.append(batches);
-        replica
-    }
-
-    fn content(&self, file: FileId) -> Option<Bytes> {
-        self.disk.files.get(&file).map(|file| Bytes::copy_from_slice(file))
-    }
-
-    fn append(&mut self, count: usize) {
-        for _ in 0..count {
-            let stored = batch(&[7, 8], 500).assign(self.log.next_offset(), 1);
-            if self.log.is_filled_by(stored.len()) {
-                self.log.roll();
-            }
-            self.log.append(stored, Timestamp(0));
-        }
-    }
-
-    fn commands(&mut self) -> Vec<(u64, DiskCommand)> {
-        let mut commands = Vec::new();
-        self.log.commands(&mut self.ids, &mut commands);
-        commands
-    }
-
-    /// Runs the log until it wants nothing more.
-    fn settle(&mut self) -> Vec<Done> {
-        let mut dones = Vec::new();
-        loop {
-            let commands = self.commands();
-            if commands.is_empty() {
-                return dones;
-            }
-            for (tag, command) in commands {
-                dones.extend(self.log.done(tag, self.disk.run(&command)));
-            }
-        }
-    }
-
-    fn checkpoint(&mut self) -> Manifest {
-        self.log.checkpoint(Bytes::from_static(b"extra"), 2);
-        let ready = self.settle().into_iter().find_map(|done| match done {
-            Done::CheckpointReady(manifest) => Some(manifest),
-            _ => None,
-        });
-        self.log.checkpoint_marked();
-        self.settle();
-        ready.expect("a checkpoint comes to its end")
-    }
-
-    /// The first file of a kind.
-    fn file(&self, kind: FileKind) -> FileId {
-        self.log.files().filter(|file| file.kind() == kind).min().expect("there is one")
-    }
-
-    fn cut(&mut self, file: FileId, len: usize) {
-        self.disk.files.get_mut(&file).expect("it is there").truncate(len);
-    }
-
-    /// Takes the pieces that are asked for from `theirs`, and has the disk do one thing. False if nothing happened.
-    fn pull(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> bool {
-        let asks = files.asks();
-        for ask in &asks {
-            let content = FileId::from_raw(ask.file).and_then(|file| theirs.content(file)).expect("they have it");
-            let piece = content.slice(ask.at as usize..ask.at as usize + ask.len as usize);
-            files.piece(ask.file, ask.at, piece, &mut self.log, &mut self.ids).expect("it was asked for");
-        }
-        let mut commands = Vec::new();
-        files.commands(&mut self.ids, &mut commands);
-        for (tag, command) in &commands {
-            files.done(*tag, self.disk.run(command), &mut self.log, &mut self.ids).expect("nothing breaks");
-        }
-        !asks.is_empty() || !commands.is_empty()
-    }
-
-    /// Pulls until it is ready, or has failed and nothing is left of it.
-    fn pull_all(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> Progress {
-        while files.progress() != Progress::Ready && !files.is_over() {
-            assert!(self.pull(files, theirs), "it stands still: {files:?}");
-        }
-        files.progress()
-    }
-
-    /// Becomes what `theirs` is. Gives how many bytes travelled.
-    fn install(&mut self, mut files: SnapshotReceiver, theirs: &Self) -> u64 {
-        assert_eq!(self.pull_all(&mut files, theirs), Progress::Ready);
-        let (copied, total) = files.bytes();
-        assert_eq!(copied, total, "it knew what had to");
-        self.log.install(files.take());
-        self.settle();
-        assert_eq!(self.log.next_offset(), theirs.log.next_offset());
-        self.is_tidy();
-        copied
-    }
-
-    fn is_tidy(&self) {
-        self.has_no_other_files();
-        assert_eq!(self.log.scrub(|file| self.content(file)), Ok(()));
-    }
-
-    fn has_no_other_files(&self) {
-        assert_eq!(self.disk.files.keys().copied().collect::<BTreeSet<_>>(), self.log.files().collect());
-    }
-}
+use super::replica::{PIECE_BYTES, Replica};
+use super::support::batch;
 
 /// A log that was replaced while its first file was being made, and that command.
 fn replaced_in_mid_growth() -> (Replica, u64, DiskCommand) {

@@ -17,7 +17,7 @@ use tidelog_core::kafka::{
 };
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{BadEnvelope, Envelope};
+use tidelog_core::peer::{BadEnvelope, CopyMessage, Envelope};
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 use super::disk::MemoryDisk;
@@ -83,6 +83,10 @@ pub(crate) struct House {
     pub(crate) settings: Settings,
     /// The newest feature level that a broker knows, where it runs an older version.
     pub(crate) newest: BTreeMap<NodeId, FeatureLevel>,
+    /// Each step is held to all that its input and the time asked for: that takes twice as long.
+    pub(crate) strict: bool,
+    /// What brokers said about files, lost or not: when, who, and to whom.
+    pub(crate) copies: Vec<(Instant, NodeId, NodeId, CopyMessage)>,
     nodes: u32,
     steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
@@ -126,6 +130,8 @@ impl House {
             // The records of most tests are of 1970.
             settings: Settings { topics: [("retention.ms".into(), "-1".into())].into(), ..Settings::simulation() },
             newest: BTreeMap::new(),
+            strict: false,
+            copies: Vec::new(),
             nodes,
             steps: 0,
             asked: BTreeMap::new(),
@@ -214,7 +220,12 @@ impl House {
             let Some(home) = self.homes.get_mut(&node) else {
                 return true;
             };
+            let before = self.strict.then(|| home.broker.check_before(self.now, &input)).flatten();
             home.broker.step(self.now, input, &mut out);
+            if let Some(before) = before {
+                home.broker.check_after(&before, &out);
+                home.broker.check_settled();
+            }
             self.steps += 1;
             // A check costs as much as several steps, and most are ticks and heartbeats.
             if !out.events.is_empty() || self.steps.is_multiple_of(17) {
@@ -268,6 +279,7 @@ impl House {
                     Err(BadEnvelope::Version(_)) => return,
                     Err(error) => panic!("an envelope can be read: {error}"),
                 };
+                self.copies.extend(envelope.copies.iter().map(|copy| (self.now.mono, node, to, copy.clone())));
                 (self.spoils)(&mut envelope);
                 let cut = self.cut_off.contains(&node) || self.cut_off.contains(&to);
                 if cut || (self.loses)(node, to, &envelope) {

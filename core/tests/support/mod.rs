@@ -11,4 +11,5 @@ pub(crate) mod draw_messages;
 pub(crate) mod group;
 pub(crate) mod house;
 pub(crate) mod journal;
+pub(crate) mod peers;
 pub(crate) mod requests;

@@ -4,8 +4,8 @@ pub(crate) mod model;
 
 use bytes::Bytes;
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, Index, ReplicaId, Term};
-use tidelog_core::journal::{Done, Entry, HardState, Identity, Journal, Mark, Recovered, Settings};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, GroupId, Index, ReplicaId, Term};
+use tidelog_core::journal::{Damage, Done, Entry, HardState, Identity, Journal, Mark, Recovered, Settings};
 
 pub(crate) use super::disk::{MemoryDisk, SECTOR, Written};
 
@@ -44,6 +44,14 @@ pub(crate) fn settings() -> Settings {
         sector_bytes: SECTOR as u32,
         block_bytes_max: 4096,
     }
+}
+
+/// The length of the first file with [`roomy`] settings.
+pub(crate) const FIRST: u64 = 64 * 1024;
+
+/// As on a node, even the first file is too long to pass for a spare, and what fills half of it does not move with a start.
+pub(crate) fn roomy() -> Settings {
+    Settings { file_bytes: 4 * FIRST, file_bytes_first: FIRST, block_bytes_max: FIRST, ..settings() }
 }
 
 pub(crate) fn identity(boot: u64) -> Identity {
@@ -86,6 +94,8 @@ pub(crate) struct Host {
     pub(crate) settings: Settings,
     /// Commands begun and not finished.
     pub(crate) pending: Vec<(u64, DiskCommand)>,
+    /// All commands of this incarnation.
+    pub(crate) asked: Vec<DiskCommand>,
     pub(crate) events: Vec<Done>,
 }
 
@@ -101,6 +111,7 @@ impl Host {
             boot,
             settings,
             pending: Vec::new(),
+            asked: Vec::new(),
             events: Vec::new(),
         }
     }
@@ -112,6 +123,39 @@ impl Host {
         host
     }
 
+    /// A new disk, recovered, and with its spares.
+    pub(crate) fn with(settings: Settings) -> Self {
+        let mut host = Self::start(MemoryDisk::default(), 1, settings);
+        host.settle();
+        host
+    }
+
+    /// Appends one entry of so many bytes in term 1, and runs until nothing is asked for. Gives the last block.
+    pub(crate) fn write(&mut self, group: GroupId, index: u64, len: u64) -> Written {
+        self.journal.append(group, vec![entry(index, 1, len as usize)], None, None);
+        self.settle();
+        self.last_block()
+    }
+
+    pub(crate) fn last_block(&self) -> Written {
+        let mut blocks = self.disk.writes.iter().filter(|write| (write.at, write.len) != (0, SECTOR as u64));
+        *blocks.next_back().expect("a block was written")
+    }
+
+    /// The next incarnation, once it has recovered and asks for nothing more; and what it found.
+    pub(crate) fn restarted(self) -> (Self, Recovered) {
+        let mut host = self.killed();
+        let recovered = host.recover();
+        host.settle();
+        (host, recovered)
+    }
+
+    /// A file is opened only when its length is known to be durable, and no old header stands in front.
+    fn is_ready(&self, file: FileId) -> bool {
+        let allocated = self.asked.iter().any(|it| matches!(it, DiskCommand::Allocate { file: id, .. } if *id == file));
+        allocated && !self.disk.files[&file].durable.starts_with(b"tidelogJ")
+    }
+
     /// Collects commands: writes begin at once.
     pub(crate) fn collect(&mut self) {
         let mut out = Vec::new();
@@ -119,7 +163,13 @@ impl Host {
         let writes = self.pending.iter().chain(&out).map(|(_, command)| command).filter(|command| !is_wipe(command));
         let writes = writes.filter(|command| matches!(command, DiskCommand::Write { .. }));
         assert!(writes.count() <= 1, "one block is in flight");
-        out.iter().for_each(|(_, command)| self.disk.begin(command));
+        for (_, command) in &out {
+            if let DiskCommand::Write { file, at: 0, .. } = command {
+                assert!(is_wipe(command) || self.is_ready(*file), "{file} is opened before it is ready");
+            }
+            self.disk.begin(command);
+            self.asked.push(command.clone());
+        }
         self.pending.extend(out);
         self.journal.check();
     }
@@ -203,7 +253,29 @@ impl Host {
         change(&mut file.durable[at as usize]);
     }
 
+    /// Changes a bit of a block. Byte 200 of a block of one group lies in its first frame behind the directory.
+    pub(crate) fn flip(&mut self, block: Written, at: u64) {
+        self.damage(block.file, block.at + at, |byte| *byte ^= 1);
+    }
+
+    /// So many of the first bytes of a block read as zeros.
+    pub(crate) fn blank(&mut self, block: Written, len: u64) {
+        (block.at..block.at + len).for_each(|at| self.damage(block.file, at, |byte| *byte = 0));
+    }
+
+    /// Makes a file shorter behind the journal's back.
+    pub(crate) fn shorten(&mut self, file: FileId, len: u64) {
+        self.last_done = (0, 0);
+        self.disk.run(&DiskCommand::Truncate { file, len }).expect("the file exists");
+    }
+
+    /// The damage that this incarnation told of.
+    pub(crate) fn reported(&self) -> Vec<Damage> {
+        let damage = |event: &Done| if let Done::Corrupt(damage) = event { Some(damage.clone()) } else { None };
+        self.events.iter().filter_map(damage).collect()
+    }
+
     pub(crate) fn damages(&self) -> usize {
-        self.events.iter().filter(|event| matches!(event, Done::Corrupt(_))).count()
+        self.reported().len()
     }
 }

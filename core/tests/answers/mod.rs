@@ -1,0 +1,200 @@
+//! What a client is answered, and when: one file for each kind of question, and here the client that asks them.
+
+use bytes::Bytes;
+use tidelog_core::broker::Settings;
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::id::{ConnId, NodeId, TopicId};
+use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_core::time::Duration;
+
+use crate::support::disk::MemoryDisk;
+use crate::support::house::House;
+use crate::support::requests::batch;
+
+/// The answer, which is of this kind.
+macro_rules! told {
+    ($kind:ident, $body:expr) => {
+        match $body {
+            tidelog_core::kafka::ResponseBody::$kind(response) => response,
+            other => panic!("another answer: {other:?}"),
+        }
+    };
+}
+
+mod to_consumers;
+mod to_lookups;
+mod to_operators;
+mod to_producers;
+
+const ONE: NodeId = NodeId(1);
+/// The connection under test, and one for what happens meanwhile.
+const CONN: ConnId = ConnId(1);
+const ASIDE: ConnId = ConnId(2);
+
+/// A partition by name.
+type Place = (&'static str, i32);
+const T0: Place = ("t", 0);
+const T1: Place = ("t", 1);
+
+fn error(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).expect("a known code")
+}
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// A request to write these batches, each topic named once for each of them.
+fn writing(acks: i16, batches: &[(Place, Bytes)]) -> ProduceRequest {
+    let topic = |((name, index), records): &(Place, Bytes)| TopicProduceData {
+        name: (*name).into(),
+        partition_data: vec![PartitionProduceData { index: *index, records: Some(records.clone().into()) }],
+        ..TopicProduceData::default()
+    };
+    ProduceRequest { transactional_id: None, acks, timeout_ms: 1_000, topic_data: batches.iter().map(topic).collect() }
+}
+
+/// A request to have logs start at these offsets.
+fn trimming(starts: &[(Place, i64)]) -> DeleteRecordsRequest {
+    let topic = |&((name, partition_index), offset): &(Place, i64)| DeleteRecordsTopic {
+        name: name.into(),
+        partitions: vec![DeleteRecordsPartition { partition_index, offset }],
+    };
+    DeleteRecordsRequest { topics: starts.iter().map(topic).collect(), timeout_ms: 1_000 }
+}
+
+/// A cluster, and the broker of it that is asked.
+struct Client {
+    house: House,
+    node: NodeId,
+}
+
+impl Client {
+    /// One broker with a topic `t` of two partitions.
+    fn of_one() -> Self {
+        Self::new(1, 2, |_| {})
+    }
+
+    /// The leader of the first partition of a topic `t`, which has a replica on each of so many brokers.
+    fn new(brokers: u8, partitions: i32, set: fn(&mut Settings)) -> Self {
+        let mut house = House::empty(brokers.into());
+        set(&mut house.settings);
+        (1..=brokers).for_each(|node| house.start(NodeId(node.into()), MemoryDisk::default(), 1));
+        house.settle();
+        house.ready();
+        let mut client = Self { house, node: ONE };
+        (1..=brokers).for_each(|node| client.connect(NodeId(node.into())));
+        client.create(("t", partitions, brokers.into()), &[]);
+        client.house.ready();
+        client.node = NodeId(client.leader(T0).leader_id.cast_unsigned());
+        client
+    }
+
+    fn connect(&mut self, node: NodeId) {
+        for conn in [CONN, ASIDE] {
+            self.house.open(node, conn.0);
+        }
+    }
+
+    /// Its partitions are in a new leader epoch afterwards.
+    fn restart(&mut self) {
+        self.house.restart(self.node);
+        self.house.ready();
+        self.connect(self.node);
+    }
+
+    /// Another broker than the one that is asked.
+    fn other(&self) -> NodeId {
+        self.house.homes.keys().copied().find(|node| *node != self.node).expect("there are several")
+    }
+
+    fn send(&mut self, version: i16, request: impl Into<RequestBody>) {
+        self.house.send(self.node, CONN, version, &request.into());
+    }
+
+    /// The next answer on a connection, if it is there.
+    fn take(&mut self, conn: ConnId) -> Option<ResponseBody> {
+        let at = self.house.answers.iter().position(|(_, to, _)| *to == conn)?;
+        Some(self.house.answers.remove(at).2.body)
+    }
+
+    fn answer(&mut self) -> ResponseBody {
+        self.take(CONN).expect("it is answered by now")
+    }
+
+    fn waits(&mut self) {
+        let answer = self.take(CONN);
+        assert!(answer.is_none(), "too early: {answer:?}");
+    }
+
+    /// The answer that comes after just so long.
+    fn answer_after(&mut self, span: Duration) -> ResponseBody {
+        self.house.pass(ms(span.as_millis() - 1));
+        self.waits();
+        self.house.pass(ms(1));
+        self.answer()
+    }
+
+    /// The answer to a request that takes no time where disks and network take none.
+    fn ask(&mut self, version: i16, request: impl Into<RequestBody>) -> ResponseBody {
+        self.send(version, request);
+        self.answer()
+    }
+
+    /// The same on the other connection.
+    fn aside(&mut self, version: i16, request: impl Into<RequestBody>) -> ResponseBody {
+        self.house.send(self.node, ASIDE, version, &request.into());
+        self.take(ASIDE).expect("it is answered at once")
+    }
+
+    fn create(&mut self, topic: (&str, i32, i16), configs: &[(&str, &str)]) {
+        assert_eq!(self.house.create(self.node, ASIDE, topic, configs), 0);
+    }
+
+    /// Has the topic of committed offsets made, as the first consumer of a group does.
+    fn create_offsets_topic(&mut self) {
+        let request = FindCoordinatorRequest { key: "group".into(), ..FindCoordinatorRequest::default() };
+        assert_eq!(told!(FindCoordinator, self.aside(3, request)).error_code, 0);
+    }
+
+    fn delete_t(&mut self) {
+        let request = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, topics: Vec::new() };
+        assert_eq!(told!(DeleteTopics, self.aside(5, request)).responses[0].error_code, 0);
+    }
+
+    fn write(&mut self, place: Place, records: Bytes) {
+        let response = told!(Produce, self.aside(11, writing(1, &[(place, records)])));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+
+    fn trim(&mut self, place: Place, offset: i64) {
+        let response = told!(DeleteRecords, self.aside(2, trimming(&[(place, offset)])));
+        assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
+    }
+
+    /// One broker as [`Client::of_one`], with records of the times 0 to 7 in the first partition that are on its disk only.
+    fn with_old_records() -> Self {
+        let mut client = Self::new(1, 2, |settings| settings.tail_bytes = 0);
+        (0..8).for_each(|time| client.write(T0, batch(None, &[&"x".repeat(3_000)], time)));
+        client.house.pass(ms(500));
+        client
+    }
+
+    /// Reads wait until [`House::hurry`].
+    fn hold_reads(&mut self) {
+        self.house.slow = |command| matches!(command, DiskCommand::Read { .. });
+    }
+
+    fn id_of(&self, topic: &str) -> Option<TopicId> {
+        self.house.homes[&self.node].broker.inspect().topic(topic).map(|(id, _)| id)
+    }
+
+    /// As Metadata says.
+    fn leader(&mut self, (topic, partition): Place) -> LeaderIdAndEpoch {
+        let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..MetadataRequestTopic::default() }]);
+        let response = told!(Metadata, self.aside(12, MetadataRequest { topics, ..MetadataRequest::default() }));
+        let partition = &response.topics[0].partitions[partition as usize];
+        LeaderIdAndEpoch { leader_id: partition.leader_id, leader_epoch: partition.leader_epoch }
+    }
+}

@@ -1,0 +1,163 @@
+//! Brokers tell each other what they lead, and each sends clients to the newest leader it has heard of: also of partitions of which it
+//! has no replica.
+
+use tidelog_core::effect::Input;
+use tidelog_core::id::{GroupId, NodeId, Term};
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
+use tidelog_core::limits::STRANGE_ROUTES_MAX;
+use tidelog_core::peer::Envelope;
+use tidelog_core::time::Duration;
+
+use crate::support::house::House;
+use crate::support::peers::{blank, hear, others, serves, strict, topic};
+use crate::support::requests::batch;
+
+/// The leader of `t` and its epoch, as a broker tells its clients.
+fn told(house: &mut House, at: NodeId) -> Option<(NodeId, i32)> {
+    let conn = house.open(at, 100 + house.homes[&at].next_request);
+    let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
+    let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
+    let ResponseBody::Metadata(response) = house.ask(at, conn, 9, request) else { panic!("another answer") };
+    let partition = &response.topics[0].partitions[0];
+    Some((NodeId(partition.leader_id.try_into().ok()?), partition.leader_epoch))
+}
+
+fn claims(house: &mut House, at: NodeId, from: NodeId, leading: Vec<(GroupId, Term)>) {
+    let envelope = Envelope { leading, ..blank(house, from, at) };
+    hear(house, at, from, envelope);
+}
+
+/// Three brokers and `t` with so many replicas. Gives its group and its leader.
+fn led(replicas: i16) -> (House, GroupId, NodeId) {
+    let mut house = strict(3, |_| {});
+    let group = topic(&mut house, "t", replicas);
+    house.ready();
+    let leader = serves(&house, group);
+    (house, group, leader)
+}
+
+#[test]
+fn the_newest_term_counts_and_a_lost_leader_only_when_it_speaks_again() {
+    let (mut house, group, first) = led(1);
+    let [at, second] = others(first);
+    let beyond_an_epoch = 1 << 31;
+    for (from, term, leader) in
+        [(second, 5, (second, 5)), (first, 4, (second, 5)), (first, 5, (second, 5)), (first, 6, (first, 6))]
+    {
+        claims(&mut house, at, from, vec![(group, Term(term))]);
+        assert_eq!(told(&mut house, at), Some(leader), "after broker {from} claimed term {term}");
+    }
+    claims(&mut house, at, second, vec![(group, Term(beyond_an_epoch))]);
+    for (node, leader) in [(second, Some((first, 6))), (first, None)] {
+        house.inputs.push_back((at, Input::Lost { node }));
+        assert_eq!(told(&mut house, at), leader, "after broker {node} was lost");
+    }
+    for (from, term, leader) in [(second, 5, None), (first, 6, Some((first, 6)))] {
+        claims(&mut house, at, from, vec![(group, Term(term))]);
+        assert_eq!(told(&mut house, at), leader, "after broker {from} claimed term {term}");
+    }
+}
+
+#[test]
+fn a_replica_believes_a_newer_leader_and_no_older_one() {
+    let (mut house, group, leader) = led(3);
+    let [at, other] = others(leader);
+    let term = house.partition(leader).term.0;
+    let epoch = i32::try_from(term).expect("few");
+    for (term, known) in [(term - 1, (leader, epoch)), (term, (leader, epoch)), (term + 1, (other, epoch + 1))] {
+        claims(&mut house, at, other, vec![(group, Term(term))]);
+        assert_eq!(told(&mut house, at), Some(known), "after a claim of term {term}");
+    }
+}
+
+#[test]
+fn a_new_leader_is_known_at_once_and_soon_to_a_broker_that_missed_it() {
+    let (mut house, _, leader) = led(1);
+    let [at, _] = others(leader);
+    let (_, epoch) = told(&mut house, at).expect("it has a leader");
+    house.restart(leader);
+    while !house.partition(leader).serving {
+        house.pass(Duration::from_millis(1));
+    }
+    assert_eq!(told(&mut house, at), Some((leader, epoch + 1)));
+    house.restart(at);
+    house.ready();
+    house.pass(house.settings.gossip_every);
+    assert_eq!(told(&mut house, at), Some((leader, epoch + 1)));
+}
+
+/// No connection was closed, so nobody says that the leader is lost.
+#[test]
+fn a_replica_that_misses_its_leader_names_none_until_it_hears_of_it_again() {
+    let (mut house, _, leader) = led(3);
+    let [at, _] = others(leader);
+    let before = told(&mut house, at);
+    house.cut_off.insert(at);
+    house.pass(Duration::from_millis(600));
+    assert_eq!(told(&mut house, at), None);
+    house.cut_off.clear();
+    house.pass(Duration::from_millis(300));
+    assert_eq!(told(&mut house, at), before);
+}
+
+#[test]
+fn leaders_of_unknown_groups_make_room_and_those_of_known_ones_stay() {
+    let (mut house, group, leader) = led(1);
+    let [at, _] = others(leader);
+    house.strict = false;
+    // Its own replica of the controller knows no leader: all it has is the word of others.
+    house.cut_off.insert(at);
+    house.pass(Duration::from_millis(600));
+    claims(&mut house, at, leader, vec![(GroupId::CONTROLLER, Term(9)), (group, Term(9))]);
+    let strange = (0..STRANGE_ROUTES_MAX as u64).map(|nth| (GroupId(1 << 40 | nth), Term(1)));
+    claims(&mut house, at, leader, strange.collect());
+    assert_eq!(told(&mut house, at), Some((leader, 9)));
+    assert_eq!(house.homes[&at].broker.status().waiting_for, "");
+    let routes = format!("{:?}", house.homes[&at].broker).matches("Route {").count();
+    assert!(routes < 10, "{routes} leaders are remembered");
+}
+
+#[test]
+fn a_leader_that_was_taken_for_lost_is_named_again_with_its_first_append() {
+    let (mut house, _, leader) = led(3);
+    let [at, _] = others(leader);
+    let before = told(&mut house, at);
+    house.inputs.push_back((at, Input::Lost { node: leader }));
+    assert_eq!(told(&mut house, at), None);
+    let conn = house.open(leader, 1);
+    assert_eq!(house.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
+    assert_eq!(told(&mut house, at), before);
+}
+
+/// Creation is answered when a client can write: the leader says so a while after the topic is in the image.
+#[test]
+fn a_topic_is_created_in_the_moment_in_which_its_leader_is_known() {
+    let mut house = strict(3, |_| {});
+    for (nth, at) in [NodeId(1), NodeId(2), NodeId(3)].into_iter().enumerate() {
+        let name = nth.to_string();
+        let topic = CreatableTopic { name, num_partitions: 1, replication_factor: 3, ..CreatableTopic::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
+        let conn = house.open(at, 1);
+        house.send(at, conn, 7, &request.into());
+        let status = |house: &House| house.homes[&at].broker.status();
+        while !status(&house).ready {
+            assert_eq!(status(&house).waiting_requests, 1);
+            house.pass(Duration::from_millis(1));
+        }
+        assert_eq!((status(&house).waiting_requests, status(&house).topics), (0, nth as u64 + 1));
+    }
+}
+
+/// Its image may be behind that of the leader.
+#[test]
+fn a_leader_that_is_heard_of_before_its_topic_is_remembered() {
+    let mut house = strict(3, |_| {});
+    let [at, from] = others(serves(&house, GroupId::CONTROLLER));
+    house.cut_off.insert(at);
+    let groups = ["t", "u"].map(|name| (topic(&mut house, name, 3), Term(9)));
+    claims(&mut house, at, from, groups.into());
+    house.cut_off.clear();
+    house.pass(Duration::from_millis(200));
+    assert_eq!(told(&mut house, at), Some((from, 9)));
+}

@@ -1,0 +1,8 @@
+//! Consumer groups as clients see them: requests in every version, to a broker that coordinates.
+
+mod are_described;
+mod are_forgotten;
+mod find_their_coordinator;
+mod members_join_and_leave;
+mod requests_wait;
+mod support;

@@ -1,0 +1,266 @@
+//! A broker that coordinates groups, and what consumers and operators ask of it.
+//!
+//! Each request has a connection of its own unless it is given one, so that none waits for the answer to another.
+
+use bytes::Bytes;
+use tidelog_core::broker::{ConsumerGroups, GroupStatus};
+use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_core::time::Duration;
+
+use crate::support::disk::MemoryDisk;
+use crate::support::house::House;
+
+pub(super) const OFFSETS: &str = "__consumer_offsets";
+pub(super) const TICK: u64 = 20;
+/// What a consumer of `t` says to the leader of its group.
+pub(super) const SUBSCRIPTION: Bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b't']);
+pub(super) const ASSIGNMENT: Bytes = Bytes::from_static(b"all of it");
+
+/// The answer, which is of this kind.
+macro_rules! the {
+    ($kind:ident, $answer:expr) => {
+        match $answer {
+            tidelog_core::kafka::ResponseBody::$kind(answer) => answer,
+            other => panic!("another answer: {other:?}"),
+        }
+    };
+}
+pub(super) use the;
+
+/// A cluster, and the broker in it that is asked.
+pub(super) struct Desk {
+    pub(super) house: House,
+    pub(super) node: NodeId,
+    conns: u64,
+}
+
+impl Desk {
+    /// So many brokers that nobody has asked anything. One partition will coordinate all groups, unless `prepare` says otherwise.
+    pub(super) fn bare(nodes: u32, prepare: impl FnOnce(&mut House)) -> Self {
+        let mut house = House::empty(nodes);
+        house.settings.groups.offsets_partitions = 1;
+        prepare(&mut house);
+        (1..=nodes).for_each(|node| house.start(NodeId(node), MemoryDisk::default(), 1));
+        house.settle();
+        house.ready();
+        Self { house, node: NodeId(1), conns: 0 }
+    }
+
+    /// The coordinator among so many brokers, with topics `t` and `u` of two partitions.
+    pub(super) fn new(nodes: u32, prepare: impl FnOnce(&mut House)) -> Self {
+        let mut desk = Self::bare(nodes, prepare);
+        desk.create("t");
+        desk.create("u");
+        let found = the!(FindCoordinator, desk.ask(3, find("g")));
+        desk.node = NodeId(found.node_id.try_into().expect("there is a coordinator"));
+        desk.pass(100);
+        desk
+    }
+
+    pub(super) fn alone() -> Self {
+        Self::new(1, |_| {})
+    }
+
+    pub(super) fn pass(&mut self, millis: u64) {
+        self.house.pass(Duration::from_millis(millis));
+    }
+
+    /// Sends a request on a new connection.
+    pub(super) fn send(&mut self, version: i16, body: impl Into<RequestBody>) -> ConnId {
+        self.conns += 1;
+        let conn = self.house.open(self.node, self.conns);
+        self.send_on(conn, version, body);
+        conn
+    }
+
+    pub(super) fn send_on(&mut self, conn: ConnId, version: i16, body: impl Into<RequestBody>) {
+        self.house.send(self.node, conn, version, &body.into());
+    }
+
+    /// The next answer on a connection, if it has come.
+    pub(super) fn heard(&mut self, conn: ConnId) -> Option<ResponseBody> {
+        let at = self.house.answers.iter().position(|(_, to, _)| *to == conn)?;
+        Some(self.house.answers.remove(at).2.body)
+    }
+
+    /// The next answer on a connection, and how many milliseconds it took from now.
+    pub(super) fn awaits(&mut self, conn: ConnId) -> (ResponseBody, u64) {
+        for ticks in 0..500 {
+            if let Some(answer) = self.heard(conn) {
+                return (answer, ticks * TICK);
+            }
+            self.pass(TICK);
+        }
+        panic!("no answer in ten seconds");
+    }
+
+    pub(super) fn ask(&mut self, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+        let conn = self.send(version, body);
+        self.awaits(conn).0
+    }
+
+    /// The error in the answer, which comes without delay.
+    #[track_caller]
+    pub(super) fn told(&mut self, version: i16, body: impl Into<RequestBody>) -> ErrorCode {
+        let conn = self.send(version, body);
+        error(&self.heard(conn).expect("it is answered at once"))
+    }
+
+    pub(super) fn create(&mut self, name: &str) {
+        let topic =
+            CreatableTopic { name: name.into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
+        assert_eq!(the!(CreateTopics, self.ask(7, request)).topics[0].error_code, 0);
+    }
+
+    /// A consumer becomes the only member of its group, in generation 1, and has its assignment. Gives its id.
+    pub(super) fn member(&mut self, request: JoinGroupRequest) -> String {
+        let (group, version) = (request.group_id.clone(), if request.group_instance_id.is_some() { 5 } else { 3 });
+        let member = the!(JoinGroup, self.ask(version, request)).member_id;
+        assert_eq!(error(&self.ask(4, sync(&group, &member))), ErrorCode::None);
+        member
+    }
+
+    /// Everywhere a group stands, as `topic/partition@offset`.
+    pub(super) fn stands(&mut self, group: &str) -> Vec<String> {
+        positions(self.ask(7, fetch(group)))
+    }
+
+    pub(super) fn described(&mut self, group: &str) -> DescribedGroup {
+        the!(DescribeGroups, self.ask(5, describe(group))).groups.remove(0)
+    }
+
+    pub(super) fn counted(&self) -> ConsumerGroups {
+        self.house.homes[&self.node].broker.status().consumer_groups
+    }
+
+    /// A broker's replica of the last partition that coordinates.
+    pub(super) fn replica(&self, node: NodeId) -> GroupStatus {
+        let broker = &self.house.homes[&node].broker;
+        let (_, partitions) = broker.inspect().topic(OFFSETS).expect("there is the topic");
+        broker.status().groups.into_iter().find(|it| Some(&it.group) == partitions.last()).expect("it has a replica")
+    }
+}
+
+/// The first error in an answer, wherever it has its place.
+pub(super) fn error(answer: &ResponseBody) -> ErrorCode {
+    let code = match answer {
+        ResponseBody::JoinGroup(it) => it.error_code,
+        ResponseBody::SyncGroup(it) => it.error_code,
+        ResponseBody::Heartbeat(it) => it.error_code,
+        ResponseBody::LeaveGroup(it) => it.error_code,
+        ResponseBody::ListGroups(it) => it.error_code,
+        ResponseBody::OffsetDelete(it) => it.error_code,
+        ResponseBody::OffsetFetch(it) => it.groups.first().map_or(it.error_code, |group| group.error_code),
+        ResponseBody::OffsetCommit(it) => it.topics[0].partitions[0].error_code,
+        ResponseBody::DescribeGroups(it) => it.groups[0].error_code,
+        ResponseBody::DeleteGroups(it) => it.results[0].error_code,
+        other => panic!("no answer about groups: {other:?}"),
+    };
+    ErrorCode::from_code(code).expect("a known code")
+}
+
+/// What an answer to OffsetFetch up to version 7 says, as `topic/partition@offset`.
+pub(super) fn positions(answer: ResponseBody) -> Vec<String> {
+    assert_eq!(error(&answer), ErrorCode::None);
+    let topics = the!(OffsetFetch, answer).topics;
+    let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (&topic.name, one)));
+    all.map(|(topic, one)| format!("{topic}/{}@{}", one.partition_index, one.committed_offset)).collect()
+}
+
+pub(super) fn find(group: &str) -> FindCoordinatorRequest {
+    FindCoordinatorRequest { key: group.into(), coordinator_keys: vec![group.into()], key_type: 0 }
+}
+
+/// Of a new consumer of `t`, with a session of a minute.
+pub(super) fn join(group: &str) -> JoinGroupRequest {
+    JoinGroupRequest {
+        group_id: group.into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: SUBSCRIPTION }],
+        ..Default::default()
+    }
+}
+
+/// Of the leader of generation 1, which assigns everything to itself.
+pub(super) fn sync(group: &str, member: &str) -> SyncGroupRequest {
+    SyncGroupRequest {
+        group_id: group.into(),
+        generation_id: 1,
+        member_id: member.into(),
+        assignments: vec![SyncGroupRequestAssignment { member_id: member.into(), assignment: ASSIGNMENT }],
+        ..Default::default()
+    }
+}
+
+pub(super) fn heartbeat(group: &str, member: &str) -> HeartbeatRequest {
+    HeartbeatRequest { group_id: group.into(), generation_id: 1, member_id: member.into(), group_instance_id: None }
+}
+
+/// Up to version 2.
+pub(super) fn leave(group: &str, member: &str) -> LeaveGroupRequest {
+    LeaveGroupRequest { group_id: group.into(), member_id: member.into(), members: Vec::new() }
+}
+
+/// Of a consumer that is no member: topic, partition and offset.
+pub(super) fn commit(group: &str, positions: &[(&str, i32, i64)]) -> OffsetCommitRequest {
+    let topic = |&(name, partition_index, committed_offset): &(&str, i32, i64)| OffsetCommitRequestTopic {
+        name: name.into(),
+        partitions: vec![OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }],
+        ..Default::default()
+    };
+    OffsetCommitRequest { group_id: group.into(), topics: positions.iter().map(topic).collect(), ..Default::default() }
+}
+
+/// Of a member of generation 1.
+pub(super) fn commit_as(group: &str, member: &str, positions: &[(&str, i32, i64)]) -> OffsetCommitRequest {
+    OffsetCommitRequest { generation_id: 1, member_id: member.into(), ..commit(group, positions) }
+}
+
+/// For all positions, in versions 2 to 7.
+pub(super) fn fetch(group: &str) -> OffsetFetchRequest {
+    OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() }
+}
+
+/// From version 8 on.
+pub(super) fn fetch_of(group: &str, topics: Option<Vec<OffsetFetchRequestTopics>>) -> OffsetFetchRequest {
+    let groups = vec![OffsetFetchRequestGroup { group_id: group.into(), topics, ..Default::default() }];
+    OffsetFetchRequest { groups, ..Default::default() }
+}
+
+pub(super) fn describe(group: &str) -> DescribeGroupsRequest {
+    DescribeGroupsRequest { groups: vec![group.into()], include_authorized_operations: false }
+}
+
+pub(super) fn delete(groups: &[&str]) -> DeleteGroupsRequest {
+    DeleteGroupsRequest { groups_names: groups.iter().map(|&group| group.into()).collect() }
+}
+
+pub(super) fn delete_offsets(group: &str, partitions: &[(&str, i32)]) -> OffsetDeleteRequest {
+    let topic = |&(name, partition_index): &(&str, i32)| OffsetDeleteRequestTopic {
+        name: name.into(),
+        partitions: vec![OffsetDeleteRequestPartition { partition_index }],
+    };
+    OffsetDeleteRequest { group_id: group.into(), topics: partitions.iter().map(topic).collect() }
+}
+
+/// A request of each kind, with its version, about `g` or a group that is with it in the second of two partitions. In this order all succeed
+/// while `member` is the only member of `g`, but for the last: it deletes a group that there is not.
+pub(super) fn every_request(member: &str) -> Vec<(i16, RequestBody)> {
+    vec![
+        (3, heartbeat("g", member).into()),
+        (3, sync("g", member).into()),
+        (8, commit_as("g", member, &[("t", 0, 9)]).into()),
+        (7, fetch("g").into()),
+        (8, fetch_of("g", None).into()),
+        (5, describe("g").into()),
+        (0, delete_offsets("g", &[("u", 0)]).into()),
+        (2, leave("g", member).into()),
+        (3, join("i").into()),
+        (2, delete(&["k"]).into()),
+    ]
+}

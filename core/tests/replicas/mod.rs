@@ -1,0 +1,9 @@
+//! Replicas among themselves, in small clusters whose every step is checked: what they lend, copy, repair and let go of, and when.
+
+mod end_segments;
+mod free_the_journal;
+mod heal;
+mod lend_files;
+mod rest;
+mod support;
+mod take_files;

@@ -1,0 +1,140 @@
+//! A broker heeds only envelopes that are meant for it and come from a member of its cluster. Of the others it tells its operator, once
+//! for each sender and with the reason.
+
+use bytes::Bytes;
+use tidelog_core::controller::command::{AllocateProducerIds, Command, Origin};
+use tidelog_core::effect::{Effect, Input};
+use tidelog_core::formation::Message;
+use tidelog_core::id::{ClusterId, DirectoryId, GroupId, NodeId, Term};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::limits::UNCONFIRMED_BROKERS_MAX;
+use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
+
+use crate::support::disk::MemoryDisk;
+use crate::support::house::House;
+use crate::support::peers::{blank, hear, others, said, serves, step, strict};
+
+const ONE: NodeId = NodeId(1);
+const TWO: NodeId = NodeId(2);
+
+fn strays(house: &House, node: NodeId) -> u64 {
+    house.homes[&node].broker.status().strays
+}
+
+fn join(cluster: ClusterId, directory: DirectoryId, renews: u64) -> Option<Message> {
+    Some(Message::Join { directory, cluster, host: "host".into(), port: 9092, renews })
+}
+
+#[test]
+fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
+    type Spoil = fn(&mut Envelope);
+    let cases: [(u32, Spoil, &str); 6] = [
+        (2, |envelope| envelope.from = NodeId(3), "an envelope says it is from 3 to 1"),
+        (2, |envelope| envelope.to = NodeId(3), "an envelope says it is from 2 to 3"),
+        (1, |envelope| envelope.from = ONE, "an envelope says it is from 1 to 1"),
+        (2, |envelope| envelope.newest = FeatureLevel::FIRST, "its version knows feature level 0"),
+        (2, |envelope| envelope.cluster = ClusterId([7; 16]), "another cluster's data directory"),
+        (4, |envelope| envelope.from = NodeId(4), "it is none of the brokers of this cluster"),
+    ];
+    let mut house = strict(3, |_| {});
+    let controller = |house: &House, node| house.homes[&node].broker.status().groups.remove(0);
+    let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(50), ..RaftMessage::default() };
+    let (from, to) = (controller(&house, TWO).replica, controller(&house, ONE).replica);
+    let messages = vec![GroupMessage { group: GroupId::CONTROLLER, from, to, raft }];
+    let whole = Envelope { messages, ..blank(&house, TWO, ONE) };
+    for (from, spoil, why) in cases {
+        house.restart(ONE);
+        house.notes.clear();
+        let mut envelope = whole.clone();
+        spoil(&mut envelope);
+        for count in 1..=2 {
+            hear(&mut house, ONE, NodeId(from), envelope.clone());
+            assert_eq!((strays(&house, ONE), said(&house, ONE, why)), (count, 1), "{why}: {:?}", house.notes);
+        }
+        assert_eq!(said(&house, ONE, &format!("broker 1 drops what broker {from} says")), 1);
+        assert!(controller(&house, ONE).term < Term(50), "{why}");
+    }
+    hear(&mut house, ONE, TWO, whole);
+    assert_eq!(controller(&house, ONE).term, Term(50), "nothing else was wrong with them");
+}
+
+#[test]
+fn strangers_without_end_fill_neither_the_log_nor_the_memory() {
+    let mut house = strict(1, |_| {});
+    for from in (2..102).map(NodeId) {
+        let envelope = blank(&house, from, ONE);
+        hear(&mut house, ONE, from, envelope);
+    }
+    assert_eq!((strays(&house, ONE), said(&house, ONE, "drops what broker")), (100, UNCONFIRMED_BROKERS_MAX));
+}
+
+#[test]
+fn a_wish_to_join_that_is_meant_for_another_broker_makes_no_applicant() {
+    let mut house = strict(1, |_| {});
+    let directory = DirectoryId([9; 16]);
+    for (to, applicants) in [(NodeId(3), vec![]), (ONE, vec![(TWO, directory)])] {
+        let formation = join(house.cluster(ONE), directory, 0);
+        let envelope = Envelope { cluster: ClusterId::ZERO, to, formation, ..blank(&house, TWO, ONE) };
+        hear(&mut house, ONE, TWO, envelope);
+        assert_eq!((house.homes[&ONE].broker.status().applicants, strays(&house, ONE)), (applicants, 1));
+    }
+}
+
+/// The others may have the charter first.
+#[test]
+fn before_it_knows_its_cluster_a_broker_complains_only_of_what_is_not_meant_for_it() {
+    let mut house = House::empty(3);
+    house.start(ONE, MemoryDisk::default(), 1);
+    house.settle();
+    for (to, count) in [(ONE, 0), (NodeId(3), 1)] {
+        let envelope = Envelope { cluster: ClusterId([7; 16]), to, ..blank(&house, TWO, ONE) };
+        hear(&mut house, ONE, TWO, envelope);
+        assert_eq!(strays(&house, ONE), count);
+    }
+}
+
+fn command(node: NodeId, sequence: u64) -> Bytes {
+    Command::AllocateProducerIds(AllocateProducerIds { origin: Origin { node, boot: 1, sequence } }).encode()
+}
+
+/// An entry that cannot be read would end every broker that applies it.
+#[test]
+fn only_the_controllers_leader_takes_commands_and_only_such_as_it_can_read() {
+    let mut house = strict(3, |_| {});
+    let leader = serves(&house, GroupId::CONTROLLER);
+    let [from, follower] = others(leader);
+    let last = |house: &House| house.homes[&leader].broker.status().groups[0].last.0;
+    let cases = [
+        (follower, vec![command(from, 1)], 0),
+        (leader, vec![Bytes::from_static(&[8, 99]), Bytes::from_static(&[0xff])], 0),
+        (leader, vec![command(from, 1)], 1),
+    ];
+    for (to, commands, entries) in cases {
+        let (before, envelope) = (last(&house), Envelope { commands, ..blank(&house, from, to) });
+        hear(&mut house, to, from, envelope);
+        assert_eq!(last(&house), before + entries);
+    }
+}
+
+/// The id that was minted for one wish may have been used and forgotten by the life that asked for it.
+#[test]
+fn a_member_that_asks_again_is_told_its_replica_unless_a_later_life_has_asked_since() {
+    let mut house = strict(3, |_| {});
+    let leader = serves(&house, GroupId::CONTROLLER);
+    let [node, _] = others(leader);
+    house.stop(node);
+    let asks = |house: &House, renews| {
+        let formation = join(house.cluster(leader), DirectoryId([node.0 as u8; 16]), renews);
+        Envelope { cluster: ClusterId::ZERO, formation, ..blank(house, node, leader) }
+    };
+    let envelope = asks(&house, 5);
+    hear(&mut house, leader, node, envelope);
+    for (renews, welcome) in [(5, true), (0, true), (1, false), (4, false)] {
+        let envelope = asks(&house, renews);
+        let out = step(&mut house, leader, Input::Peer { from: node, envelope });
+        let admits = |effect: &Effect| {
+            matches!(effect, Effect::Send { envelope: Envelope { formation: Some(Message::Admitted { .. }), .. }, .. })
+        };
+        assert_eq!(out.effects.iter().any(admits), welcome, "the wish of life {renews}");
+    }
+}
