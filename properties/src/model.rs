@@ -65,6 +65,8 @@ pub struct Cluster {
     pub level: i16,
     /// The newest that its brokers know.
     pub newest_level: i16,
+    /// Whether they make a topic when a client asks for it (`auto.create.topics.enable`).
+    pub auto_create: bool,
     /// Its brokers, each at `broker-N:9092`, and what their wall clocks show, in milliseconds.
     pub clocks: BTreeMap<i32, i64>,
     /// The controller; its replicas are those that vote.
@@ -101,6 +103,14 @@ pub struct Exchange {
     pub told: ResponseBody,
     /// After how many milliseconds.
     pub took_ms: u64,
+}
+
+impl Exchange {
+    /// Whether the answer says that a topic is being made, which the cluster has not yet: it may be at rest, and yet is not done.
+    pub fn is_ahead_of(&self, cluster: &Cluster) -> bool {
+        let ResponseBody::Metadata(told) = &self.told else { return false };
+        topics::being_made(told).any(|name| !cluster.topics.contains_key(name))
+    }
 }
 
 /// An answer that is not the model's.
@@ -206,7 +216,7 @@ impl Model {
             (Asked::AlterConfigs(asked), _) => self.alter_configs(asked).into(),
             (Asked::IncrementalAlterConfigs(asked), _) => self.alter_incrementally(asked).into(),
             (Asked::DescribeConfigs(asked), _) => self.describe_configs(turn, asked).into(),
-            (Asked::Metadata(asked), _) => self.cluster.metadata(turn, asked).into(),
+            (Asked::Metadata(asked), Told::Metadata(told)) => self.metadata(turn, asked, told).into(),
             (Asked::DescribeCluster(asked), _) => self.cluster.describe(turn, asked).into(),
             (Asked::DescribeQuorum(asked), Told::DescribeQuorum(told)) => self.cluster.quorum(turn, asked, told).into(),
             (Asked::AddRaftVoter(asked), _) => self.cluster.add_stranger(turn, asked).into(),

@@ -8,7 +8,7 @@ use crate::scenario::Scenario;
 /// The kinds of faults: those of plans ([`crate::plan::Fault::kind`]), and those that strike when something happens.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
-         bad_piece wrong_list";
+         bad_piece bad_read wrong_list";
 
 /// The oracles, each with its rules.
 const ORACLES: &[(&str, &str)] = &[

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::id::{FileId, FileKind, OpId};
+use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
 
 /// The unit a medium writes atomically.
@@ -190,6 +191,19 @@ fn joined(bytes: &[Bytes]) -> Vec<u8> {
 
 fn length(bytes: &[Bytes]) -> u64 {
     bytes.iter().map(|slice| slice.len() as u64).sum()
+}
+
+/// This byte of a segment, or the first of its batch if no reader could notice that it has changed. The checksum of a batch covers neither its epoch nor
+/// its offset, which after compaction may well be a little later: only a scrub finds that, and the README says so.
+fn noticed(segment: &[u8], at: u64) -> u64 {
+    let mut start = 0;
+    for view in views(Bytes::copy_from_slice(segment), Check::Header).map_while(Result::ok) {
+        if matches!(at.checked_sub(start), Some(6 | 7 | 12..=15)) {
+            return start;
+        }
+        start += view.bytes().len() as u64;
+    }
+    at
 }
 
 /// Whether a block of the journal names the controller's group (zero) and no other: behind its head (48 bytes) stands a frame
@@ -389,12 +403,24 @@ impl Disk {
                 };
                 let files: Vec<(FileId, u64)> = self.files.iter().filter_map(of_kind).collect();
                 let (file, len) = rng.pick(&files)?;
-                (*file, rng.below(*len))
+                let at = rng.below(*len);
+                (*file, if kind == FileKind::Segment { noticed(&self.files.get(file)?.cache, at) } else { at })
             }
         };
         let bit = 1 << rng.below(8);
         *self.files.get_mut(&file)?.cache.get_mut(at as usize)? ^= bit;
         Some((file, at))
+    }
+
+    /// Flips a bit of one of these bytes of a file, and says of which. `None` if it has none of them.
+    pub fn rot_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
+        let cache = &mut self.files.get_mut(&file)?.cache;
+        let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
+        // Who looks for a batch reads only headers, and passes over the rest.
+        let last = if rng.per_mille(300) { last.min(bytes.start + 60) } else { last };
+        let at = noticed(cache, rng.between(bytes.start, last));
+        cache[at as usize] ^= 1 << rng.below(8);
+        Some(at)
     }
 
     /// Removes a file of this kind, or cuts it off, as a careless hand does. Says which, and to what length.

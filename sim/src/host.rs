@@ -66,6 +66,8 @@ pub(crate) struct Host {
     pub(crate) stop_asked: Option<u64>,
     /// A bit of its disk has flipped.
     pub(crate) rotten: bool,
+    /// One will, in a segment that is about to be read.
+    pub(crate) reads_badly: bool,
     /// It has healed since: nothing that is damaged now was damaged by us.
     pub(crate) healed: bool,
     /// It gave up for good, and by right.
@@ -146,7 +148,7 @@ impl Host {
                 port: 9092,
                 rack: None,
                 log_dir: "/data".to_owned(),
-                auto_create: false,
+                auto_create: scenario.auto_create,
                 settings: Settings { segment_bytes_max: segment_bytes(scenario, place), ..scenario.settings() },
                 newest_level: scenario.versions().0,
                 mutants,
@@ -176,6 +178,7 @@ impl Host {
             prepared: false,
             stop_asked: None,
             rotten: false,
+            reads_badly: false,
             healed: false,
             lost: false,
             paused_until: 0,

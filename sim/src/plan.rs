@@ -83,6 +83,8 @@ pub enum Fault {
     Leap { target: Target, millis: u64 },
     /// The broker of `target` is killed, and something on its disk is damaged before it starts again after `down`.
     Rot { target: Target, what: Rotten, down: u64 },
+    /// A bit has flipped in what the broker of `target` soon reads of a segment: for a client, a copy, or a compaction.
+    BadRead { target: Target },
     /// The `nth` client (modulo their number, the first excepted) is killed and started again after `down`.
     ClientKill { nth: u32, down: u64 },
     /// The broker of `target` is asked to stop, and started again `down` after it did, in the version that knows feature levels up to
@@ -125,6 +127,7 @@ impl Fault {
             | Fault::FullStart { target, .. }
             | Fault::Leap { target, .. }
             | Fault::Rot { target, .. }
+            | Fault::BadRead { target }
             | Fault::Version { target, .. } => Some(target),
             Fault::Blackout { .. }
             | Fault::Split { .. }
@@ -155,6 +158,7 @@ impl Fault {
             Fault::FullStart { .. } => "full_start",
             Fault::Leap { .. } => "clock_leap",
             Fault::Rot { .. } => "bit_rot",
+            Fault::BadRead { .. } => "bad_read",
             Fault::ClientKill { .. } => "client_kill",
             Fault::Version { .. } => "version",
         }
@@ -228,6 +232,7 @@ impl fmt::Display for Fault {
             Fault::Rot { target, what, down } => {
                 write!(f, "{target} is killed, and its {what:?} is damaged before it is back after {} ms", ms(down))
             }
+            Fault::BadRead { target } => write!(f, "a segment that {target} reads is damaged"),
             Fault::ClientKill { nth, down } => write!(f, "client #{nth} is killed, back after {} ms", ms(down)),
             Fault::Version { target, newest, .. } => {
                 write!(f, "{target} is replaced by a version that knows feature levels up to {newest}")
@@ -297,6 +302,7 @@ impl Plan {
         draw_early(scenario, &mut faults);
         draw_founding(scenario, &mut faults);
         draw_more_rot(scenario, &mut faults);
+        draw_bad_reads(scenario, &mut faults);
         draw_full_starts(scenario, &mut faults);
         draw_versions(scenario, &mut faults);
         faults.sort_by_key(|timed| timed.at);
@@ -356,6 +362,18 @@ fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<Timed>) {
         };
         let down = rng.between(20_000, SECOND);
         faults.push(Timed { at, fault: Fault::Rot { target: target(scenario, &mut rng), what, down } });
+    }
+}
+
+/// Damage that is found by reading what is needed: of a bit that flips anywhere, a broker mostly learns at its next start, as a follower.
+fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<Timed>) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::BAD_READS]);
+    if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
+        return;
+    }
+    for _ in 0..rng.between(1, 3) {
+        let at = rng.between(6 * SECOND, scenario.chaos - 12 * SECOND);
+        faults.push(Timed { at, fault: Fault::BadRead { target: target(scenario, &mut rng) } });
     }
 }
 

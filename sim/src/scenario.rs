@@ -75,6 +75,9 @@ pub struct Scenario {
     /// Whether the broker that is [late](Scenario::late) runs meanwhile, with a list of voters in which one is missing.
     #[serde(default)]
     pub wrong_list: bool,
+    /// Whether brokers make a topic when a client asks for it (`auto.create.topics.enable`). Only the examiner does.
+    #[serde(default)]
+    pub auto_create: bool,
     /// Which clients wait for answers, however long they take.
     #[serde(default)]
     pub patience: Patience,
@@ -332,6 +335,7 @@ impl Scenario {
             sizes: draw_sizes(rng),
             rates: draw_rates(rng),
             older: Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
+            auto_create: Rng::stream(seed, &[streams::AUTO_CREATE]).per_mille(250),
             drills: true,
             ..Self::calm(seed)
         };
@@ -413,6 +417,7 @@ impl Scenario {
             held: 0,
             bad_pieces: 0,
             wrong_list: false,
+            auto_create: false,
             patience: Patience::default(),
             raw: Vec::new(),
             groups: Vec::new(),

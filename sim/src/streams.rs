@@ -89,3 +89,7 @@ pub(crate) const FORMATS: u64 = 62;
 pub(crate) const BAD_PIECES: u64 = 63;
 /// In which runs a broker begins with another list of voters: `[WRONG_LIST]`.
 pub(crate) const WRONG_LIST: u64 = 64;
+/// In which runs a broker reads what is damaged: `[BAD_READS]`; and what: `[BAD_READS, 1]`.
+pub(crate) const BAD_READS: u64 = 65;
+/// In which runs brokers make the topics that clients ask for: `[AUTO_CREATE]`.
+pub(crate) const AUTO_CREATE: u64 = 66;

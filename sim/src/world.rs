@@ -158,6 +158,8 @@ pub struct World {
     nemesis: Rng,
     crash_rng: Rng,
     word_rng: Rng,
+    /// Says which read of a segment meets damage.
+    read_rng: Rng,
     lost_rng: Rng,
     deletion_rng: Rng,
     targeted_crashes_left: u64,
@@ -226,6 +228,7 @@ impl World {
             nemesis: Rng::stream(seed, &[streams::NEMESIS]),
             crash_rng: Rng::stream(seed, &[streams::TARGETED_CRASH]),
             word_rng: Rng::stream(seed, &[streams::WORD]),
+            read_rng: Rng::stream(seed, &[streams::BAD_READS, 1]),
             deletion_rng: Rng::stream(seed, &[streams::SLOW_DELETION]),
             lost_rng: Rng::stream(seed, &[streams::LOST]),
             targeted_crashes_left: scenario.rates.targeted_crash,

@@ -12,8 +12,7 @@ const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
 impl Cluster {
-    pub(super) fn metadata(&self, turn: &mut Turn<'_>, asked: &MetadataRequest) -> MetadataResponse {
-        turn.hearsay = true;
+    pub(super) fn metadata(&self, turn: &Turn<'_>, asked: &MetadataRequest) -> MetadataResponse {
         let wanted = asked.topics.as_deref().expect("the model does not know all topics");
         let by_id = wanted.iter().any(|topic| topic.name.is_none() || topic.topic_id != TopicId::ZERO);
         let topics = if by_id && turn.version < 12 {

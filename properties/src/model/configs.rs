@@ -321,7 +321,7 @@ impl Model {
         let (id, listener, int) = (node.to_string(), format!("PLAINTEXT://{}:{PORT}", host(node)), Int(1, i32::MAX));
         let mut entries = vec![
             entry("advertised.listeners", Some(&listener), List(&[]), OF_FILE),
-            entry("auto.create.topics.enable", Some("false"), Boolean, OF_FILE),
+            entry("auto.create.topics.enable", Some(&self.cluster.auto_create.to_string()), Boolean, OF_FILE),
             entry("broker.id", Some(&id), int, OF_FILE),
             entry("broker.rack", None, Word(&[]), OF_FILE),
             entry("default.replication.factor", Some("3"), int, OF_FILE),

@@ -24,7 +24,39 @@ pub(super) fn is_internal(name: &str) -> bool {
     [OFFSETS_TOPIC, "__transaction_state", "__share_group_state"].contains(&name)
 }
 
+/// The topics of which an answer says that they have no leader yet.
+pub(super) fn being_made(answer: &MetadataResponse) -> impl Iterator<Item = &String> {
+    let topics = answer.topics.iter().filter(|topic| topic.error_code == ErrorCode::LeaderNotAvailable.code());
+    topics.filter_map(|topic| topic.name.as_ref())
+}
+
 impl Model {
+    /// Metadata, which makes the topics that are missing if both sides want that. Before version 4 a client always does.
+    pub(super) fn metadata(
+        &mut self,
+        turn: &mut Turn<'_>,
+        asked: &MetadataRequest,
+        told: &MetadataResponse,
+    ) -> MetadataResponse {
+        let mut answer = self.cluster.metadata(turn, asked);
+        let creates = self.cluster.auto_create && (asked.allow_auto_topic_creation || turn.version < 4);
+        for topic in answer.topics.iter_mut().filter(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code()) {
+            let name = topic.name.clone().unwrap_or_default();
+            let usual = CreatableTopic { name, num_partitions: -1, replication_factor: -1, ..Default::default() };
+            if creates && let (Ok(configs), Ok(shape)) = (self.admits(&usual), self.shape(&usual)) {
+                self.topics.insert(usual.name.clone(), Topic { configs, logs: Vec::new() });
+                self.grow(turn, &usual.name, &shape);
+            }
+            if self.topics.contains_key(&usual.name) {
+                topic.error_code = ErrorCode::LeaderNotAvailable.code();
+            }
+        }
+        // Which topics there are is no hearsay, and asking again would hide it.
+        let made = |name: &String| turn.after.topics.contains_key(name);
+        turn.hearsay = being_made(told).eq(being_made(&answer)) && being_made(told).all(made);
+        answer
+    }
+
     pub(super) fn create_topics(&mut self, turn: &mut Turn<'_>, asked: &CreateTopicsRequest) -> CreateTopicsResponse {
         let size = |topic: &CreatableTopic| match topic.assignments.len() {
             0 => i64::from(topic.num_partitions).max(1),

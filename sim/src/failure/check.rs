@@ -287,6 +287,7 @@ fn of_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
             target(whom)?;
             within("millis", millis, 0..=LEAP_MAX_MS)
         }
+        Fault::BadRead { target: whom } => target(whom),
         Fault::ClientKill { down: time, .. } => down(time),
     }
 }

@@ -39,6 +39,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.held = 0,
     |it| it.bad_pieces = 0,
     |it| it.wrong_list = false,
+    |it| it.auto_create = false,
     |it| it.trials = 0,
     |it| it.patience = Patience::default(),
     |it| it.producers.iter_mut().for_each(|producer| producer.skips = 0),
@@ -103,7 +104,7 @@ impl Case {
                 (1..all).contains(side)
             }
             // A broker that is alone does not survive these.
-            Fault::Wipe { .. } | Fault::Rot { .. } if brokers == 1 => false,
+            Fault::Wipe { .. } | Fault::Rot { .. } | Fault::BadRead { .. } if brokers == 1 => false,
             fault => {
                 if let Some(Target::Node(node)) = fault.target_mut() {
                     *node = brokers.min(*node);

@@ -72,6 +72,10 @@ impl Examiner {
             let late = desk.now > *self.restless_since.get_or_insert(desk.now) + REST_WITHIN;
             return late.then_some(Grade::CutShort("the cluster does not come to rest"));
         };
+        if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && desk.now < self.sent + REST_WITHIN {
+            desk.wake = Some(desk.now + LOOK_AGAIN);
+            return None;
+        }
         self.restless_since = None;
         let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()));
         if !is_steady(model.cluster(), &cluster) {

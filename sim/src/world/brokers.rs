@@ -449,10 +449,11 @@ impl World {
     }
 
     pub(super) fn disk_done(&mut self, place: u32, life: u64, op: OpId) {
-        let host = &mut self.hosts[place as usize];
-        if host.life != life || host.process.is_none() {
+        if self.hosts[place as usize].alive(life).is_none() {
             return;
         }
+        self.maybe_read_badly(place, op);
+        let host = &mut self.hosts[place as usize];
         let written: Vec<FileId> = match host.disk.in_flight(op) {
             Some(DiskCommand::Write { file, .. }) => vec![*file],
             Some(DiskCommand::Sync { files }) => files.clone(),

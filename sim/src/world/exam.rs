@@ -61,6 +61,7 @@ impl World {
             id: image.cluster().to_string(),
             level: image.level().0 as i16,
             newest_level: FeatureLevel::NEWEST.0 as i16,
+            auto_create: self.scenario.auto_create,
             clocks: (1..).zip(processes.iter().map(|process| process.clock.read(self.now).wall.0)).collect(),
             controller: placed(&statuses, GroupId::CONTROLLER, voters)?,
             topics,

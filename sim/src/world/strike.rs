@@ -1,7 +1,8 @@
 //! The nemesis: carries out the plan's faults, and undoes them.
 
+use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, GroupId, NodeId};
+use tidelog_core::id::{FileKind, GroupId, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
 
 use super::{Phase, SimEvent, World};
@@ -23,6 +24,9 @@ const SLOW_CHANGES: u64 = 400;
 
 /// A broker whose files are damaged while it runs is started again within so many microseconds.
 const SERVES_DAMAGED: u64 = 5 * SECOND;
+
+/// Where a bad read is due, it is one of so many reads in a thousand.
+const BAD_READS: u64 = 300;
 
 /// So many writes of formation files in a thousand meet a power loss.
 const CUT_WORDS: u64 = 8;
@@ -89,6 +93,10 @@ impl World {
             }
             Fault::Leap { target, millis } => self.leap(&fault, *target, *millis),
             Fault::Rot { target, what, down } => self.rot(&fault, *target, *what, *down),
+            Fault::BadRead { target } => {
+                let place = self.resolve(*target);
+                self.hosts[place as usize].reads_badly = true;
+            }
             Fault::ClientKill { nth, down } => self.strike_client(&fault, *nth, *down),
             Fault::Version { target, newest, down } => self.replace_version(&fault, *target, *newest, *down),
         }
@@ -311,8 +319,7 @@ impl World {
     /// Kills a broker and damages its disk, unless a disk was damaged before: no more than one copy is lost.
     fn rot(&mut self, fault: &Fault, target: Target, what: Rotten, down: u64) {
         let place = self.resolve(target);
-        let spoilt = self.hosts.iter().any(|host| host.rotten && !host.healed || host.wiped > 0);
-        if spoilt || self.board.has_few_replicas() {
+        if !self.may_lose_a_copy() {
             return;
         }
         if self.hosts[place as usize].process.is_none() {
@@ -368,6 +375,39 @@ impl World {
             return self.queue.push(self.now + after, SimEvent::Ambush { place, life });
         }
         self.queue.push(self.now.saturating_add(down), SimEvent::Restart { place, life });
+    }
+
+    /// Whether all that is on a disk is on a majority of the others.
+    fn may_lose_a_copy(&self) -> bool {
+        let spoilt = self.hosts.iter().any(|host| host.rotten && !host.healed || host.wiped > 0);
+        !spoilt && !self.board.has_few_replicas()
+    }
+
+    /// A disk is about to carry out an operation. If a [`Fault::BadRead`] waits for it, a bit flips first.
+    pub(super) fn maybe_read_badly(&mut self, place: u32, op: OpId) {
+        let host = &self.hosts[place as usize];
+        let in_time = self.phase == Phase::Chaos && self.now.saturating_add(SERVES_DAMAGED) < self.scenario.chaos;
+        if !host.reads_badly || !in_time {
+            return;
+        }
+        let Some(&DiskCommand::Read { file, at, len }) = host.disk.in_flight(op) else { return };
+        // What it reads right after its start is a scrub.
+        let serves = host.started_at.is_some_and(|started| self.now > started + SECOND);
+        if file.kind() != FileKind::Segment || !serves || !self.may_lose_a_copy() || !self.read_rng.per_mille(BAD_READS)
+        {
+            return;
+        }
+        let host = &mut self.hosts[place as usize];
+        let Some(at) = host.disk.rot_within(file, at..at.saturating_add(len), &mut self.read_rng) else { return };
+        (host.reads_badly, host.rotten, host.healed) = (false, true, false);
+        let life = host.life;
+        self.plan_trials(place, SERVES_DAMAGED + 2 * SECOND);
+        self.struck(&Fault::BadRead { target: Target::Node(place + 1) }, None);
+        self.tell(Some(place), format!("fault: on broker {}, a bit flips in byte {at} of {file}", place + 1));
+        self.story.that_lasts();
+        // It may have passed over that byte: at its next start it looks at all of them.
+        let after = self.read_rng.between(SERVES_DAMAGED / 2, SERVES_DAMAGED);
+        self.queue.push(self.now + after, SimEvent::Ambush { place, life });
     }
 
     /// A damage that found nothing to damage is tried again.

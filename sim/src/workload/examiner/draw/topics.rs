@@ -125,6 +125,10 @@ fn delete(draw: &mut Draw<'_>) -> RequestBody {
 fn metadata(draw: &mut Draw<'_>) -> RequestBody {
     let mut names = draw.some(known);
     names.push(name(draw));
+    // Of two that collide either may be made.
+    if draw.model.cluster().auto_create && names.iter().any(|name| name == "exam.a") {
+        names.retain(|name| name != "exam_a");
+    }
     let topics = names.into_iter().map(|name| {
         let by_id = draw.one_in(3);
         let (name, topic_id) =
