@@ -26,7 +26,7 @@ const ORACLES: &[(&str, &str)] = &[
         "housekeeping",
         "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept",
     ),
-    ("disks", "damage-made durable-early restart went-on full-start"),
+    ("disks", "damage-made damage-served durable-early restart went-on full-start"),
     (
         "history",
         "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \

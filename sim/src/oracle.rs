@@ -287,6 +287,15 @@ impl Oracle {
         }
     }
 
+    /// A broker gives out only whole batches with a good checksum, whatever its disk holds. Our own clients would just ask again.
+    pub(crate) fn served(&mut self, node: u32, fetch: &FetchResponse) {
+        let records = fetch.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| it.records.as_ref());
+        if let Some(damage) = records.flat_map(|it| views(it.to_bytes(), Check::Crc)).find_map(Result::err) {
+            let sentence = format!("broker {node} serves a damaged batch: {damage}");
+            self.findings.push((Verdict::Invariant, Finding::of_broker("damage-served", node, sentence)));
+        }
+    }
+
     /// Everything was read: what stands in partitions is judged, and what stands in topics that bound times.
     pub(crate) fn everything_read<'a>(
         &mut self,

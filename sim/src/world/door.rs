@@ -64,6 +64,7 @@ impl World {
     /// What an answer promises is held against what is known inside.
     pub(super) fn answered(&mut self, place: u32, conn: ConnId, id: RequestId, response: &Response) {
         if let ResponseBody::Fetch(fetch) = &response.body {
+            self.oracle.served(place + 1, fetch);
             self.oracle.shown(fetch);
         }
         if let ResponseBody::UpdateFeatures(told) = &response.body
