@@ -47,7 +47,7 @@ const MOVED_DOWN: u64 = SECOND / 2;
 const BORN_ELECTIONS: u64 = 8;
 /// How long a consumer listens before there is anything to hear.
 const LISTENS_BEFORE: u64 = SECOND / 2;
-/// A broker that is asked to stop may take so long to hand over (ARCHITECTURE: "or after a second").
+/// A broker that is asked to stop may take so long to hand over (`docs/contracts.md`: "or after a second").
 const STOP_WITHIN: u64 = SECOND;
 /// What is done by itself after the last client is gone, is done within so many microseconds of the silence.
 const HUSH: u64 = 4 * SECOND;
