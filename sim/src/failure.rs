@@ -98,17 +98,15 @@ fn fields_of(scenario: &Scenario) -> Map<String, Value> {
 
 /// The run in a text, or what is wrong with it and in which line.
 pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
-    let mut lines = text.lines().enumerate();
+    let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     match lines.next() {
-        Some((_, HEADER)) => {}
-        Some((_, other)) => return Err(format!("line 1: expected `{HEADER}`, found `{other}`")),
+        Some((HEADER, _)) => {}
+        Some((other, number)) => return Err(format!("line {number}: expected `{HEADER}`, found `{other}`")),
         None => return Err("the file is empty".to_owned()),
     }
     let mut reading = Reading::new();
-    for (at, line) in lines {
-        if !line.is_empty() && !line.starts_with('#') {
-            reading.line(at + 1, line).map_err(|what| format!("line {}{what}", at + 1))?;
-        }
+    for (line, number) in lines {
+        reading.line(number, line).map_err(|what| format!("line {number}{what}"))?;
     }
     reading.finish()
 }

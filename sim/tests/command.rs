@@ -32,6 +32,16 @@ fn file(name: &str) -> PathBuf {
 }
 
 #[test]
+fn a_device_that_never_ends_is_not_read_to_its_end() {
+    assert!(refused(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("No space left"));
+    for command in ["replay", "shrink"] {
+        assert!(refused(&[command, "/dev/zero"]).contains("64 MiB or more"), "{command}");
+    }
+    let output = file("merged.json");
+    assert!(refused(&["merge", "/dev/zero", "--output", output.to_str().expect("text")]).contains("64 MiB or more"));
+}
+
+#[test]
 fn what_can_not_be_kept_is_not_run() {
     let nowhere = file("no-such-directory").join("run");
     let nowhere = nowhere.to_str().expect("text");

@@ -3,7 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+/// Refuses a device: it may never end.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
+    if path.exists() && !path.is_file() {
+        return Err(format!("{} is no regular file: name one", path.display()));
+    }
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 

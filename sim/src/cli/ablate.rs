@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use tidelog_sim::{Verdict, Without};
 
 use super::pool::{self, Variant};
-use super::{args, report};
+use super::{args, out, report};
 
 /// A run that nobody stops takes no more steps: some bugs have brokers talk for ever.
 const STEPS_MAX: u64 = 600_000;
@@ -14,7 +14,7 @@ const STEPS_MAX: u64 = 600_000;
 /// Holds each line of a table (an oracle or a fault, a tab, a planted bug) to its word, in `budget` seeds from the one at which the bug is
 /// caught.
 pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<u64>) -> Result<u8, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let text = out::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let (mut claims, mut unclaimed) = (Vec::new(), Without::names().collect::<Vec<_>>());
     for (line, at) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
         let wrong = |what: String| format!("{}, line {at}: {what}", file.display());

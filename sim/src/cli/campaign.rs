@@ -101,8 +101,8 @@ impl Campaign {
     /// Reads one from a file.
     pub(crate) fn load(file: &Path) -> Result<Self, String> {
         let told = |what: String| format!("{}: {what}", file.display());
-        let text = std::fs::read(file).map_err(|error| told(error.to_string()))?;
-        let campaign: Self = serde_json::from_slice(&text)
+        let text = super::out::read(file).map_err(|error| told(error.to_string()))?;
+        let campaign: Self = serde_json::from_str(&text)
             .map_err(|error| told(format!("this is no whole report of a campaign ({error})")))?;
         if campaign.version != VERSION {
             return Err(told(format!("version {} of reports, this program reads {VERSION}", campaign.version)));

@@ -81,7 +81,7 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let mutants = args.plant.mutants()?;
     let expected = args.expect.as_deref().map(Campaign::load).transpose()?;
     let mut campaign = Campaign::new(simulator()?, args.plant.mutant.clone());
-    if args.report.exists() {
+    if args.report.is_file() {
         let before = Campaign::load(&args.report)?;
         campaign.join(&before).map_err(|why| format!("{}: {why}; write to another file", args.report.display()))?;
     }

@@ -85,7 +85,7 @@ impl Control {
 /// The seeds that are written down. The file that is to be written is written first: what takes minutes is not to be lost.
 fn table_of(args: &Scoreboard) -> Result<Table, String> {
     let Some(file) = &args.write else { return read(TABLE) };
-    let text = std::fs::read_to_string(file).unwrap_or_else(|_| TABLE.to_owned());
+    let text = out::read(file).unwrap_or_else(|_| TABLE.to_owned());
     let mut table = read(&text).map_err(|what| format!("{}: {what}", file.display()))?;
     table.retain(|name, _| REGISTRY.iter().any(|(_, known, _)| known == name));
     write(file, &table)?;

@@ -1,16 +1,19 @@
-//! Prints, and decides how the process ends when its output is not read, or finds no room.
+//! Reads and writes files, prints, and decides how the process ends when its output is not read, or finds no room.
 //!
 //! The standard library's `println!` panics where it cannot print. The macros of these names that this module gives to all of `cli`
 //! end the process instead, as SIGPIPE ends other programs: quietly, with 141, if the output is not read; with a sentence else.
 
 use std::fmt;
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::process;
 
 /// What a shell says of a program that was killed by SIGPIPE, as ours would have been.
 const UNREAD: i32 = 141;
+
+/// No run, report or table comes near that; a device may never end.
+const FILE_MIB_MAX: u64 = 64;
 
 /// Prints on stdout.
 pub(crate) fn print(words: fmt::Arguments<'_>) {
@@ -31,6 +34,16 @@ pub(crate) fn lost(error: &io::Error) -> ! {
     }
     complain(format_args!("tidelog-sim: could not write to stdout ({error}): repair that and run the command again\n"));
     process::exit(super::USAGE.into());
+}
+
+/// The text of a file or a pipe, up to [`FILE_MIB_MAX`].
+pub(crate) fn read(file: &Path) -> io::Result<String> {
+    let mut limited = fs::File::open(file)?.take(FILE_MIB_MAX << 20);
+    let text = io::read_to_string(&mut limited)?;
+    if limited.limit() == 0 {
+        return Err(io::Error::other(format!("it has {FILE_MIB_MAX} MiB or more, which no file of the simulator has")));
+    }
+    Ok(text)
 }
 
 /// Writes a file, which holds what it held before until all is written. A device, a pipe or a link is written to as it is.

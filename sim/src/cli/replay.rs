@@ -27,8 +27,7 @@ pub(super) fn load(what: &str) -> Result<(Scenario, Plan, Option<Saved>), String
             Ok((scenario, plan, None))
         }
         Err(not_a_seed) => {
-            let text = std::fs::read_to_string(Path::new(what))
-                .map_err(|error| format!("{not_a_seed}, nor a file: {error}"))?;
+            let text = out::read(Path::new(what)).map_err(|error| format!("{not_a_seed}, nor a file: {error}"))?;
             let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{what}: {error}"))?;
             Ok((scenario, plan, Some(Saved { name: what.to_owned(), proof: Proof::read(&text) })))
         }

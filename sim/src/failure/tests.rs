@@ -38,6 +38,13 @@ fn errors_name_the_line() {
     assert!(error.contains("expected microseconds") && error.contains("line"), "{error}");
 }
 
+#[test]
+fn a_comment_may_stand_first() {
+    let text = write(&Scenario::draw(1), &Plan::default());
+    assert_eq!(parse(&format!("# why it is kept\n\n{text}")), Ok((Scenario::draw(1), Plan::default())));
+    assert!(parse("# why it is kept\nscenario brokers 3\n").unwrap_err().starts_with("line 2: expected"));
+}
+
 /// A run with one of everything, three brokers and twenty seconds of faults.
 fn example() -> String {
     let mut scenario = Scenario::draw(1);
