@@ -1,10 +1,12 @@
 //! A run as text: versioned, one fact per line, so that two of them can be compared and edited by hand.
 //!
 //! ```text
-//! tidelog-sim 1
+//! tidelog-sim 2
 //! scenario brokers 3
 //! fault 12500000 {"kind":"kill","target":{"node":2},"down":400000}
+//! end
 //! ```
+//! Without `end` the file was cut; version 1, which had none, is still read.
 //! A line that begins with `#` is a comment. The core that ran it is not in it, but how it failed there may be, in lines that begin with
 //! `failed`: replayed by a build that does otherwise, it can be told from where on.
 //! What cannot be understood or simulated is an error that names its line: nothing is taken silently.
@@ -20,7 +22,9 @@ use crate::plan::{Fault, Plan, Timed};
 use crate::scenario::Scenario;
 use check::Place;
 
-const HEADER: &str = "tidelog-sim 1";
+const HEADER: &str = "tidelog-sim 2";
+const HEADER_WITHOUT_END: &str = "tidelog-sim 1";
+const END: &str = "end";
 
 /// The fields of a scenario that are lists: one line for each item.
 const LISTS: [&str; 7] = ["topics", "producers", "consumers", "groups", "ending", "raw", "turns"];
@@ -30,6 +34,11 @@ const COURSE_LINE: usize = 128;
 
 /// The text of a run.
 pub fn write(scenario: &Scenario, plan: &Plan) -> String {
+    write_with(scenario, plan, None)
+}
+
+/// The text of a run, and of how it failed.
+pub fn write_with(scenario: &Scenario, plan: &Plan, proof: Option<&Proof>) -> String {
     let mut text = format!("{HEADER}\n");
     for (name, value) in fields_of(scenario) {
         match value {
@@ -42,7 +51,7 @@ pub fn write(scenario: &Scenario, plan: &Plan) -> String {
         text += &format!("# {}.{:03} s: {}\n", timed.at / 1_000_000, timed.at / 1_000 % 1_000, timed.fault);
         text += &format!("fault {} {fault}\n", timed.at);
     }
-    text
+    text + &proof.map(Proof::write).unwrap_or_default() + END + "\n"
 }
 
 /// How a run failed when it was saved.
@@ -58,7 +67,7 @@ pub struct Proof {
 
 impl Proof {
     /// Its lines.
-    pub fn write(&self) -> String {
+    fn write(&self) -> String {
         let mutant = self.mutant.iter().map(|name| format!("failed mutant {name}\n"));
         let course = self
             .course
@@ -100,12 +109,15 @@ fn fields_of(scenario: &Scenario) -> Map<String, Value> {
 pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
     let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     match lines.next() {
-        Some((HEADER, _)) => {}
+        Some((HEADER, _)) if !text.lines().any(|line| line == END) => {
+            return Err(format!("no line says `{END}`: the file was cut; save the run again"));
+        }
+        Some((HEADER | HEADER_WITHOUT_END, _)) => {}
         Some((other, number)) => return Err(format!("line {number}: expected `{HEADER}`, found `{other}`")),
         None => return Err("the file is empty".to_owned()),
     }
     let mut reading = Reading::new();
-    for (line, number) in lines {
+    for (line, number) in lines.filter(|(line, _)| *line != END) {
         reading.line(number, line).map_err(|what| format!("line {number}{what}"))?;
     }
     reading.finish()

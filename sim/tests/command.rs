@@ -33,7 +33,7 @@ fn file(name: &str) -> PathBuf {
 
 #[test]
 fn a_device_that_never_ends_is_not_read_to_its_end() {
-    assert!(refused(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("No space left"));
+    assert!(refused(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("no regular file"));
     for command in ["replay", "shrink"] {
         assert!(refused(&[command, "/dev/zero"]).contains("64 MiB or more"), "{command}");
     }
@@ -250,4 +250,31 @@ fn a_campaign_goes_on_where_it_ended() {
     let nowhere = file("no-such-directory").join("campaign.json");
     assert!(refused(&["fuzz", "--seeds", "9", "--report", nowhere.to_str().expect("text")]).contains("No such file"));
     assert!(refused(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("is no shard"));
+}
+
+#[test]
+fn a_report_has_one_writer_and_a_seed_that_hangs_fails() {
+    let (report, lock) = (file("hung.json"), file("hung.json.lock"));
+    let _ = std::fs::remove_file(&report);
+    let fuzz = ["fuzz", "--report", report.to_str().expect("text"), "--seed", "3", "--seeds", "1", "--hang", "0"];
+    let lock = std::fs::File::create(lock).expect("there is room");
+    lock.lock().expect("nobody else has it");
+    assert!(refused(&fuzz).contains("another process is writing it"));
+    lock.unlock().expect("it was ours");
+    let (code, stdout, _) = said(&fuzz);
+    assert!(code == 4 && stdout.contains("0x3 does not come to its end"), "{stdout}");
+}
+
+#[test]
+fn a_run_is_saved_again_with_how_it_failed_and_in_one_piece_behind_a_link() {
+    let kept = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/ack-before-sync.txt");
+    let (link, real, before) = (file("link"), file("behind-link"), file("behind-link-before"));
+    [&link, &before].into_iter().for_each(|old| drop(std::fs::remove_file(old)));
+    std::fs::write(&real, "before").expect("there is room");
+    std::fs::hard_link(&real, &before).expect("there is room");
+    std::os::unix::fs::symlink(&real, &link).expect("there is room");
+    said(&["replay", kept, "--until", "10", "--save", link.to_str().expect("text")]);
+    let read = |path: &PathBuf| std::fs::read_to_string(path).expect("text");
+    assert!(link.is_symlink() && read(&real).contains("\nfailed mutant ack-before-sync\n"));
+    assert_eq!(read(&before), "before", "it was replaced, not written over");
 }

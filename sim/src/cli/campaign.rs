@@ -118,13 +118,19 @@ impl Campaign {
         Ok(campaign)
     }
 
-    /// Whether nothing was met in more seeds than there are, and no sum is near what it can hold.
+    /// Whether nothing was met in more seeds than there are, every failure is one, of a seed that ran, and no sum is near what it can hold.
     fn adds_up(&self) -> bool {
         let failed = self.failures.values().map(|failure| failure.seeds);
         let met = self.faults.values().chain(self.situations.values()).copied();
         let sums = [self.simulated_seconds, self.steps, self.acknowledged, self.read, self.timings.job_millis];
         let sound = self.simulated_micros < 1_000_000 && sums.iter().all(|sum| *sum < SUM_MAX);
-        sound && met.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
+        let real = |failure: &Failure| {
+            let ran = self.next_from(failure.seed) != Some(failure.seed);
+            ran && failure.seeds > 0 && !matches!(failure.verdict, Verdict::Pass | Verdict::Vacuous)
+        };
+        sound
+            && self.failures.values().all(real)
+            && met.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
     }
 
     /// Writes it to a file, which holds what it held before until all is written.
@@ -148,6 +154,11 @@ impl Campaign {
     /// The first seed of all.
     pub(crate) fn first(&self) -> Option<u64> {
         self.ran.first().map(|range| range.0)
+    }
+
+    /// The first and the last seed of the first range that was not run, between two that were.
+    pub(crate) fn first_gap(&self) -> Option<(u64, u64)> {
+        self.ran.get(1).map(|second| (self.ran[0].1 + 1, second.0 - 1))
     }
 
     /// Counts a range of seeds as run. None if one of them was already.
@@ -307,6 +318,7 @@ mod tests {
             if nth % 2 == 0 { &mut even } else { &mut odd }.add(outcome);
         }
         assert_eq!(odd.ran, [(2, 2), (4, 4), (6, 6)]);
+        assert_eq!((odd.first_gap(), whole.first_gap()), (Some((3, 3)), None));
         let before = odd.clone();
         odd.join(&even).expect("they share no seed");
         assert_eq!(odd.text(), whole.text());
@@ -339,7 +351,8 @@ mod tests {
         };
         let more = edited("\"seeds\": 1,\n  \"ran\"", "\"seeds\": 2,\n  \"ran\"");
         let endless = edited("\"steps\": 0", &format!("\"steps\": {}", u64::MAX));
-        for bad in [&text[..text.len() / 2], "", &more, &endless] {
+        let (passed, other) = (edited("\"liveness\"", "\"pass\""), edited("\"seed\": 7", "\"seed\": 8"));
+        for bad in [&text[..text.len() / 2], "", &more, &endless, &passed, &other] {
             std::fs::write(&file, bad).expect("it can be written");
             assert!(Campaign::load(&file).is_err());
         }

@@ -17,11 +17,14 @@ use tidelog_sim::{Outcome, Verdict};
 use super::args::{Fuzz, Merge};
 use super::campaign::Campaign;
 use super::pool::{self, Variant};
-use super::report;
 use super::seed::{self, SeedArg, Shard};
+use super::{out, report};
 
 /// How often the report is written: what was found since is run again after a crash.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// How long the thread that keeps the report waits for a word of the jobs.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Shards of a campaign without an end lie so far apart.
 const APART: u64 = 1 << 40;
@@ -81,7 +84,8 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let mutants = args.plant.mutants()?;
     let expected = args.expect.as_deref().map(Campaign::load).transpose()?;
     let mut campaign = Campaign::new(simulator()?, args.plant.mutant.clone());
-    if args.report.is_file() {
+    let _lock = out::lock(&args.report)?;
+    if args.report.exists() {
         let before = Campaign::load(&args.report)?;
         campaign.join(&before).map_err(|why| format!("{}: {why}; write to another file", args.report.display()))?;
     }
@@ -119,6 +123,11 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
         }
     }
     let all = all.expect("clap asks for one at least");
+    if let Some((first, last)) = all.first_gap() {
+        eprintln!(
+            "tidelog-sim: no report has the seeds from {first:#x} to {last:#x}: a shard may be missing, or not at its end"
+        );
+    }
     match &args.output {
         Some(file) => {
             all.save(file)?;
@@ -190,13 +199,17 @@ impl Jobs {
     /// Runs all seeds, or until time is up, and writes the report again and again.
     fn run(mut self, campaign: &mut Campaign, args: &Fuzz) -> Result<(), String> {
         let (started, mut saved) = (Instant::now(), Instant::now());
+        let mut looked = started;
         while !self.jobs.is_empty() {
-            match self.words.1.recv_timeout(Duration::from_secs(1)) {
+            let word = self.words.1.recv_timeout(LOOK_EVERY);
+            let now = Instant::now();
+            self.stood_still((now - std::mem::replace(&mut looked, now)).saturating_sub(2 * LOOK_EVERY));
+            match word {
                 Ok(word) => self.hear(word, campaign),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => unreachable!("one sender is kept here"),
             }
-            self.leave_behind(campaign, args.hang);
+            self.leave_behind(campaign, now, args.hang);
             if args.for_.is_some_and(|limit| started.elapsed() >= limit) {
                 self.stop.store(true, Ordering::Relaxed);
             }
@@ -228,9 +241,14 @@ impl Jobs {
         }
     }
 
+    /// The process was stopped or frozen for so long: no seed is to blame for that.
+    fn stood_still(&mut self, time: Duration) {
+        self.jobs.values_mut().filter_map(|job| job.seed.as_mut()).for_each(|(_, since)| *since += time);
+    }
+
     /// Seeds that take longer than they may hang: others take the places of their jobs.
-    fn leave_behind(&mut self, campaign: &mut Campaign, limit: Duration) {
-        let late = |job: &Job| job.seed.filter(|(_, since)| since.elapsed() >= limit).map(|(seed, _)| seed);
+    fn leave_behind(&mut self, campaign: &mut Campaign, now: Instant, limit: Duration) {
+        let late = |job: &Job| job.seed.filter(|(_, since)| now - *since >= limit).map(|(seed, _)| seed);
         let late: Vec<_> = self.jobs.iter().filter_map(|(nth, job)| Some((*nth, late(job)?))).collect();
         for (job, seed) in late {
             println!("{seed:#x} does not come to its end");

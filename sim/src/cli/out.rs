@@ -6,7 +6,7 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process;
 
 /// What a shell says of a program that was killed by SIGPIPE, as ours would have been.
@@ -46,10 +46,9 @@ pub(crate) fn read(file: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Writes a file, which holds what it held before until all is written. A device, a pipe or a link is written to as it is.
-pub(crate) fn write(file: &Path, text: &str) -> Result<(), String> {
-    let mut beside = file.as_os_str().to_owned();
-    beside.push(".new");
+/// Writes a file, which holds what it held before until all is written, also behind a link. A device or a pipe is written to as it is.
+pub(crate) fn write(named: &Path, text: &str) -> Result<(), String> {
+    let (file, beside) = (&resolved(named), with_suffix(named, ".new"));
     let replace = || {
         let mut new = fs::File::create(&beside)?;
         let written = new.write_all(text.as_bytes()).and_then(|()| new.sync_all());
@@ -57,7 +56,33 @@ pub(crate) fn write(file: &Path, text: &str) -> Result<(), String> {
         written.and_then(|()| fs::rename(&beside, file)).inspect_err(|_| drop(fs::remove_file(&beside)))
     };
     let special = fs::symlink_metadata(file).is_ok_and(|there| !there.is_file());
-    if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", file.display()))
+    if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", named.display()))
+}
+
+/// Keeps other processes that ask so from a file, as long as what it gives is kept. The lock is on a file beside it, for [`write()`]
+/// replaces the file itself.
+pub(crate) fn lock(file: &Path) -> Result<fs::File, String> {
+    let told = |what: &dyn fmt::Display| format!("{}: {what}", file.display());
+    if file.exists() && !file.is_file() {
+        return Err(told(&"this is no regular file, so it could not be read back: name one"));
+    }
+    let lock = fs::File::create(with_suffix(file, ".lock")).map_err(|error| told(&error))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(fs::TryLockError::WouldBlock) => Err(told(&"another process is writing it: name another file")),
+        Err(fs::TryLockError::Error(error)) => Err(told(&error)),
+    }
+}
+
+/// Where a link leads; what is not there yet stays as it is named.
+fn resolved(file: &Path) -> PathBuf {
+    fs::canonicalize(file).unwrap_or_else(|_| file.to_owned())
+}
+
+fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = resolved(file).into_os_string();
+    name.push(suffix);
+    name.into()
 }
 
 macro_rules! print {

@@ -41,24 +41,20 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     }
     let proof = file.as_ref().and_then(|file| file.proof.as_ref());
     let plant = args.plant.clone().or_of(proof);
+    let mutants = plant.mutants()?;
     let again = match &file {
         Some(file) => report::replay_of_file(&file.name, &plant),
         None => report::replay_command(scenario.seed, &plant),
     };
     if let Some(file) = &args.save {
-        out::write(file, &failure::write(&scenario, &plan))?;
+        out::write(file, &failure::write_with(&scenario, &plan, proof))?;
     }
     if let Some(file) = &args.history {
         // A file that cannot be written is known before anything is run for it.
         std::fs::write(file, "").map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let options = Options {
-        mutants: plant.mutants()?,
-        trace: trace(args),
-        until: args.until,
-        course: proof.is_some(),
-        ..Options::default()
-    };
+    let options =
+        Options { mutants, trace: trace(args), until: args.until, course: proof.is_some(), ..Options::default() };
     let mut world = World::new(scenario, plan, options);
     let outcome = pool::finish(&mut world);
     if args.story {
@@ -78,6 +74,9 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     let code = print_verdict(&outcome, cut_short, &again);
     if let Some(otherwise) = otherwise {
         println!("{otherwise}");
+    }
+    if let Some(name) = proof.and_then(|proof| proof.mutant.as_ref()).filter(|_| plant.mutant.is_none()) {
+        println!("it was saved with the planted bug {name}, which only a build with `--features mutants` has");
     }
     if let Some((file, history)) = history
         && let Err(error) = std::fs::write(file, history)

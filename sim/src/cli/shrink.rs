@@ -129,5 +129,5 @@ impl Small {
 
 /// What stands in a file.
 pub(super) fn text(run: &Case, proof: Option<&Proof>) -> String {
-    failure::write(&run.scenario, &run.plan) + &proof.map(Proof::write).unwrap_or_default()
+    failure::write_with(&run.scenario, &run.plan, proof)
 }

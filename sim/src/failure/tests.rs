@@ -17,7 +17,7 @@ fn how_it_failed_comes_back_too() {
     let course: String = "0123456789abcdef".repeat(20);
     for mutant in [None, Some("ack-before-sync".to_owned())] {
         let proof = Proof { what: "lost-write of partition".to_owned(), mutant, course: course.clone() };
-        let text = run.clone() + &proof.write();
+        let text = write_with(&scenario, &Plan::default(), Some(&proof));
         assert_eq!(parse(&text), Ok((scenario.clone(), Plan::default())));
         assert_eq!(Proof::read(&text), Some(proof.clone()));
         assert_eq!((proof.deviation(&course), proof.deviation(&course[..7])), (None, Some(8)));
@@ -31,11 +31,21 @@ fn how_it_failed_comes_back_too() {
 fn errors_name_the_line() {
     assert_eq!(parse(""), Err("the file is empty".to_owned()));
     let text = write(&Scenario::draw(1), &Plan::default());
-    assert!(parse(&text.replace("tidelog-sim 1", "tidelog-sim 9")).unwrap_err().contains("line 1"));
+    assert!(parse(&text.replace(HEADER, "tidelog-sim 9")).unwrap_err().contains("line 1"));
     let many = parse(&text.replace("scenario brokers ", "scenario brokers 1")).unwrap_err();
     assert!(many.contains("brokers is 1"), "{many}");
     let error = parse(&(text.clone() + "fault soon {}\n")).unwrap_err();
     assert!(error.contains("expected microseconds") && error.contains("line"), "{error}");
+}
+
+#[test]
+fn a_file_that_was_cut_at_the_end_of_a_line_is_refused() {
+    let scenario = Scenario::draw(1);
+    let proof = Proof { what: "stuck".to_owned(), mutant: None, course: "0123".to_owned() };
+    let text = write_with(&scenario, &Plan::draw(&scenario), Some(&proof));
+    for (at, _) in text.trim_end().match_indices('\n') {
+        assert!(parse(&text[..=at]).unwrap_err().contains("was cut"), "after {at} bytes");
+    }
 }
 
 #[test]
