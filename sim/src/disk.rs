@@ -361,6 +361,11 @@ impl Disk {
         }
     }
 
+    fn is_blank(&self, Extent { file, from, to }: Extent) -> bool {
+        let bytes = self.files.get(&file).and_then(|file| file.cache.get(from as usize..to as usize));
+        bytes.is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
+    }
+
     /// Ends an allocation in flight because no space is left. `None` if it needs none, or is no allocation: it goes on.
     pub fn refuse(&mut self, op: OpId) -> Option<DiskResult> {
         let Some(DiskCommand::Allocate { file, len }) = self.in_flight(op) else {
@@ -377,8 +382,10 @@ impl Disk {
     pub fn rot(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
         let (file, at) = match kind {
             FileKind::Journal => {
-                let newest = self.journal.back()?.file;
-                let sealed: Vec<Extent> = self.journal.iter().rev().skip(1).copied().collect();
+                // A header that is wiped is no block, and proves none.
+                let mut written = self.journal.iter().rev().skip_while(|extent| self.is_blank(**extent));
+                let newest = written.next()?.file;
+                let sealed: Vec<Extent> = written.copied().collect();
                 // What the next recovery reads from end to end is the file that was written last.
                 let head: Vec<Extent> = sealed.iter().filter(|block| block.file == newest).copied().collect();
                 let any = head.is_empty() || rng.per_mille(250);

@@ -155,6 +155,8 @@ pub struct World {
     next_fault: u64,
     /// Until then links between brokers suffer from faults.
     rough_until: u64,
+    /// Until then a broker may miss a leader that is there.
+    misled_until: u64,
     nemesis: Rng,
     crash_rng: Rng,
     word_rng: Rng,
@@ -225,6 +227,7 @@ impl World {
             next_wire: 1,
             next_fault: 1,
             rough_until: 0,
+            misled_until: 0,
             nemesis: Rng::stream(seed, &[streams::NEMESIS]),
             crash_rng: Rng::stream(seed, &[streams::TARGETED_CRASH]),
             word_rng: Rng::stream(seed, &[streams::WORD]),

@@ -258,6 +258,10 @@ fn rot_hits_journal_blocks_that_a_later_one_follows() {
             let bytes = vec![Bytes::from(vec![9; 512])];
             rig.now(DiskCommand::Write { file: journal, at, bytes, durable: true, cold: false }).expect("written");
         }
+        // The header of another file is wiped: no block follows the last one for that (seed 0x8968d6).
+        let (next, bytes) = (FileId::new(FileKind::Journal, 1, 8), vec![Bytes::from(vec![0; 512])]);
+        rig.now(DiskCommand::Allocate { file: next, len: 4096 }).expect("made");
+        rig.now(DiskCommand::Write { file: next, at: 0, bytes, durable: true, cold: false }).expect("written");
         let (file, at) = rig.disk.rot(FileKind::Journal, &mut rig.rng).expect("there are two");
         assert!(file == journal && at < 1024, "{at}");
         rig.disk.power_loss(&mut rig.rng);

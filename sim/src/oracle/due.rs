@@ -94,6 +94,12 @@ pub(crate) fn allowed(request: &Request, promise: u64) -> u64 {
     }
 }
 
+/// Whether it waits while a change of its group is being written, which on a full disk waits for room (seed 0x8970f3).
+pub(crate) fn waits_for_room(request: &Request) -> bool {
+    use RequestBody::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
+    matches!(&request.body, JoinGroup(_) | SyncGroup(_) | Heartbeat(_) | LeaveGroup(_))
+}
+
 /// Whether it is answered at all.
 pub(crate) fn is_answered(request: &Request) -> bool {
     !matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0)

@@ -180,6 +180,7 @@ impl World {
 
     /// Shows an input to the checkers before the broker takes it. False for a request on a connection that the broker has closed.
     fn check_input(&mut self, place: u32, wall: Timestamp, input: &Input) -> bool {
+        let full_for = self.hosts[place as usize].full_until.saturating_sub(self.now);
         let Some(process) = &mut self.hosts[place as usize].process else {
             return false;
         };
@@ -189,7 +190,7 @@ impl World {
                 if process.closing.contains(conn) {
                     return false;
                 }
-                let asked = Asked { now: self.now, wall, place, line: (node, *conn), id: *id, request };
+                let asked = Asked { now: self.now, wall, place, line: (node, *conn), id: *id, request, full_for };
                 asked.shown(&process.broker, &self.scenario, &mut self.oracle, &mut self.record);
             }
             Input::Closed { conn } => {

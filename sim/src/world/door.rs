@@ -32,15 +32,17 @@ pub(super) struct Asked<'a> {
     pub(super) line: (NodeId, ConnId),
     pub(super) id: RequestId,
     pub(super) request: &'a Request,
+    /// For so many microseconds more the broker's disk is full.
+    pub(super) full_for: u64,
 }
 
 impl Asked<'_> {
     /// Shows it to the checkers of requests and responses.
     pub(super) fn shown(&self, broker: &Broker, scenario: &Scenario, oracle: &mut Oracle, record: &mut Recorder) {
-        let Self { now, wall, place, line, id, request } = *self;
+        let Self { now, wall, place, line, id, request, full_for } = *self;
         let (node, conn) = line;
         oracle.asked(node, conn, id, acks(request));
-        oracle.due(now, line, id, request, scenario.settings().request_timeout.0);
+        oracle.due(now, line, id, request, scenario.settings().request_timeout.0, full_for);
         oracle.questioned(self.now, line, id, request, &partitions(broker, &scenario.topics));
         if acks(request).is_some_and(|acks| acks != 0) {
             oracle.sent(node, conn, id, offered(broker, request));
@@ -75,7 +77,7 @@ impl World {
         if let Some(process) = &self.hosts[place as usize].process {
             let groups = partitions(&process.broker, &self.scenario.topics);
             let calm = matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. });
-            let known = if calm { self.now.saturating_sub(HEARD) } else { 0 };
+            let known = if calm && self.now >= self.misled_until { self.now.saturating_sub(HEARD) } else { 0 };
             self.oracle.told((NodeId(place + 1), conn), id, response, known, &groups);
             if let ResponseBody::Metadata(told) = &response.body
                 && let Some(what) = misplaced(&process.broker, told)

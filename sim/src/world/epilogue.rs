@@ -123,7 +123,7 @@ impl World {
         settings.tick.0 * u64::from(settings.election_ticks_min)
     }
 
-    fn elections(&self, count: u64) -> u64 {
+    pub(super) fn elections(&self, count: u64) -> u64 {
         count * self.longest_election() + SLACK
     }
 

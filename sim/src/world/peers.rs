@@ -67,6 +67,10 @@ impl World {
         if sent < process.born {
             self.oracle.misled(NodeId(to + 1));
         }
+        // More such lists are waited for in vain; then the followers campaign, and again, before their leader wakes (seed 0x89746e).
+        if how != How::Plain && envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty()) {
+            self.misled_until = self.now + self.elections(3);
+        }
         if how != How::Plain {
             self.tally.stray_messages += 1;
             self.tally.fault(if how == How::Late { "late_message" } else { "duplicate_message" });
