@@ -283,10 +283,11 @@ impl ConsumerGroups {
         }
         let members: BTreeSet<String> = told.members.iter().map(|member| member.member_id.clone()).collect();
         let new = (told.protocol_name.clone().unwrap_or_default(), members);
-        let before = group.generations.get(&1).and_then(|first| first.told.as_ref());
-        if self.expire && number == 1 && before != Some(&new) && !group.lived(self.now, self.now) {
-            // The one that was forgotten had no other generation.
-            (group.generations, group.heard) = (BTreeMap::new(), BTreeMap::from([(1, now)]));
+        let before = group.generations.get(&number).and_then(|same| same.told.as_ref());
+        let anew = before.map_or(number == 1, |before| *before != new);
+        if self.expire && anew && !group.lived(self.now, self.now) {
+            // The one that was forgotten had no later generation, and of the next nobody heard an earlier one.
+            (group.generations, group.heard) = (BTreeMap::new(), BTreeMap::from([(number, now)]));
         }
         let generation = group.generations.entry(number).or_default();
         if new.0 == Assignor::CooperativeSticky.name() {
