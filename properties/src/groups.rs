@@ -675,6 +675,22 @@ mod tests {
     }
 
     #[test]
+    fn only_a_group_that_may_have_expired_repeats_a_generation() {
+        use tidelog_core::kafka::messages::{HeartbeatRequest, HeartbeatResponse};
+        for (has_members, kinds) in [(false, &[][..]), (true, &["generation-repeated"])] {
+            let mut story = Story { checker: ConsumerGroups::default().expiring(), last: 0 };
+            story.joined("a", 2, &["a"]);
+            if has_members {
+                let beat = HeartbeatRequest { group_id: "g".into(), generation_id: 2, ..Default::default() };
+                let id = story.ask(beat);
+                story.answer(id, HeartbeatResponse::default());
+            }
+            story.joined("b", 2, &["b"]);
+            assert_eq!(story.kinds(), kinds);
+        }
+    }
+
+    #[test]
     fn a_static_member_whose_place_was_taken_is_not_heard() {
         let mut story = Story::default();
         let joins = |story: &mut Story, member_id: &str| {
