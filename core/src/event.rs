@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use crate::controller::command::Origin;
+use crate::controller::image::{Applied, Rejection};
 use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, Offset, ProducerId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
@@ -33,6 +35,37 @@ pub enum Fate {
     Refused(ErrorCode),
     /// There is none: the entry says where the log starts or what is compacted, and its time counts.
     NoBatch,
+}
+
+/// What the controller makes of a command that a broker has numbered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ruling {
+    /// It is carried out, or refused for what it asks.
+    Decided,
+    /// What it asks for stands already, and nothing is done.
+    Stands,
+    /// It is refused, since it was decided before or may have been.
+    Repeated,
+    /// It is refused, since it is not of the boot that is registered.
+    OtherBoot,
+    /// It is refused, since it was made on a disk that has been replaced.
+    OtherDisk,
+}
+
+impl Ruling {
+    pub(crate) fn of(result: &Result<Applied, Rejection>) -> Self {
+        match result {
+            Ok(
+                Applied::TopicCreated { repeated: true, .. }
+                | Applied::TopicDeleted { repeated: true, .. }
+                | Applied::BrokerAdmitted { repeated: true, .. },
+            ) => Self::Stands,
+            Err(Rejection { error: ErrorCode::RequestTimedOut, .. }) => Self::Repeated,
+            Err(Rejection { error: ErrorCode::BrokerIdNotRegistered, .. }) => Self::OtherBoot,
+            Err(Rejection { error: ErrorCode::StaleBrokerEpoch, .. }) => Self::OtherDisk,
+            Ok(_) | Err(_) => Self::Decided,
+        }
+    }
 }
 
 /// What a member of a consumer group did not do in time.
@@ -128,6 +161,15 @@ pub enum Event {
         index: Index,
         /// What was decided.
         judged: Judged,
+    },
+    /// What came of a numbered command in the log of the controller.
+    Commanded {
+        /// The entry's index.
+        index: Index,
+        /// Who made the command, and its number.
+        origin: Origin,
+        /// What was decided.
+        ruling: Ruling,
     },
     /// A replica won an election.
     Elected {

@@ -380,6 +380,8 @@ pub enum Mutant {
     StaleOwner,
     /// Who asks where a group stands is not told what it committed just before.
     FetchOvertakesCommit,
+    /// A command for the controller that was sent again is carried out again.
+    CommandTwice,
     /// No bug: new groups wait twice as long for more members.
     WaitsTwice,
 }

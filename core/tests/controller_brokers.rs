@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use tidelog_core::controller::BROKERS_MAX;
 use tidelog_core::controller::command::{
-    AdmitBroker, Command, CreatePartitions, Lost, Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas,
+    AdmitBroker, Command, CreatePartitions, CreateTopic, Lost, Origin, RaiseLevel, RegisterBroker, RenewController,
+    RenewReplicas,
 };
 use tidelog_core::controller::image::{Applied, Controller, Image, Rejection};
 use tidelog_core::id::{DirectoryId, GroupId, Index, NodeId, ReplicaId};
@@ -102,6 +103,36 @@ fn admit(cluster: &mut Cluster, node: u32, directory: DirectoryId) -> Result<boo
         Applied::BrokerAdmitted { repeated, .. } => Ok(repeated),
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn a_command_of_a_replaced_disk_is_not_carried_out_again_and_does_not_silence_the_next_disk() {
+    let (old, fresh) = (register(2).directory, (100..110).map(|byte| DirectoryId([byte; 16])));
+    let (lower, higher): (Vec<_>, _) = fresh.partition(|it| Origin::beginning(*it) < Origin::beginning(old));
+    for new in [lower[0], higher[0]] {
+        let first = |directory| Origin { node: NodeId(2), boot: 1, sequence: Origin::beginning(directory) + 1 };
+        let mut cluster = Cluster::new(3);
+        let late = CreateTopic { origin: first(old), ..cluster.topic("a", 1, 1) };
+        cluster.apply_create(late.clone()).unwrap();
+        cluster.delete(name("a")).unwrap();
+        assert_eq!(admit(&mut cluster, 2, new), Ok(false));
+        assert_eq!(apply(&mut cluster, RegisterBroker { directory: new, ..register(2) }), Ok(true));
+        assert_rejected(cluster.apply(Command::CreateTopic(late)), ErrorCode::StaleBrokerEpoch, "any more");
+        let next = CreateTopic { origin: first(new), ..cluster.topic("a", 1, 1) };
+        cluster.apply_create(next).unwrap();
+    }
+}
+
+#[test]
+fn an_admission_that_had_nothing_to_do_does_not_come_back_for_a_disk_that_is_gone() {
+    let mut cluster = founded();
+    let (node, gone, next) = (NodeId(9), DirectoryId([90; 16]), DirectoryId([91; 16]));
+    assert_eq!(admit(&mut cluster, 9, gone), Ok(false));
+    let again = Command::AdmitBroker(AdmitBroker { origin: cluster.origin(), node, directory: gone });
+    assert_eq!(cluster.apply(again.clone()), Ok(Applied::BrokerAdmitted { node, directory: gone, repeated: true }));
+    assert_eq!(admit(&mut cluster, 9, next), Ok(false));
+    assert_rejected(cluster.apply(again), ErrorCode::RequestTimedOut, "received before");
+    assert_eq!(cluster.image.controllers()[&node].directory, next);
 }
 
 /// The replica ids of a broker: of the controller, and of the partitions.

@@ -39,10 +39,13 @@
 //! | `journal-unsealed` | a journal that is idle can tell damage from a torn write |
 //! | `identity-reused` | a replica id of a group is only ever used by one disk |
 //! | `charters-overlap` | no two brokers are members of different clusters that count on the same disk |
+//! | `command-twice` | the controller decides a command once, however often it stands in its log |
+//! | `command-ignored` | it takes none for a repetition that it has not decided, unless many later ones came first |
 //! | `unexplained` | every event fits into a life |
 //!
 //! Does not know clients, records, or what entries mean.
 
+mod commands;
 mod config;
 mod group;
 mod identity;
@@ -55,6 +58,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ClusterId, FileId, GroupId, NodeId, Offset, Term};
 
 use crate::violation::{Verdict, Violation};
+use commands::Commands;
 use group::{At, Group};
 use identity::Identities;
 
@@ -64,6 +68,7 @@ pub struct Whitebox {
     /// Groups of different clusters have nothing to do with each other. The cluster is zero where no broker named it.
     groups: BTreeMap<(ClusterId, GroupId), Group>,
     identities: Identities,
+    commands: Commands,
     /// The groups a broker has told of in this life.
     living: BTreeMap<NodeId, BTreeSet<GroupId>>,
     started: BTreeSet<NodeId>,
@@ -98,6 +103,9 @@ impl Whitebox {
             Event::Chartered { cluster, directory, replica, members, .. } => {
                 let disk = (*cluster, *directory);
                 return self.identities.chartered(At { now, node }, disk, *replica, members, &mut self.verdict);
+            }
+            Event::Commanded { index, origin, ruling } => {
+                return self.commands.ruled(At { now, node }, *index, *origin, *ruling, &mut self.verdict);
             }
             Event::Judged { .. }
             | Event::Sometimes(_)

@@ -10,5 +10,6 @@ mod responses_in_line;
 mod sequences_in_flight;
 mod whitebox_accepts_raft;
 mod whitebox_audits;
+mod whitebox_commands;
 mod whitebox_identities;
 mod whitebox_violations;

@@ -18,7 +18,7 @@ const ORACLES: &[(&str, &str)] = &[
          configuration-forgotten configuration-jump configuration-split elected-without-votes leader-incomplete \
          term-went-back two-leaders vote-twice checkpoint-ahead checkpoint-lost committed-dropped durable-lost \
          log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
-         unexplained",
+         unexplained command-ignored command-twice",
     ),
     ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored"),
     ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small segments-large offsets-thin"),

@@ -460,19 +460,16 @@ impl Oracle {
         self.findings.push((Verdict::Invariant, Finding::of_broker("went-on", node, sentence)));
     }
 
-    /// A broker is asked; it promises to have asked others within `promise` microseconds, and its disk is full for `full_for` more.
-    pub(crate) fn due(
-        &mut self,
-        now: u64,
-        line: (NodeId, ConnId),
-        id: RequestId,
-        request: &Request,
-        promise: u64,
-        full_for: u64,
-    ) {
-        let allowed = due::allowed(request, promise) + if due::waits_for_room(request) { full_for } else { 0 };
+    /// The disk of a broker is full until then.
+    pub(crate) fn filled(&mut self, now: u64, node: NodeId, until: u64) {
+        self.due.filled(now, node, until);
+    }
+
+    /// A broker is asked; it promises to have asked others within `promise` microseconds.
+    pub(crate) fn due(&mut self, now: u64, line: (NodeId, ConnId), id: RequestId, request: &Request, promise: u64) {
+        let allowed = due::allowed(request, promise);
         if due::is_answered(request) {
-            self.due.asked(now, line, id, allowed);
+            self.due.asked(now, line, id, allowed, due::waits_for_room(request));
         } else {
             self.due.told(now, line, allowed);
         }

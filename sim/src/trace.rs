@@ -193,6 +193,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
             };
             words(&[18, group.0, index.0, judged.stamp.0 as u64, kind, what]);
         }
+        Event::Commanded { index, ruling, .. } => words(&[21, index.0, *ruling as u64]),
         Event::Elected { group, term } => words(&[6, group.0, term.0]),
         Event::Serving { group, term } => words(&[7, group.0, term.0]),
         Event::Deposed { group, term } => words(&[8, group.0, term.0]),

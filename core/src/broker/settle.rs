@@ -7,7 +7,7 @@ use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::effect::{Effect, Effects};
-use crate::event::Event;
+use crate::event::{Event, Ruling};
 use crate::halt::Halt;
 use crate::id::{GroupId, Index, NodeId};
 use crate::journal::Ticket;
@@ -150,6 +150,9 @@ impl Broker {
                     let concerned = matches!(&*result, Ok(applied) if applied.concerns_replicas());
                     if concerned && !std::mem::replace(&mut reconciled, true) {
                         self.reconcile(out);
+                    }
+                    if let Some(origin) = origin {
+                        out.event(Event::Commanded { index, origin, ruling: Ruling::of(&result) });
                     }
                     self.commanded(origin, *result, out);
                 }

@@ -186,10 +186,12 @@ impl Image {
         let admitted = |repeated| Ok(Applied::BrokerAdmitted { node, directory, repeated });
         let bound = self.controllers.get(&node).map(|member| member.directory);
         let registered = self.brokers.get(&node).map(|broker| broker.directory);
+        // Its number is spent even if there is nothing to do: a late copy might find something.
+        let new = self.admit(origin);
         if bound == Some(directory) && registered.is_none_or(|registered| registered == directory) {
             return admitted(true);
         }
-        self.admit(origin)?;
+        new?;
         let refuse = |message: String| Err(Rejection::new(ErrorCode::DuplicateVoter, message));
         if directory == DirectoryId::ZERO {
             return Err(Rejection::new(ErrorCode::InvalidRequest, "A broker runs on a formatted directory."));
@@ -399,12 +401,21 @@ impl Image {
         }
     }
 
+    /// The planted bug: which commands were applied is not remembered.
+    pub(crate) fn forget_commands(&mut self) {
+        self.brokers.values_mut().for_each(|broker| broker.window = OriginWindow::default());
+    }
+
     /// Whether a command is new. It counts as applied from here on.
     fn admit(&mut self, origin: Origin) -> Result<(), Rejection> {
         let Some(broker) = self.brokers.get_mut(&origin.node).filter(|broker| broker.boot == origin.boot) else {
             let message = format!("Boot {} of broker {} is not registered.", origin.boot, origin.node);
             return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, message));
         };
+        if broker.numbered_before(origin.sequence) {
+            let message = format!("Broker {} does not run on the directory of this command any more.", origin.node);
+            return Err(Rejection::new(ErrorCode::StaleBrokerEpoch, message));
+        }
         if broker.window.admit(origin.sequence) {
             return Ok(());
         }

@@ -14,6 +14,7 @@ use prost::Message;
 
 use crate::id::{DirectoryId, GroupId, Index, NodeId, TopicId};
 use crate::level::FeatureLevel;
+use crate::rng::mix;
 
 /// Where a command comes from, so that one that was sent twice is applied once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -24,6 +25,15 @@ pub struct Origin {
     pub boot: u64,
     /// Ascending within that life, never given twice, and on another disk of the broker from another beginning.
     pub sequence: u64,
+}
+
+impl Origin {
+    /// The number behind which the commands of each life on a disk begin. A broker on an empty disk counts its boots from one again and sees the whole
+    /// history: by their numbers its commands are told from those of its predecessor.
+    pub fn beginning(directory: DirectoryId) -> u64 {
+        let half = |from: usize| u64::from_le_bytes(std::array::from_fn(|at| directory.0[from + at]));
+        mix(half(0) ^ mix(half(8))) >> 16
+    }
 }
 
 /// One entry of the controller's log.

@@ -44,6 +44,12 @@ impl BrokerInfo {
         self.retired.contains(&directory)
     }
 
+    /// Whether a command of this number was made on a directory that it ran on before: the beginning of that one is the nearest below.
+    pub(super) fn numbered_before(&self, sequence: u64) -> bool {
+        let begun = |directory: &DirectoryId| Some(Origin::beginning(*directory)).filter(|first| *first < sequence);
+        self.retired.iter().any(|retired| begun(retired) > begun(&self.directory))
+    }
+
     /// Goes over to another directory, whose first life is still to come.
     pub(super) fn retire(&mut self, directory: DirectoryId, retired_max: usize) {
         self.retired.push(std::mem::replace(&mut self.directory, directory));

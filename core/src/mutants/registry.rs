@@ -237,6 +237,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::NoBackoff, "no-backoff", "a connector that fails is started again and again without a pause"),
     (Mutant::SinkOffsetAhead, "sink-offset-ahead", "a sink is remembered where it has only taken records over"),
     (Mutant::StaleOwner, "stale-owner", "a partition is given away that its owner still reads"),
+    (Mutant::CommandTwice, "command-twice", "a command that was sent again is carried out again"),
 ];
 
 /// A change that is no bug: a test that catches it raises a false alarm.

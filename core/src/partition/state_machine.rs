@@ -532,6 +532,9 @@ impl Machine {
         {
             create.replication_factor = create.defaults.replication_factor;
         }
+        if self.mutants.planted(Mutant::CommandTwice) {
+            image.forget_commands();
+        }
         let origin = command.origin();
         Outcome::Commanded(origin, Box::new(image.apply(index, command)))
     }

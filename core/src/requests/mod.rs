@@ -41,7 +41,6 @@ use crate::log::{Candidate, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Placed;
 use crate::raft::Token;
-use crate::rng::mix;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use connections::{Connections, Reply};
 pub(crate) use pending::{Key, Wait};
@@ -194,12 +193,9 @@ pub(crate) struct Numbers {
 }
 
 impl Numbers {
-    /// Of one life of a broker. Commands are numbered from another beginning on each disk: a broker that replaces another on an empty one
-    /// counts its boots from one again, sees the whole history, and shall not take an outcome of its predecessor's for its own.
+    /// Of one life of a broker.
     pub(crate) fn new(node: NodeId, directory: DirectoryId, boot: u64) -> Self {
-        let half = |from: usize| u64::from_le_bytes(std::array::from_fn(|at| directory.0[from + at]));
-        let sequence = mix(half(0) ^ mix(half(8))) >> 16;
-        Self { origin: Origin { node, boot, sequence }, next_job: 1 }
+        Self { origin: Origin { node, boot, sequence: Origin::beginning(directory) }, next_job: 1 }
     }
 
     /// Of another command.

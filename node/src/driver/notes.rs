@@ -81,6 +81,7 @@ pub(super) fn log(event: Event, now: Instant, notes: &mut Notes) {
         | Event::HardStatePersisted { .. }
         | Event::Applied { .. }
         | Event::Judged { .. }
+        | Event::Commanded { .. }
         | Event::Sometimes(_) => trace!(?event),
     }
 }

@@ -177,6 +177,7 @@ impl Group {
             | Event::Chartered { .. }
             | Event::Started
             | Event::Judged { .. }
+            | Event::Commanded { .. }
             | Event::Sometimes(_)
             | Event::Note(_)
             | Event::MemberRemoved { .. }

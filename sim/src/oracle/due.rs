@@ -25,6 +25,7 @@ struct Owed {
     id: RequestId,
     asked: u64,
     due: u64,
+    waits_for_room: bool,
 }
 
 /// What is owed on a connection.
@@ -39,6 +40,7 @@ struct Line {
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     lines: BTreeMap<(NodeId, ConnId), Line>,
+    full_until: BTreeMap<NodeId, u64>,
 }
 
 /// An answer that came too late, or has not come: which broker owes it, and how long it took so far.
@@ -108,9 +110,22 @@ pub(crate) fn is_answered(request: &Request) -> bool {
 impl Due {
     /// A broker is asked for an answer that may take `allowed` microseconds by itself. Answers stand in line: what is asked after it on
     /// the connection may have to wait for it.
-    pub(crate) fn asked(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, allowed: u64) {
-        let due = self.told(now, key, allowed);
-        self.lines.entry(key).or_default().owed.push_back(Owed { id, asked: now, due });
+    pub(crate) fn asked(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, allowed: u64, waits_for_room: bool) {
+        let full_until = self.full_until.get(&key.0).filter(|_| waits_for_room);
+        let due = self.told(now, key, allowed + full_until.map_or(0, |until| until.saturating_sub(now)));
+        self.lines.entry(key).or_default().owed.push_back(Owed { id, asked: now, due, waits_for_room });
+    }
+
+    /// The disk of a broker is full until then: what [waits for room](waits_for_room) there has so much longer, and what stands behind it.
+    pub(crate) fn filled(&mut self, now: u64, node: NodeId, until: u64) {
+        let before = self.full_until.insert(node, until).unwrap_or(0);
+        let more = until.saturating_sub(before.max(now));
+        for (_, line) in self.lines.iter_mut().filter(|((of, _), _)| *of == node) {
+            for owed in line.owed.iter_mut().skip_while(|owed| !owed.waits_for_room) {
+                owed.due = owed.due.saturating_add(more);
+                line.done = line.done.max(owed.due);
+            }
+        }
     }
 
     /// A broker is asked for something that it does not answer, but does before what is asked after it; gives by when.
@@ -152,7 +167,7 @@ impl Due {
 }
 
 fn late(now: u64, (node, conn): (NodeId, ConnId), owed: Owed, excused: u64) -> Option<Late> {
-    let Owed { id, asked, due } = owed;
+    let Owed { id, asked, due, .. } = owed;
     let late = Late { node, conn, id, allowed: due - asked, took: now - asked };
     (now > due && excused < asked).then_some(late)
 }
@@ -166,8 +181,8 @@ mod tests {
     #[test]
     fn what_is_late_is_told_unless_it_is_excused() {
         let mut due = Due::default();
-        due.asked(1_000, LINE, RequestId(1), 0);
-        due.asked(1_000, LINE, RequestId(2), 2_000_000);
+        due.asked(1_000, LINE, RequestId(1), 0, false);
+        due.asked(1_000, LINE, RequestId(2), 2_000_000, false);
         assert!(due.overdue(GRACE, |_| 0).is_none());
         let late = due.overdue(GRACE + 2_000, |_| 0).expect("the first is late");
         assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
@@ -178,14 +193,31 @@ mod tests {
     }
 
     #[test]
+    fn a_full_disk_excuses_only_what_waits_for_room_there_and_only_for_as_long_as_it_is_full() {
+        const FULL: u64 = 9_000_000;
+        for (node, waits, filled_first) in
+            [(1, true, true), (1, true, false), (1, false, true), (1, false, false), (2, true, false)]
+        {
+            let mut due = Due::default();
+            if filled_first {
+                due.filled(0, NodeId(node), FULL);
+            }
+            due.asked(1, LINE, RequestId(1), 0, waits);
+            due.filled(1, NodeId(node), FULL);
+            assert_eq!(due.overdue(FULL + GRACE, |_| 0).is_none(), waits && node == 1);
+            assert!(due.overdue(FULL + 2 * GRACE, |_| 0).is_some());
+        }
+    }
+
+    #[test]
     fn answers_stand_in_line_and_end_with_their_connection() {
         let mut due = Due::default();
-        due.asked(0, LINE, RequestId(1), 20_000_000);
-        due.asked(0, LINE, RequestId(2), 0);
+        due.asked(0, LINE, RequestId(1), 20_000_000, false);
+        due.asked(0, LINE, RequestId(2), 0, false);
         assert!(due.answered(20_000_000, LINE, RequestId(1), 0).is_none());
         assert!(due.answered(20_000_000, LINE, RequestId(2), 0).is_none(), "the one before it had so much time");
         due.told(20_000_000, LINE, 9_000_000);
-        due.asked(20_000_000, LINE, RequestId(3), 0);
+        due.asked(20_000_000, LINE, RequestId(3), 0, false);
         assert!(due.overdue(29_000_000, |_| 0).is_none(), "what is not answered is done before it");
         assert!(due.overdue(40_000_000, |_| 0).is_some());
         due.closed(LINE.0, LINE.1);

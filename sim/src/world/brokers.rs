@@ -180,7 +180,6 @@ impl World {
 
     /// Shows an input to the checkers before the broker takes it. False for a request on a connection that the broker has closed.
     fn check_input(&mut self, place: u32, wall: Timestamp, input: &Input) -> bool {
-        let full_for = self.hosts[place as usize].full_until.saturating_sub(self.now);
         let Some(process) = &mut self.hosts[place as usize].process else {
             return false;
         };
@@ -190,7 +189,7 @@ impl World {
                 if process.closing.contains(conn) {
                     return false;
                 }
-                let asked = Asked { now: self.now, wall, place, line: (node, *conn), id: *id, request, full_for };
+                let asked = Asked { now: self.now, wall, place, line: (node, *conn), id: *id, request };
                 asked.shown(&process.broker, &self.scenario, &mut self.oracle, &mut self.record);
             }
             Input::Closed { conn } => {
@@ -258,6 +257,7 @@ impl World {
                 let partition = process.and_then(|process| process.broker.inspect().partition(*group));
                 self.oracle.judged(*group, *index, judged, partition);
             }
+            Event::Commanded { ruling, origin, .. } => self.commanded(*origin, *ruling),
             Event::Serving { group, .. } => self.ending_serves(place, *group),
             // A replica that votes may campaign: what was said to an earlier campaign of it comes now.
             Event::HardStatePersisted { group, .. } => self.counted(Kind::Vote(*group), Some(place)),

@@ -32,17 +32,15 @@ pub(super) struct Asked<'a> {
     pub(super) line: (NodeId, ConnId),
     pub(super) id: RequestId,
     pub(super) request: &'a Request,
-    /// For so many microseconds more the broker's disk is full.
-    pub(super) full_for: u64,
 }
 
 impl Asked<'_> {
     /// Shows it to the checkers of requests and responses.
     pub(super) fn shown(&self, broker: &Broker, scenario: &Scenario, oracle: &mut Oracle, record: &mut Recorder) {
-        let Self { now, wall, place, line, id, request, full_for } = *self;
+        let Self { now, wall, place, line, id, request } = *self;
         let (node, conn) = line;
         oracle.asked(node, conn, id, acks(request));
-        oracle.due(now, line, id, request, scenario.settings().request_timeout.0, full_for);
+        oracle.due(now, line, id, request, scenario.settings().request_timeout.0);
         oracle.questioned(self.now, line, id, request, &partitions(broker, &scenario.topics));
         if acks(request).is_some_and(|acks| acks != 0) {
             oracle.sent(node, conn, id, offered(broker, request));

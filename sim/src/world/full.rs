@@ -1,6 +1,6 @@
 //! Starts on full disks: a broker that ran there before serves again, although there is no room.
 
-use tidelog_core::id::GroupId;
+use tidelog_core::id::{GroupId, NodeId};
 
 use super::{Phase, SimEvent, World};
 use crate::words;
@@ -11,13 +11,20 @@ const ELECTIONS: u64 = 12;
 const PREPARED_AFTER: u64 = 1_500_000;
 
 impl World {
+    /// A disk has no space left until then, or until all is healed.
+    pub(super) fn full_until(&mut self, place: u32, until: u64) {
+        self.hosts[place as usize].full_until = until;
+        self.oracle.filled(self.now, NodeId(place + 1), until.min(self.scenario.chaos));
+    }
+
     /// A disk has no space left for a while. Its broker is killed some times meanwhile, the first time now.
     pub(super) fn fill(&mut self, place: u32, down: u64, lasts: u64, times: u32) {
         let now = self.now;
         let host = &mut self.hosts[place as usize];
         let ran = host.started == host.life && host.is_well_since(now.saturating_sub(PREPARED_AFTER));
         host.prepared |= ran && host.full_until <= host.booted_at && now >= PREPARED_AFTER;
-        host.full_until = host.full_until.max(now.saturating_add(lasts));
+        let until = host.full_until.max(now.saturating_add(lasts));
+        self.full_until(place, until);
         for nth in 0..u64::from(times) {
             let at = now.saturating_add(lasts / u64::from(times.max(1)) * nth);
             self.queue.push(at, SimEvent::FullKill { place, down });

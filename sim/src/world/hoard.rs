@@ -5,6 +5,8 @@
 //! changed, a message about the members of the cluster once the disk of its sender is gone, or its receiver was started again. The
 //! same budget serves power losses at marks of groups whose configuration is not settled.
 
+use tidelog_core::controller::command::Origin;
+use tidelog_core::event::Ruling;
 use tidelog_core::id::{GroupId, NodeId};
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
@@ -42,6 +44,13 @@ struct Kept {
     envelope: Box<Envelope>,
     /// The disk of its sender is gone: no later word takes its place.
     last: bool,
+}
+
+impl Kept {
+    /// It waits until the next disk of its sender gives commands.
+    fn is_last_command(&self) -> bool {
+        self.kind == Kind::Command && self.last
+    }
 }
 
 /// The copies that are kept, and how many more may be delivered.
@@ -147,16 +156,31 @@ impl World {
             Kind::HandOver(_) => 500,
             Kind::Copy(_) => 600,
         };
-        let fits = |kept: &Kept| kept.kind == kind && to.is_none_or(|to| kept.to == to);
+        let fits = |kept: &Kept| kept.kind == kind && !kept.is_last_command() && to.is_none_or(|to| kept.to == to);
         self.deliver_kept(odds, fits, |rng| table::TARGETED_CRASH.draw(rng));
+    }
+
+    /// The controller has ruled on a command of a broker. If it listens to that one, what a former disk of it asked for comes again.
+    pub(super) fn commanded(&mut self, origin: Origin, ruling: Ruling) {
+        match ruling {
+            Ruling::Decided => {
+                let place = origin.node.0 - 1;
+                // Who catches up applies the commands of former disks once more.
+                let nth = origin.sequence.wrapping_sub(Origin::beginning(self.hosts[place as usize].config.directory));
+                let fits = |kept: &Kept| kept.is_last_command() && kept.from == place && nth < u32::MAX.into();
+                self.deliver_kept(500, fits, |rng| table::TARGETED_CRASH.draw(rng));
+            }
+            Ruling::OtherDisk => self.tally.mark("command_of_former_disk"),
+            Ruling::Stands | Ruling::Repeated | Ruling::OtherBoot => {}
+        }
     }
 
     /// The disk of a broker is gone: what it said no longer holds, and comes in time.
     pub(super) fn keep_last_words(&mut self, place: u32) {
         for kept in &mut self.hoard.kept {
-            kept.last |= kept.kind == Kind::Formation && kept.from == place;
+            kept.last |= matches!(kept.kind, Kind::Formation | Kind::Command) && kept.from == place;
         }
-        let fits = |kept: &Kept| kept.last && kept.from == place;
+        let fits = |kept: &Kept| kept.kind == Kind::Formation && kept.last && kept.from == place;
         self.deliver_kept(300, fits, |rng| rng.between(10_000, 3 * SECOND));
     }
 

@@ -83,7 +83,7 @@ impl World {
             Fault::Rolling { down, gap } => self.restart_in_turn(&fault, *down, *gap),
             Fault::Full { target, lasts } => {
                 let place = self.resolve(*target);
-                self.hosts[place as usize].full_until = self.now.saturating_add(*lasts);
+                self.full_until(place, self.now.saturating_add(*lasts));
                 self.struck(&fault, Some(place));
             }
             Fault::FullStart { target, down, lasts, times } => {

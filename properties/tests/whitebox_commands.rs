@@ -1,0 +1,42 @@
+//! A command for the controller is decided once: neither twice, nor never.
+
+use tidelog_core::controller::ORIGIN_WINDOW;
+use tidelog_core::controller::command::Origin;
+use tidelog_core::event::{Event, Ruling};
+use tidelog_core::id::{Index, NodeId};
+use tidelog_properties::whitebox::Whitebox;
+
+/// What is wrong with a log of these numbers and rulings, which two brokers apply one after the other.
+fn wrong(log: &[(u64, Ruling)]) -> Vec<String> {
+    let mut whitebox = Whitebox::new();
+    for node in [NodeId(1), NodeId(2)] {
+        for (index, (sequence, ruling)) in (1..).zip(log) {
+            let origin = Origin { node: NodeId(3), boot: 1, sequence: *sequence };
+            whitebox.observe(index, node, &Event::Commanded { index: Index(index), origin, ruling: *ruling });
+        }
+    }
+    whitebox.violations().iter().map(|violation| violation.kind.to_string()).collect()
+}
+
+#[test]
+fn a_command_may_stand_in_the_log_often_and_is_decided_once() {
+    let once = [
+        (7, Ruling::OtherBoot),
+        (8, Ruling::Decided),
+        (7, Ruling::Decided),
+        (7, Ruling::Repeated),
+        (8, Ruling::Stands),
+    ];
+    assert!(wrong(&once).is_empty());
+    for first in [Ruling::Decided, Ruling::Stands] {
+        assert_eq!(wrong(&[(7, first), (7, Ruling::Decided)]), ["command-twice"]);
+    }
+}
+
+#[test]
+fn a_new_command_is_taken_for_a_repetition_only_behind_many_later_ones_of_its_disk() {
+    let behind = |by| wrong(&[(7 + by, Ruling::Decided), (7, Ruling::Repeated)]);
+    assert!(behind(ORIGIN_WINDOW).is_empty());
+    assert_eq!(behind(ORIGIN_WINDOW - 1), ["command-ignored"]);
+    assert_eq!(behind(1 << 40), ["command-ignored"]);
+}
