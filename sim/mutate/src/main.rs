@@ -246,12 +246,18 @@ fn list(judges: &Judges) -> Result<(), String> {
 }
 
 fn tell(args: &Score) -> Result<(), String> {
-    let mut all = Table::new();
+    let (mut all, mut drawn) = (Table::new(), 0);
     for path in &args.tables {
         all.extend(table::load(path)?);
+        drawn = drawn.max(table::drawn(&files::read(path)?).unwrap_or(0));
     }
     if all.is_empty() {
         return Err("nothing was judged in these tables; `judge` fills one".to_owned());
     }
-    say(&format!("{} mutations\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
+    let of = if all.len() < drawn {
+        format!(" of {drawn}: a shard is missing, cut or not at its end")
+    } else {
+        String::new()
+    };
+    say(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
 }

@@ -85,6 +85,11 @@ pub(crate) fn load(path: &Path) -> Result<Table, String> {
     parse(&files::read(path)?, judged).map_err(|error| format!("{}: {error}", path.display()))
 }
 
+/// How many mutations the sample has of which this is a table, or a shard.
+pub(crate) fn drawn(text: &str) -> Option<usize> {
+    text.lines().next()?.split(' ').skip_while(|word| *word != "--sample").nth(1)?.parse().ok()
+}
+
 /// The equivalent mutations of a workspace, with their reasons. Fails if the line of one is not in its file any more.
 pub(crate) fn equivalent(workspace: &Path) -> Result<BTreeMap<Name, String>, String> {
     let path = workspace.join("sim/mutate/equivalent.tsv");
@@ -129,6 +134,12 @@ mod tests {
         for wrong in [&text[..text.len() - 2], &text.replace("- unmet", "- met")] {
             assert!(parse(wrong, judged).unwrap_err().starts_with("line 2"));
         }
+    }
+
+    #[test]
+    fn a_table_says_how_large_its_sample_is() {
+        assert_eq!(drawn("# --draw a --sample 200 --shard 1/4, by the build 7\n"), Some(200));
+        assert_eq!(drawn(&print(&Table::new())), None);
     }
 
     #[test]
