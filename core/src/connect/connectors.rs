@@ -1,6 +1,7 @@
 //! What is to run, and what runs: tasks are started, paused, resumed and stopped until the second is the first.
 //!
-//! Promises that no task of a new configuration begins before all of the old one have ended: they may have read the same.
+//! Promises that no task of a new configuration begins before all of the old one have ended: they may have read the same. Nor does one begin
+//! while positions of its connector are being saved: it would go on from what is not durable, and take the word that they are for one of its own records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::api::WorkerEffect;
 use super::config::{ConnectorConfig, WorkerConfig};
-use super::offsets::Offsets;
+use super::offsets::{Offsets, Saver};
 use super::{Providers, Settings, State, TaskId, TaskSpec, ToTask, Values};
 use crate::client;
 use crate::mutants::Mutants;
@@ -188,7 +189,8 @@ impl Connectors {
     }
 
     /// Brings what runs nearer to what is to run.
-    pub(super) fn settle(&mut self, now: Instant, offsets: &Offsets, out: &mut Vec<WorkerEffect>) {
+    pub(super) fn settle(&mut self, now: Instant, saver: &Saver, out: &mut Vec<WorkerEffect>) {
+        let offsets = saver.offsets();
         for (task, life) in &mut self.lives {
             let connector = self.all.get(&task.connector).filter(|it| it.version == life.version && !self.ends);
             let target = connector.map_or(TargetState::Stopped, |connector| connector.target);
@@ -212,7 +214,8 @@ impl Connectors {
         let old = self.lives.iter().filter(|(task, life)| is_old(task, life));
         let waits: BTreeSet<&str> = old.map(|(task, _)| task.connector.as_str()).collect();
         let mut begin = Vec::new();
-        for (name, connector) in self.all.iter().filter(|(name, _)| !self.ends && !waits.contains(name.as_str())) {
+        let may_begin = |name: &str| !self.ends && !waits.contains(name) && !saver.owes(name);
+        for (name, connector) in self.all.iter().filter(|(name, _)| may_begin(name)) {
             let tasks = (0..connector.tasks()).map(|nth| TaskId { connector: name.clone(), nth });
             begin.extend(tasks.filter(|task| !self.lives.contains_key(task)).map(|task| (task, connector)));
         }

@@ -70,7 +70,7 @@ impl Worker {
             WorkerInput::Stop => self.connectors.end(),
         }
         self.clerk.drive(now, &self.connectors, &mut self.saver, out);
-        self.connectors.settle(now.mono, self.saver.offsets(), out);
+        self.connectors.settle(now.mono, &self.saver, out);
         self.saver.save(out);
         if self.connectors.is_over() && !self.saver.is_busy() && !std::mem::replace(&mut self.halted, true) {
             out.push(WorkerEffect::Halt);

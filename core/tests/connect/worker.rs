@@ -7,7 +7,7 @@ use tidelog_core::connect::{
     FromTask, Reference, RestAnswer, RestRequest, Settings, State, TaskId, ToTask, Values, Worker, WorkerConfig,
     WorkerEffect, WorkerInput,
 };
-use tidelog_core::time::{Instant, Now, Timestamp};
+use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 pub(super) struct World {
     worker: Worker,
@@ -107,6 +107,28 @@ fn one_task_begins_again_and_its_neighbours_go_on() {
     world.stopped("s", 1);
     assert_eq!(world.moves(), (vec!["s-1".to_owned()], vec![]));
     assert_eq!(world.ask("POST", "/connectors/s/tasks/2/restart", &Json::Null).code, 404);
+}
+
+#[test]
+fn a_source_that_ends_before_its_positions_are_durable_is_followed_once_they_are() {
+    let mut world = World::new();
+    let source = json!({ "connector.class": "FileStreamSource", "file": "in", "topic": "t" });
+    world.step(WorkerInput::Saved(Ok(())));
+    world.ask("PUT", "/connectors/s/config", &source);
+    let task = TaskId { connector: "s".to_owned(), nth: 0 };
+    let positions = vec![([("filename".to_owned(), json!("in"))].into(), [("position".to_owned(), json!(7))].into())];
+    world.step(WorkerInput::Task(task.clone(), FromTask::Save { attempt: 1, through: 3, positions }));
+    world.ask("POST", "/connectors/s/tasks/0/restart", &Json::Null);
+    world.stopped("s", 0);
+    assert_eq!(world.moves(), (vec![], vec![]));
+    world.step(WorkerInput::Saved(Err("the disk is full".to_owned())));
+    assert_eq!(world.moves(), (vec![], vec![]));
+    world.now.mono = world.now.mono + Duration::from_secs(1);
+    world.step(WorkerInput::Wake);
+    world.step(WorkerInput::Saved(Ok(())));
+    assert_eq!(world.moves(), (vec!["s-0".to_owned()], vec![]));
+    let started = world.effects.iter().skip_while(|effect| !matches!(effect, WorkerEffect::Start(_)));
+    assert!(!started.into_iter().any(|effect| matches!(effect, WorkerEffect::Task(_, ToTask::Saved { .. }))));
 }
 
 #[test]

@@ -108,6 +108,12 @@ impl Saver {
         out.push(WorkerEffect::Save { bytes: if anew { self.offsets.whole() } else { lines }, anew });
     }
 
+    /// Whether positions that a task of this connector gave are not durable yet.
+    pub(in crate::connect) fn owes(&self, connector: &str) -> bool {
+        let mut waiters = self.waiting.iter().chain(self.saving.iter().flatten());
+        waiters.any(|waiter| matches!(waiter, Waiter::Task(task, ..) if task.connector == connector))
+    }
+
     /// Whether a write is under way.
     pub(in crate::connect) fn is_busy(&self) -> bool {
         self.saving.is_some()

@@ -111,6 +111,7 @@ impl Reader {
             }
             out.push(FromConnector::Opened);
         }
+        assert!(self.outbox.committed() <= self.outbox.sent(), "a source is told only of records that it has sent");
         if self.system.forgets() {
             let committed = self.outbox.committed().checked_sub(1).and_then(|last| self.sent.get(last as usize));
             *lines.gone = (*lines.gone).max(committed.copied().unwrap_or_default());
