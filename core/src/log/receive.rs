@@ -143,6 +143,7 @@ enum Op {
     },
     ReadLocal {
         item: usize,
+        file: FileId,
         at: u64,
         len: u64,
     },
@@ -150,9 +151,9 @@ enum Op {
     AllocateState,
     WriteState,
     Remove,
-    /// Of an offer that was replaced.
+    /// Of an offer that was replaced. The file of the log in use that it reads stays pinned until it ends.
     Stale {
-        read: bool,
+        reads: Option<FileId>,
     },
 }
 
@@ -267,8 +268,12 @@ impl SnapshotReceiver {
     }
 
     fn drop_work(&mut self, local: &mut Log) {
-        if let Some((_, op)) = &mut self.op {
-            *op = Op::Stale { read: matches!(op, Op::ReadLocal { .. } | Op::Stale { read: true }) };
+        match &mut self.op {
+            Some((_, Op::Stale { .. })) | None => {}
+            Some((_, op)) => {
+                let reads = if let Op::ReadLocal { file, .. } = op { self.pinned.take(file) } else { None };
+                *op = Op::Stale { reads };
+            }
         }
         if let Stage::Store { manifest, .. } | Stage::Ready { manifest } = &self.stage {
             self.discards.push(manifest.state);
@@ -535,7 +540,7 @@ impl SnapshotReceiver {
                 Some((place, Item { local: Some((file, upto)), queued, .. })) if queued < upto => {
                     let (file, at) = (*file, *queued);
                     let len = (upto - queued).min(u64::from(self.piece_bytes));
-                    self.issue(Op::ReadLocal { item: place, at, len }, DiskCommand::Read { file, at, len }, out);
+                    self.issue(Op::ReadLocal { item: place, file, at, len }, DiskCommand::Read { file, at, len }, out);
                 }
                 Some(_) => {}
                 None => self.stage = Stage::Sync,
@@ -586,8 +591,8 @@ impl SnapshotReceiver {
     pub fn done(&mut self, tag: u64, result: DiskResult, local: &mut Log, ids: &mut FileIds) -> Result<(), DiskError> {
         let Some((_, op)) = self.op.take_if(|(out, _)| *out == tag) else { panic!("a command ends once") };
         match (op, result) {
-            (Op::Remove | Op::Stale { .. }, Ok(_) | Err(DiskError::Missing | DiskError::Full)) => {}
-            (Op::Stale { read: true }, Err(DiskError::Io(_))) => {}
+            (Op::Stale { reads: Some(file) }, _) => local.unpin(&BTreeSet::from([file])),
+            (Op::Remove | Op::Stale { reads: None }, Ok(_) | Err(DiskError::Missing | DiskError::Full)) => {}
             (Op::Allocate(_) | Op::AllocateState, Err(DiskError::Full)) => self.full = true,
             (Op::ReadLocal { .. }, Err(_)) => self.fail("the disk does not give back what is here", local),
             (_, Err(error)) => return Err(error),
@@ -600,7 +605,7 @@ impl SnapshotReceiver {
                     *allocated = true;
                 }
             }
-            (Op::ReadLocal { item, at, len }, Ok(output)) => {
+            (Op::ReadLocal { item, at, len, .. }, Ok(output)) => {
                 let bytes = bytes_of(output);
                 if bytes.len() as u64 != len || self.items[item].queued != at {
                     self.fail("the disk does not give back what is here", local);

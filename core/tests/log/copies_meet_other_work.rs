@@ -126,6 +126,23 @@ fn a_command_of_a_copy_that_was_given_up_is_waited_for() {
     }
 }
 
+#[test]
+fn a_file_that_a_copy_was_reading_stays_until_that_read_has_ended() {
+    let (mut theirs, mut ours) = (Replica::new(1, 9), Replica::new(2, 3));
+    let mut files = offer(&mut theirs);
+    ours.checkpoint();
+    let read = ours.pull_until(&mut files, &theirs, |command| matches!(command, DiskCommand::Read { .. }));
+    let DiskCommand::Read { file, .. } = read.1 else { unreachable!("it was waited for") };
+    files.give_up("no", &mut ours.log);
+    ours.log.roll();
+    ours.log.set_log_start(ours.log.next_offset());
+    ours.checkpoint();
+    assert!(ours.content(file).is_some());
+    ours.carry_out(&mut files, read);
+    ours.settle();
+    assert_eq!(ours.content(file), None);
+}
+
 /// Replicas are compacted each in its own time: a compacted segment begins as no other does.
 #[test]
 fn compacted_segments_are_not_taken_for_a_part_of_others() {

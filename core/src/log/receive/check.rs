@@ -8,6 +8,9 @@ impl SnapshotReceiver {
     /// Panics with what does not hold. Adds the files of the log in use that it keeps.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
         pinned.extend(&self.pinned);
+        if let Some((_, Op::Stale { reads })) = &self.op {
+            pinned.extend(reads);
+        }
         assert!(self.op.is_some() || self.discards.is_empty(), "what is given up is removed");
         assert!(self.op.as_ref().is_none_or(|(tag, _)| *tag < self.next_tag), "a tag is used once");
         assert!(self.asked.len() <= COPY_PULLS_MAX, "few pieces are asked for at a time");
