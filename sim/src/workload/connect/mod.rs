@@ -86,8 +86,10 @@ struct Running {
     goes_on: Option<Due>,
     /// What it says comes in its order.
     said_at: u64,
-    /// When the last attempt failed, if nobody gave an order since.
+    /// When the last attempt failed.
     failed: Option<u64>,
+    /// It was paused or resumed since that attempt began: the next one is wanted at once, however that one ends (seed 0xa80210).
+    ordered: bool,
 }
 
 /// See the module.
@@ -361,6 +363,7 @@ impl Worker {
                     goes_on: None,
                     said_at: 0,
                     failed: None,
+                    ordered: false,
                 }),
                 WorkerEffect::Task(id, told) => {
                     let nth = self.tasks.iter().rposition(|task| task.id == id).expect("it was started");
@@ -417,7 +420,7 @@ impl Worker {
         }
         match &input {
             TaskInput::Connector { .. } => self.disk(nth).writing = None,
-            TaskInput::Worker(ToTask::Pause | ToTask::Resume) => self.tasks[nth].failed = None,
+            TaskInput::Worker(ToTask::Pause | ToTask::Resume) => self.tasks[nth].ordered = true,
             _ => {}
         }
         let mut effects = Vec::new();
@@ -430,7 +433,7 @@ impl Worker {
                     let task = &mut self.tasks[nth];
                     // The first pause is a second, unless told otherwise, and up to a quarter shorter; its clock may run fast.
                     let least = self.spec.restart_ms.min(1_000) * 1_000 * 3 / 4 * 9 / 10;
-                    if let Some(failed) = task.failed.take() {
+                    if let (Some(failed), false) = (task.failed.take(), std::mem::take(&mut task.ordered)) {
                         desk.log.rows().began(desk.now - failed, least);
                     }
                     let system = System::numbered(self.spec.upstream).filter(|_| task.id.connector == "source");
