@@ -532,9 +532,11 @@ impl World {
     /// The operator gives up a broker, or its disk: then it is started with an empty one, and admitted again.
     pub(super) fn lose_or_replace(&mut self, place: u32, life: u64) {
         let node = place + 1;
+        let images = self.hosts.iter().filter_map(|host| host.process.as_ref()?.broker.inspect().image());
+        let unknown = images.map(|image| !image.brokers().contains_key(&NodeId(node))).min().unwrap_or(false);
         let host = &mut self.hosts[place as usize];
-        // The feature level is raised only when every broker is there.
-        if host.crash_rng.per_mille(500) && !self.scenario.older {
+        // The feature level is raised only when every broker is there, and the topic of consumer groups made only when enough have registered (seed 0xa80713).
+        if host.crash_rng.per_mille(500) && !self.scenario.older && !unknown {
             host.lost = true;
             self.tally.fault("broker_lost");
             return self.tell(Some(place), format!("broker {node} is lost for good: its disk is damaged"));
