@@ -187,7 +187,7 @@ pub enum TaskEffect {
 enum End {
     /// It failed.
     Failed(Class, String),
-    /// Another has its name, and goes on in its place: to come back would be to take turns for ever.
+    /// Another has taken its name in its group.
     Replaced(String),
 }
 
@@ -572,7 +572,7 @@ impl Task {
         let lived = self.end(now, out).unwrap_or_default();
         let (pause, why) = match end {
             End::Failed(class, why) => (self.restarts.pause(class, moved, lived), why),
-            End::Replaced(why) => (None, why),
+            End::Replaced(why) => (self.restarts.replaced(lived), why),
         };
         let none = self.spec.client.mutants.planted(Mutant::NoBackoff);
         let pause = pause.map(|pause| if none { Duration::ZERO } else { pause });

@@ -20,13 +20,15 @@ pub(super) struct Restarts {
     failed: u32,
     /// How it failed last, and how often in a row without getting farther meanwhile.
     same: (Class, u32),
+    /// Whether another has taken its name since it last worked for long.
+    replaced: bool,
     pause_max: Duration,
     rng: Rng,
 }
 
 impl Restarts {
     pub(super) fn new(seed: u64, pause_max: Duration) -> Self {
-        Self { failed: 0, same: (Class::Retriable, 0), pause_max, rng: Rng::stream(seed, &[]) }
+        Self { failed: 0, same: (Class::Retriable, 0), replaced: false, pause_max, rng: Rng::stream(seed, &[]) }
     }
 
     /// How many attempts in a row failed by a record.
@@ -34,10 +36,19 @@ impl Restarts {
         if self.same.0 == Class::Data { self.same.1 } else { 0 }
     }
 
+    /// Another has taken the name of an attempt that lived so long. It comes back once: that may have been the last request of one that ended before it began.
+    /// To come back again would be to take turns for ever.
+    pub(super) fn replaced(&mut self, lived: Duration) -> Option<Duration> {
+        let again = self.replaced && lived < QUIET;
+        let pause = self.pause(Class::Retriable, false, lived);
+        self.replaced = true;
+        pause.filter(|_| !again)
+    }
+
     /// An attempt that lived so long has failed, and had `moved` something for good. Gives how long to wait before the next one, if there is to be one.
     pub(super) fn pause(&mut self, class: Class, moved: bool, lived: Duration) -> Option<Duration> {
         if lived >= QUIET {
-            (self.failed, self.same.1) = (0, 0);
+            (self.failed, self.same.1, self.replaced) = (0, 0, false);
         }
         if self.same.0 != class || moved {
             self.same = (class, 0);
@@ -59,6 +70,13 @@ impl Restarts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_task_whose_name_was_taken_comes_back_once_unless_it_has_worked_meanwhile() {
+        let mut restarts = Restarts::new(1, Duration::from_secs(60));
+        let lives = [Duration::ZERO, QUIET, Duration::from_secs(599)];
+        assert_eq!(lives.map(|lived| restarts.replaced(lived).is_some()), [true, true, false]);
+    }
 
     #[test]
     fn pauses_grow_to_a_bound_and_end_where_nothing_helps() {
