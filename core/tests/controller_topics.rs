@@ -344,3 +344,15 @@ fn producer_ids_are_given_once() {
         last = first + i64::from(count) - 1;
     }
 }
+
+#[test]
+fn a_topic_that_is_newer_than_an_image_is_not_taken_for_deleted() {
+    let mut cluster = Cluster::new(1);
+    let before = cluster.image.clone();
+    let id = cluster.create("a", 1, 1).unwrap();
+    let between = cluster.image.clone();
+    cluster.delete(name("a")).unwrap();
+    let again = cluster.create("a", 1, 1).unwrap();
+    assert_eq!([&before, &between, &cluster.image].map(|image| image.has_deleted(id)), [false, false, true]);
+    assert!(!between.has_deleted(again) && !cluster.image.has_deleted(again));
+}

@@ -448,16 +448,18 @@ impl ConsumerGroups {
             let all = question.groups.iter().any(|it| it.group_id == group.group_id && it.topics.is_none());
             let Some(known) = self.groups.get(&group.group_id).filter(|_| all) else { continue };
             let listed = group.topics.iter().flat_map(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .filter_map(|one| partitions(Topic::of(&topic.name, topic.topic_id), one.partition_index))
+                let place = |partition| partitions(Topic::of(&topic.name, topic.topic_id), partition);
+                topic.partitions.iter().map(move |one| (place(one.partition_index), one.committed_offset))
             });
-            let listed: BTreeSet<GroupId> = listed.collect();
+            let listed: Vec<(Option<GroupId>, i64)> = listed.collect();
             for (place, writes) in &known.positions {
                 let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
                 let expired = self.expire && !last.is_some_and(|last| known.lived(last, self.now));
-                if listed.contains(place) || self.dying.contains(place) || expired || is_legal(writes, -1, asked) {
+                // A broker that has not heard of a topic tells its positions all the same: they are known by their offsets.
+                let fits = |(of, offset): &(Option<GroupId>, i64)| {
+                    of.map_or_else(|| is_legal(writes, *offset, asked), |of| of == *place)
+                };
+                if listed.iter().any(fits) || self.dying.contains(place) || expired || is_legal(writes, -1, asked) {
                     continue;
                 }
                 let name = &group.group_id;

@@ -501,6 +501,12 @@ impl Image {
         TopicId(id)
     }
 
+    /// Whether a topic is known to be deleted. One that is not here may also be newer than this image: its id ends with the index at which it came to be.
+    pub fn has_deleted(&self, id: TopicId) -> bool {
+        let created = u64::from_be_bytes(std::array::from_fn(|at| id.0[8 + at])) & (u64::MAX >> 2);
+        id != TopicId::ZERO && created <= self.applied.0 && self.topic(id).is_none()
+    }
+
     /// The group of a partition that came to be at `index`. Never the controller's, as indexes begin at one.
     pub(super) fn group_id(index: Index, partition: u32) -> GroupId {
         const { assert!(TOPIC_PARTITIONS_MAX <= 1 << GROUP_PARTITION_BITS) };

@@ -232,17 +232,14 @@ struct Wanted {
 /// Where a group stands in partitions of a topic; nothing where it has no position.
 type Found = Vec<(Wanted, Vec<(i32, Option<CommittedOffset>)>)>;
 
-/// Where a group stands. A topic that was made again under its name has no position yet.
+/// Where a group stands. A topic that was made again under its name has no position yet; one that this broker has not heard of may have some.
 fn positions(cx: &Cx<'_>, groups: &table::Groups, group: &str, wanted: Option<Vec<Wanted>>) -> Found {
     let image: Option<&Image> = cx.view.image();
     let forgets = !cx.planted(Mutant::OffsetsOutliveTopic);
-    let valid = |topic: &str, offset: &CommittedOffset| {
-        let now = image.and_then(|image| image.topic_named(topic)).map(|topic| topic.id);
-        !forgets || offset.topic == TopicId::ZERO || now == Some(offset.topic)
-    };
+    let valid = |offset: &CommittedOffset| !(forgets && image.is_some_and(|image| image.has_deleted(offset.topic)));
     let Some(wanted) = wanted else {
         let mut found: Found = Vec::new();
-        for (topic, partition, position) in groups.positions(group).filter(|it| valid(it.0, &it.2.offset)) {
+        for (topic, partition, position) in groups.positions(group).filter(|it| valid(&it.2.offset)) {
             let entry = (partition, Some(position.offset.clone()));
             match found.last_mut().filter(|last| last.0.name == topic) {
                 Some(last) => last.1.push(entry),
@@ -255,7 +252,7 @@ fn positions(cx: &Cx<'_>, groups: &table::Groups, group: &str, wanted: Option<Ve
         return found;
     };
     let one = |topic: &str, partition: i32| {
-        let position = groups.position(group, topic, partition).filter(|position| valid(topic, &position.offset));
+        let position = groups.position(group, topic, partition).filter(|position| valid(&position.offset));
         (partition, position.map(|position| position.offset.clone()))
     };
     let all = wanted.into_iter().map(|wanted| {

@@ -11,7 +11,7 @@ use crate::coordinator::groups::part::{Guard, Part};
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::subscription::{is_of_consumers, subscribed_by};
 use crate::coordinator::groups::table;
-use crate::id::{GroupId, TopicId};
+use crate::id::GroupId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
@@ -188,15 +188,10 @@ impl Groups {
                 let subscribed = std::cell::OnceCell::new();
                 let read = |group, topic: &str| subscribed.get_or_init(|| subscribed_by(group)).covers(topic);
                 let image = cx.view.image();
-                let lives = |topic: &str, id: TopicId| {
-                    id == TopicId::ZERO
-                        || image.is_none_or(|image| image.topic_named(topic).is_some_and(|topic| topic.id == id))
-                };
                 let over = |topic: &str, _: i32, position: &table::Position| {
                     let offset = &position.offset;
-                    let Some(wall) = wall.filter(|_| lives(topic, offset.topic)) else {
-                        return !lives(topic, offset.topic);
-                    };
+                    let deleted = image.is_some_and(|image| image.has_deleted(offset.topic));
+                    let Some(wall) = wall.filter(|_| !deleted) else { return deleted };
                     if let Some(expires_at) = offset.expires_at {
                         return empty && expires_at <= wall;
                     }
