@@ -1,7 +1,9 @@
 //! Groups and positions go when an operator deletes them, when their topic is gone, and when nobody came for them for long; and no others.
 
+use tidelog_core::id::{GroupId, NodeId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
+use tidelog_core::peer::Envelope;
 use tidelog_core::time::Duration;
 
 use super::support::*;
@@ -194,4 +196,37 @@ fn a_consumer_that_restarts_finds_a_position_that_it_has_not_moved_for_long() {
     assert_eq!(desk.stands("g"), ["t/0@1"], "the retention began when it left");
     desk.ask(3, join("g"));
     assert_eq!(desk.stands("g"), ["t/0@1"]);
+}
+
+#[test]
+fn a_coordinator_that_has_not_heard_of_a_topic_keeps_the_positions_in_it() {
+    fn hears_no_controller<const NODE: u32>(envelope: &mut Envelope) {
+        if envelope.to == NodeId(NODE) {
+            envelope.messages.retain(|message| message.group != GroupId::CONTROLLER);
+        }
+    }
+    let mut desk = Desk::new(3, |house| house.settings.groups.offsets_look_every = Duration::from_millis(TICK));
+    let first = desk.node;
+    let mut others: Vec<NodeId> = (1..=3).map(NodeId).filter(|node| *node != first).collect();
+    others.sort_by_key(|node| desk.house.homes[node].broker.status().groups[0].leading);
+    let (behind, third) = (others[0], others[1]);
+    let deaf = [hears_no_controller::<1>, hears_no_controller::<2>, hears_no_controller::<3>];
+    desk.house.spoils = deaf[behind.0 as usize - 1];
+    let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![first.0 as i32] }];
+    let topic = CreatableTopic {
+        name: "new".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments,
+        ..Default::default()
+    };
+    desk.ask(7, CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() });
+    // The third broker misses the commit, so the one that is behind coordinates next.
+    desk.house.cut_off.insert(third);
+    assert_eq!(desk.told(8, commit("g", &[("new", 0, 7)])), ErrorCode::None);
+    desk.house.cut_off = [first].into();
+    desk.node = behind;
+    desk.pass(3_000);
+    assert_eq!(desk.house.homes[&behind].broker.inspect().topic("new"), None);
+    assert_eq!((desk.stands("g"), desk.counted().expired), (vec!["new/0@7".to_owned()], 0));
 }
