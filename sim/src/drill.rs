@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use tidelog_core::broker::{Boot, Broker, Config};
+use tidelog_core::coverage::FORMATION_TORN;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
+use tidelog_core::formation::Written;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{DirectoryId, FileId, FileKind, GroupId, Index, NodeId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
@@ -18,11 +20,15 @@ use tidelog_core::time::Now;
 
 use crate::disk::Disk;
 use crate::host::Host;
+use crate::tally::Tally;
 
 /// So many copies get a damaged journal, and so many an operation that fails.
 const COPIES: usize = 6;
 
 const SECTOR: usize = 512;
+
+/// So many bytes of a torn formation record have reached the disk: its head, and the beginning of its body.
+const TORN_BYTES: usize = 24;
 
 /// A broker that does not run, and a disk that does everything at once.
 #[derive(Clone)]
@@ -45,12 +51,20 @@ struct Start {
     started: bool,
     /// Whether the operator was told of something.
     told: bool,
+    /// Whether it found a formation file torn.
+    torn: bool,
     /// Those that it can not do without: the listing, reading the charter, writing and syncing that and the journal.
     operations: u64,
 }
 
 /// Drills with the disk of a host whose journal is sealed; `foreign` is that of another. The error follows "broker N".
-pub(crate) fn drill(host: &Host, foreign: Option<&Disk>, level: FeatureLevel, rng: &mut Rng) -> Result<(), String> {
+pub(crate) fn drill(
+    host: &Host,
+    foreign: Option<&Disk>,
+    level: FeatureLevel,
+    rng: &mut Rng,
+    tally: &mut Tally,
+) -> Result<(), String> {
     let files = files_of(&host.disk).collect();
     let machine = Machine { config: host.config.clone(), boots: host.life, files, fails: None, unreadable: None };
     let whole = machine.clone().start();
@@ -76,6 +90,13 @@ pub(crate) fn drill(host: &Host, foreign: Option<&Disk>, level: FeatureLevel, rn
             it.files.retain(|file, _| file.kind() != FileKind::Journal);
             it.files.extend(files_of(foreign).filter(|(file, _)| file.kind() == FileKind::Journal));
         })?;
+    }
+    let torn = machine.clone().with_torn_record().start();
+    if !torn.started || torn.replicas != whole.replicas {
+        return Err(format!("is started after its next formation record was torn, and does not come back: {torn:?}"));
+    }
+    if torn.torn {
+        tally.mark(FORMATION_TORN);
     }
     for _ in 0..COPIES {
         let nth = rng.below(whole.operations);
@@ -120,6 +141,21 @@ fn files_of(disk: &Disk) -> impl Iterator<Item = (FileId, Bytes)> {
 }
 
 impl Machine {
+    /// The same, but power was lost while the next formation record was being written. No run does that: a record fits into one sector.
+    fn with_torn_record(mut self) -> Self {
+        let files = self.files.iter().filter(|(file, _)| file.kind() == FileKind::Formation);
+        let number = |bytes: &Bytes| Written::decode(bytes, FeatureLevel::NEWEST).ok().map(|written| written.number);
+        let mut files: Vec<(FileId, Bytes)> = files.map(|(file, bytes)| (*file, bytes.clone())).collect();
+        files.sort_by_key(|(_, bytes)| number(bytes));
+        if let [(spare, _), .., (_, newest)] = &files[..] {
+            self.change(*spare, |bytes| {
+                bytes.fill(0);
+                bytes.iter_mut().zip(newest).take(TORN_BYTES).for_each(|(byte, new)| *byte = *new);
+            });
+        }
+        self
+    }
+
     /// Damages one file of the journal, and says how.
     fn damage(&mut self, rng: &mut Rng) -> String {
         let used = |(file, bytes): (&FileId, &Bytes)| Some((*file, bytes.iter().rposition(|byte| *byte != 0)?));
@@ -163,6 +199,7 @@ impl Machine {
             for event in out.events.drain(..) {
                 start.started |= matches!(event, Event::Started);
                 start.told |= matches!(event, Event::Note(_));
+                start.torn |= event == Event::Sometimes(FORMATION_TORN);
                 if let Event::Recovered { group, replica, term, vote, last, .. } = event {
                     start.replicas.insert(group, (replica, term, vote, last));
                 }

@@ -27,7 +27,7 @@ impl World {
         if self.now > host.journal_at + SECOND {
             self.tally.mark("disk_drilled");
             let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
-            broken.push(("misrecovered", drill::drill(host, foreign, self.level, &mut rng)));
+            broken.push(("misrecovered", drill::drill(host, foreign, self.level, &mut rng, &mut self.tally)));
         }
         if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
             && let Some(image) = inspection.image()
