@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::plan::Plan;
+use crate::plan::{Fault, Plan};
 use crate::scenario::Scenario;
 
 /// The kinds of faults: those of plans ([`crate::plan::Fault::kind`]), and those that strike when something happens.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
-         bad_piece bad_read wrong_list";
+         bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial";
 
 /// The oracles, each with its rules.
 const ORACLES: &[(&str, &str)] = &[
@@ -112,6 +112,31 @@ impl Without {
             scenario.bad_pieces = 0;
         }
         scenario.wrong_list &= !self.0.contains("wrong_list");
+        if self.0.contains("clock_glitch") {
+            scenario.groups.iter_mut().for_each(|group| group.glitch = 0);
+            scenario.changes.iter_mut().for_each(|changes| changes.glitch = 0);
+        }
+        if self.0.contains("skipped_sequences") {
+            scenario.producers.iter_mut().for_each(|producer| producer.skips = 0);
+        }
+        if self.0.contains("slow_deletion") {
+            scenario.patience.slow_deletions = 0;
+        }
+        if self.0.contains("trial") {
+            scenario.trials = 0;
+        }
+        let storms = plan
+            .faults
+            .iter_mut()
+            .filter_map(|timed| if let Fault::Storm { weather, .. } = &mut timed.fault { Some(weather) } else { None });
+        for weather in storms.chain([&mut scenario.weather]) {
+            if self.0.contains("duplicate_message") {
+                weather.duplicate = 0;
+            }
+            if self.0.contains("late_message") {
+                weather.late = 0;
+            }
+        }
     }
 }
 
@@ -131,6 +156,20 @@ mod tests {
         assert_eq!(kinds(&plan), left);
         assert!(!without.judges("stuck") && !without.judges("lost-key") && without.judges("lost-write"));
         assert!(Without::new(&["stuk"]).is_err());
+    }
+
+    #[test]
+    fn every_fault_that_a_campaign_counts_can_be_left_out_or_follows_from_one_that_can() {
+        let follows = |fault| match fault {
+            "broker_lost" | "disk_replaced" => "bit_rot",
+            "full_kill" | "full_start_judged" => "full_start",
+            "slow_change" | "slow_start" => "targeted-crash",
+            "unsettled_mark" => "kept_message",
+            other => other,
+        };
+        let campaign: serde_json::Value = serde_json::from_str(include_str!("../campaign.json")).expect("a report");
+        let faults = campaign["faults"].as_object().expect("it counts faults").keys();
+        Without::new(&faults.map(|fault| follows(fault.as_str())).collect::<Vec<_>>()).unwrap();
     }
 
     #[test]
