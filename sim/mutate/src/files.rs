@@ -1,7 +1,7 @@
 //! Reading and writing whole files, with errors that name them.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Refuses a device: it may never end.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
@@ -11,10 +11,22 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
+/// Keeps other processes that ask so from a file, as long as what it gives is kept. The lock is beside the file, for [`write()`] replaces that.
+pub(crate) fn lock(path: &Path) -> Result<fs::File, String> {
+    let lock = fs::File::create(beside(path, ".lock")).map_err(|error| format!("{}: {error}", path.display()))?;
+    lock.try_lock().map_err(|error| format!("{}: {error}; another process may be writing it", path.display()))?;
+    Ok(lock)
+}
+
+fn beside(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
 /// Replaces a file in one piece: a kill or a full disk leaves what stood there.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, path));
+    let new = beside(path, ".new");
+    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
     written.map_err(|error| format!("{} could not be written, and is as it was: {error}", path.display()))
 }

@@ -177,6 +177,7 @@ fn sample(args: &Judge) -> Result<(), String> {
     let mut drawn: Vec<&Mutation> = judges.mutations.iter().collect();
     drawn.sort_by_cached_key(|mutation| rank(&args.draw, &mutation.name));
     let drawn: Vec<_> = drawn.into_iter().take(args.sample).skip(args.shard.0).step_by(args.shard.1).collect();
+    let _lock = files::lock(&args.table)?;
     let known = if args.table.exists() { table::load(&args.table)? } else { Table::new() };
     let (Judge { draw, sample, shard: (nth, of), .. }, build) = (args, judges.checksum()?);
     let head = format!("# --draw {draw} --sample {sample} --shard {nth}/{of}, by the build {build:016x}\n");
@@ -246,11 +247,15 @@ fn list(judges: &Judges) -> Result<(), String> {
 }
 
 fn tell(args: &Score) -> Result<(), String> {
-    let (mut all, mut drawn) = (Table::new(), 0);
+    let (mut all, mut first) = (Table::new(), None);
     for path in &args.tables {
         all.extend(table::load(path)?);
-        drawn = drawn.max(table::drawn(&files::read(path)?).unwrap_or(0));
+        let sample = table::sample(&files::read(path)?);
+        if *first.get_or_insert(sample.clone()) != sample {
+            return Err(format!("{} is of another sample or build than the first: score it by itself", path.display()));
+        }
     }
+    let drawn = first.flatten().map_or(0, |sample| sample.size);
     if all.is_empty() {
         return Err("nothing was judged in these tables; `judge` fills one".to_owned());
     }

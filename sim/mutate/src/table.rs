@@ -85,23 +85,39 @@ pub(crate) fn load(path: &Path) -> Result<Table, String> {
     parse(&files::read(path)?, judged).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// How many mutations the sample has of which this is a table, or a shard.
-pub(crate) fn drawn(text: &str) -> Option<usize> {
-    text.lines().next()?.split(' ').skip_while(|word| *word != "--sample").nth(1)?.parse().ok()
+/// The sample of which a table is the whole or a shard, and who judged it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Sample {
+    draw: String,
+    /// How many mutations it has.
+    pub(crate) size: usize,
+    build: String,
 }
 
-/// The equivalent mutations of a workspace, with their reasons. Fails if the line of one is not in its file any more.
+/// What the first line of a table says, if it says that.
+pub(crate) fn sample(text: &str) -> Option<Sample> {
+    let after = |word: &str| text.lines().next()?.split(' ').skip_while(|it| *it != word).nth(1).map(str::to_owned);
+    Some(Sample { draw: after("--draw")?, size: after("--sample")?.parse().ok()?, build: after("build")? })
+}
+
+/// The equivalent mutations of a workspace, with their reasons. Fails if the line of one is not in its file as often as it was: of several
+/// that are alike, another may be meant now.
 pub(crate) fn equivalent(workspace: &Path) -> Result<BTreeMap<Name, String>, String> {
     let path = workspace.join("sim/mutate/equivalent.tsv");
-    let reason = |said: &[&str]| matches!(said, [reason] if !reason.is_empty()).then(|| said.concat());
-    let all = parse(&files::read(&path)?, reason).map_err(|error| format!("{}: {error}", path.display()))?;
-    for Name { file, code, .. } in all.keys() {
-        if !files::read(&workspace.join("core/src").join(file))?.lines().any(|line| line.trim() == code) {
+    let excuse = |said: &[&str]| match said {
+        [lines, reason] if !reason.is_empty() => Some((lines.parse::<usize>().ok()?, (*reason).to_owned())),
+        _ => None,
+    };
+    let all = parse(&files::read(&path)?, excuse).map_err(|error| format!("{}: {error}", path.display()))?;
+    for (Name { file, code, .. }, (then, _)) in &all {
+        let source = files::read(&workspace.join("core/src").join(file))?;
+        let now = source.lines().filter(|line| line.trim() == code).count();
+        if now != *then {
             let path = path.display();
-            return Err(format!("{path} is stale: {file} has no line `{code}` any more; take its mutation out"));
+            return Err(format!("{path} is stale: {file} has {now} lines `{code}`, not {then}; take its mutation out"));
         }
     }
-    Ok(all)
+    Ok(all.into_iter().map(|(name, (_, reason))| (name, reason)).collect())
 }
 
 fn judged(said: &[&str]) -> Option<Judged> {
@@ -137,9 +153,28 @@ mod tests {
     }
 
     #[test]
-    fn a_table_says_how_large_its_sample_is() {
-        assert_eq!(drawn("# --draw a --sample 200 --shard 1/4, by the build 7\n"), Some(200));
-        assert_eq!(drawn(&print(&Table::new())), None);
+    fn shards_are_of_one_sample_if_draw_size_and_build_are_the_same() {
+        let head = "# --draw a --sample 200 --shard 1/4, by the build 7\n";
+        assert_eq!(sample(head).map(|sample| sample.size), Some(200));
+        let same = |from, to| sample(&head.replace(from, to)) == sample(head);
+        assert_eq!([same("1/4", "2/4"), same(" a ", " b "), same("7", "8")], [true, false, false]);
+        assert_eq!(sample(&print(&Table::new())), None);
+    }
+
+    #[test]
+    fn an_excuse_goes_stale_when_one_of_several_lines_that_are_alike_changes() {
+        let workspace = std::env::temp_dir().join(format!("tidelog-excuses-{}", std::process::id()));
+        let put = |file: &str, text: &str| {
+            let path = workspace.join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        };
+        put("sim/mutate/equivalent.tsv", "a.rs\tgo();: left out\t2\t2\tit has gone already\tgo();\n");
+        put("core/src/a.rs", "go();\ngo();\n");
+        assert_eq!(equivalent(&workspace).map(|all| all.len()), Ok(1));
+        put("core/src/a.rs", "stay();\ngo();\n");
+        assert!(equivalent(&workspace).unwrap_err().contains("is stale"));
+        std::fs::remove_dir_all(workspace).unwrap();
     }
 
     #[test]
