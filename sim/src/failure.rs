@@ -32,6 +32,16 @@ const LISTS: [&str; 7] = ["topics", "producers", "consumers", "groups", "ending"
 /// How many steps of the course stand in one line.
 const COURSE_LINE: usize = 128;
 
+/// Of so many steps the course tells each; then only one in `COURSE_STRIDE`, for what is saved is to be small.
+const COURSE_STEPS: u64 = 20_000;
+const COURSE_STRIDE: u64 = 64;
+
+/// The step, from 1, of which a course tells at this place, from 0.
+pub(crate) fn course_step(place: usize) -> u64 {
+    let place = place as u64;
+    1 + place.min(COURSE_STEPS) + place.saturating_sub(COURSE_STEPS) * COURSE_STRIDE
+}
+
 /// The text of a run.
 pub fn write(scenario: &Scenario, plan: &Plan) -> String {
     write_with(scenario, plan, None)
@@ -91,10 +101,15 @@ impl Proof {
         (!proof.what.is_empty()).then_some(proof)
     }
 
-    /// The first step, from 1, at which another course differs from this one.
-    pub fn deviation(&self, course: &str) -> Option<usize> {
+    /// The last step, from 1, that its course tells of.
+    pub fn last_step(&self) -> Option<u64> {
+        self.course.len().checked_sub(1).map(course_step)
+    }
+
+    /// The first step, from 1, at which another course differs from this one. Behind step 20,000 they may have parted some 64 steps before.
+    pub fn deviation(&self, course: &str) -> Option<u64> {
         let same = self.course.bytes().zip(course.bytes()).take_while(|(one, other)| one == other).count();
-        (same < self.course.len()).then_some(same + 1)
+        (same < self.course.len()).then(|| course_step(same))
     }
 }
 
@@ -153,8 +168,13 @@ impl Reading {
             return Err(": expected three words".to_owned());
         };
         if kind == "failed" {
-            let known = matches!(name, "by" | "mutant" | "course");
-            return if known { Ok(()) } else { Err(format!(": expected `by`, `mutant` or `course`, found `{name}`")) };
+            return match name {
+                "course" if !value.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+                    Err(": a course is made of hexadecimal digits".to_owned())
+                }
+                "by" | "mutant" | "course" => Ok(()),
+                _ => Err(format!(": expected `by`, `mutant` or `course`, found `{name}`")),
+            };
         }
         let before = line.len() - value.len();
         let parsed: Value = json(value, before, 0)?;

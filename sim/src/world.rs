@@ -205,9 +205,6 @@ pub struct World {
     work: Option<concern::Work>,
 }
 
-/// Of so many steps the course is kept: what is saved is to be small.
-const COURSE_STEPS: u64 = 20_000;
-
 /// Every so many steps of a broker all of its invariants are asserted, whatever it touched.
 const CHECK_EVERY: u32 = 500;
 
@@ -393,14 +390,14 @@ impl World {
         self.digest.value()
     }
 
-    /// A hexadecimal digit of the hash before each of the first steps: where two runs part, these differ within a step or two.
+    /// A hexadecimal digit of the hash before each of the first steps, and some later ones: where two runs part, these differ within a step or two.
     pub fn course(&self) -> &str {
         self.course.as_deref().unwrap_or_default()
     }
 
     fn keep_course(&mut self) {
         if let Some(course) = &mut self.course
-            && self.steps < COURSE_STEPS
+            && self.steps + 1 == crate::failure::course_step(course.len())
         {
             course.push(char::from_digit(self.digest.value() as u32 & 0xf, 16).expect("less than 16"));
         }

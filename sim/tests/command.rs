@@ -243,6 +243,8 @@ fn a_campaign_goes_on_where_it_ended() {
     assert_eq!(seeds, Some(1));
     assert_eq!(fuzz("1").0, 0);
     assert_eq!(counted(), (Some(1), time), "nothing was left to run");
+    assert_eq!(said(&["merge", report, "--seeds", "1"]).0, 0);
+    assert!(refused(&["merge", report, "--seeds", "2"]).contains("not 2: a shard may be missing"));
     let text = std::fs::read_to_string(report).expect("it was written");
     std::fs::write(report, &text[..text.len() / 2]).expect("it can be written");
     let (code, _, why) = fuzz("2");
@@ -277,4 +279,13 @@ fn a_run_is_saved_again_with_how_it_failed_and_in_one_piece_behind_a_link() {
     let read = |path: &PathBuf| std::fs::read_to_string(path).expect("text");
     assert!(link.is_symlink() && read(&real).contains("\nfailed mutant ack-before-sync\n"));
     assert_eq!(read(&before), "before", "it was replaced, not written over");
+}
+
+#[test]
+fn a_small_run_whose_bug_is_gone_passes_and_says_where_it_turns_off() {
+    let kept = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/vote-forgotten.txt")).expect("text");
+    let mended = file("mended-run");
+    std::fs::write(&mended, kept.replace("failed mutant ", "# ")).expect("there is room");
+    let (code, stdout, _) = said(&["replay", mended.to_str().expect("text")]);
+    assert!(code == 0 && stdout.contains("it no longer fails, first deviation at event "), "{stdout}");
 }

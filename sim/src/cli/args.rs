@@ -164,6 +164,9 @@ pub(crate) struct Merge {
     /// The reports. None may hold a seed of another.
     #[arg(required = true)]
     pub(crate) reports: Vec<PathBuf>,
+    /// Join them only if they hold so many seeds, without a gap: as many as their shards were given.
+    #[arg(long, value_name = "N")]
+    pub(crate) seeds: Option<u64>,
     /// Write the joined report to this file, and print what it comes to, instead of printing the report.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,

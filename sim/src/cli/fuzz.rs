@@ -123,10 +123,14 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
         }
     }
     let all = all.expect("clap asks for one at least");
-    if let Some((first, last)) = all.first_gap() {
-        eprintln!(
-            "tidelog-sim: no report has the seeds from {first:#x} to {last:#x}: a shard may be missing, or not at its end"
-        );
+    let gap = all.first_gap().map(|(first, last)| format!("no report has the seeds from {first:#x} to {last:#x}"));
+    let other = args.seeds.filter(|seeds| *seeds != all.seeds);
+    if let Some(what) = gap.or(other.map(|seeds| format!("the reports hold {} seeds, not {seeds}", all.seeds))) {
+        let sentence = format!("{what}: a shard may be missing, or not at its end");
+        if args.seeds.is_some() {
+            return Err(sentence);
+        }
+        eprintln!("tidelog-sim: {sentence}");
     }
     match &args.output {
         Some(file) => {

@@ -1,6 +1,6 @@
 //! Runs seeds on as many threads as there are cores. Seeds know nothing of each other, so the results are the same on any.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -11,11 +11,16 @@ use tidelog_sim::{Options, Outcome, Plan, Scenario, Verdict, Without, World};
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    static SIMULATES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on a panic is kept for the report instead of being printed.
+/// From now on a panic in a simulation is kept for the report instead of being printed.
 pub(crate) fn quiet_panics() {
-    std::panic::set_hook(Box::new(|info| {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        if !SIMULATES.get() {
+            return print(info);
+        }
         let payload = info.payload();
         let words = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
             (Some(words), _) => (*words).to_owned(),
@@ -33,7 +38,10 @@ pub(crate) fn finish(world: &mut World) -> Outcome {
         world.run();
         world.outcome()
     });
-    match catch_unwind(run) {
+    SIMULATES.set(true);
+    let ran = catch_unwind(run);
+    SIMULATES.set(false);
+    match ran {
         Ok(outcome) => outcome,
         Err(_) => {
             let words = PANIC.with(|panic| panic.borrow_mut().take());

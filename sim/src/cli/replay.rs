@@ -56,7 +56,11 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     let options =
         Options { mutants, trace: trace(args), until: args.until, course: proof.is_some(), ..Options::default() };
     let mut world = World::new(scenario, plan, options);
-    let outcome = pool::finish(&mut world);
+    let mut outcome = pool::finish(&mut world);
+    // A run that was made small is there to show one failure, and may do too little to prove anything else.
+    if proof.is_some() && outcome.verdict == Verdict::Vacuous {
+        outcome.verdict = Verdict::Pass;
+    }
     if args.story {
         world.story().moments().iter().for_each(|moment| println!("{moment}"));
     }
@@ -90,9 +94,10 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
 /// What is different from how the run failed when it was saved, if anything is.
 fn otherwise(proof: &Proof, outcome: &Outcome, world: &World) -> Option<String> {
     let now = Fingerprint::of(outcome).map(|now| now.to_string());
-    let from = match proof.deviation(world.course()) {
-        Some(step) => format!("first deviation at event {step}"),
-        None => format!("no deviation in the {} events that were saved", proof.course.len()),
+    let from = match (proof.deviation(world.course()), proof.last_step()) {
+        (Some(step), _) => format!("first deviation at event {step}"),
+        (None, Some(last)) => format!("no deviation before event {last}, the last that was saved"),
+        (None, None) => "its course was not saved".to_owned(),
     };
     match now {
         Some(now) if now == proof.what => None,

@@ -24,6 +24,9 @@ fn how_it_failed_comes_back_too() {
         assert_eq!(proof.deviation(&course.replacen('5', "6", 1)), Some(6));
     }
     assert_eq!(Proof::read(&run), None);
+    let long = Proof { course: "0".repeat(20_002), ..Proof::default() };
+    assert_eq!((long.deviation(&long.course[1..]), long.last_step()), (Some(20_065), Some(20_065)));
+    assert!(parse(&(run.clone() + "failed course 0é\n")).unwrap_err().contains("hexadecimal digits"));
     assert!(parse(&(run + "failed often 3\n")).unwrap_err().contains("expected `by`"));
 }
 
