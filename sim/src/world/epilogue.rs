@@ -477,8 +477,7 @@ impl World {
 
     /// Why the cluster is not at rest.
     fn restless_now(&self) -> Option<String> {
-        let away = || self.away().filter(|_| !self.board.has_few_replicas());
-        self.stuck_brokers().or_else(|| self.behind()).or_else(away)
+        self.stuck_brokers().or_else(|| self.behind()).or_else(|| self.away())
     }
 
     /// A voter that lacks entries which are committed: without another broker nothing could be decided until it has them.
