@@ -11,6 +11,14 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
+/// Refuses a directory that is not tidelog's workspace.
+pub(crate) fn workspace(path: &Path) -> Result<(), String> {
+    if path.join("core/src/lib.rs").is_file() {
+        return Ok(());
+    }
+    Err(format!("{} is not the workspace of tidelog: name that with --from", path.display()))
+}
+
 /// Keeps other processes that ask so from a file, as long as what it gives is kept. The lock is beside the file, for [`write()`] replaces that.
 pub(crate) fn lock(path: &Path) -> Result<fs::File, String> {
     let lock = fs::File::create(beside(path, ".lock")).map_err(|error| format!("{}: {error}", path.display()))?;

@@ -247,22 +247,14 @@ fn list(judges: &Judges) -> Result<(), String> {
 }
 
 fn tell(args: &Score) -> Result<(), String> {
-    let (mut all, mut first) = (Table::new(), None);
-    for path in &args.tables {
-        all.extend(table::load(path)?);
-        let sample = table::sample(&files::read(path)?);
-        if *first.get_or_insert(sample.clone()) != sample {
-            return Err(format!("{} is of another sample or build than the first: score it by itself", path.display()));
-        }
-    }
-    let drawn = first.flatten().map_or(0, |sample| sample.size);
+    let (all, drawn) = table::load_shards(&args.tables)?;
     if all.is_empty() {
         return Err("nothing was judged in these tables; `judge` fills one".to_owned());
     }
-    let of = if all.len() < drawn {
-        format!(" of {drawn}: a shard is missing, cut or not at its end")
-    } else {
-        String::new()
+    let of = match drawn {
+        Some(drawn) if all.len() < drawn => format!(" of {drawn}: a shard is missing, cut or not at its end"),
+        _ => String::new(),
     };
+    files::workspace(&args.from)?;
     say(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
 }

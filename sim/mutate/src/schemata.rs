@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::files::{read, write};
+use crate::files::{read, workspace, write};
 use crate::sites::{self, Site};
 use crate::table::Name;
 
@@ -98,6 +98,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 fn copy_workspace(from: &Path, dir: &Path) -> Result<(), String> {
+    workspace(from)?;
     let mark = dir.join("mutated");
     if !mark.exists() && fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} holds something else than a mutated copy: name another directory", dir.display()));

@@ -3,7 +3,7 @@
 //! Both have a line for each mutation, with tabs between: file, change, which of several, what is said of it, and the line of code.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,9 @@ impl Verdict {
 
     fn read(word: &str) -> Option<Self> {
         let escaped = [Self::Unmet, Self::Same, Self::Passed].into_iter().find(|verdict| verdict.word() == word);
-        escaped.or_else(|| word.starts_with(char::is_alphabetic).then(|| Self::Caught(word.to_owned())))
+        // The path of a test, or an oracle and a seed. The first table does not say what hung.
+        let caught = word.contains("::") || word.contains(" at ") || word == "hangs";
+        escaped.or_else(|| caught.then(|| Self::Caught(word.to_owned())))
     }
 }
 
@@ -85,17 +87,42 @@ pub(crate) fn load(path: &Path) -> Result<Table, String> {
     parse(&files::read(path)?, judged).map_err(|error| format!("{}: {error}", path.display()))
 }
 
+/// What one table holds, or the shards of a sample together, and how many mutations were drawn, if they say so.
+pub(crate) fn load_shards(paths: &[PathBuf]) -> Result<(Table, Option<usize>), String> {
+    let texts = paths.iter().map(|path| Ok((path.as_path(), files::read(path)?)));
+    join(&texts.collect::<Result<Vec<_>, String>>()?)
+}
+
+fn join(shards: &[(&Path, String)]) -> Result<(Table, Option<usize>), String> {
+    let (mut all, first) = (Table::new(), shards.first().and_then(|(_, text)| sample(text)));
+    for (path, text) in shards {
+        let wrong = |what: &str| format!("{}: {what}", path.display());
+        if shards.len() > 1 && (first.is_none() || sample(text) != first) {
+            return Err(wrong("it is not of one sample and build with the others; score it by itself"));
+        }
+        for (name, said) in parse(text, judged).map_err(|error| wrong(&error))? {
+            if all.insert(name, said).is_some() {
+                return Err(wrong("a table before it has the same mutations; name each shard once"));
+            }
+        }
+        if first.as_ref().is_some_and(|sample| all.len() > sample.size) {
+            return Err(wrong("there are more mutations than were drawn; score each sample by itself"));
+        }
+    }
+    Ok((all, first.map(|sample| sample.size)))
+}
+
 /// The sample of which a table is the whole or a shard, and who judged it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Sample {
+struct Sample {
     draw: String,
     /// How many mutations it has.
-    pub(crate) size: usize,
+    size: usize,
     build: String,
 }
 
 /// What the first line of a table says, if it says that.
-pub(crate) fn sample(text: &str) -> Option<Sample> {
+fn sample(text: &str) -> Option<Sample> {
     let after = |word: &str| text.lines().next()?.split(' ').skip_while(|it| *it != word).nth(1).map(str::to_owned);
     Some(Sample { draw: after("--draw")?, size: after("--sample")?.parse().ok()?, build: after("build")? })
 }
@@ -132,8 +159,14 @@ fn parse<T>(text: &str, read: impl Fn(&[&str]) -> Option<T>) -> Result<BTreeMap<
         let [file, change, code] = [*file, change, code].map(str::to_owned);
         Some((Name { file, change, nth: nth.parse().ok()?, code }, read(said)?))
     };
-    let lines = text.split_inclusive('\n').zip(1..).filter(|(line, _)| !line.starts_with(['#', '\n']));
-    lines.map(|(line, at)| entry(line).ok_or_else(|| format!("line {at} is cut or was edited; take it out"))).collect()
+    let mut all = BTreeMap::new();
+    for (line, at) in text.split_inclusive('\n').zip(1..).filter(|(line, _)| !line.starts_with(['#', '\n'])) {
+        let (name, said) = entry(line).ok_or_else(|| format!("line {at} is cut or was edited; take it out"))?;
+        if all.insert(name, said).is_some() {
+            return Err(format!("line {at} is of a mutation that an earlier line has; take one out"));
+        }
+    }
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -147,18 +180,33 @@ mod tests {
         let table = Table::from([(name, said)]);
         let text = print(&table);
         assert_eq!(parse(&text, judged), Ok(table));
-        for wrong in [&text[..text.len() - 2], &text.replace("- unmet", "- met")] {
+        for wrong in [&text[..text.len() - 2], &text.replace("- unmet", "- met"), &text.replace("- unmet", "unmet")] {
             assert!(parse(wrong, judged).unwrap_err().starts_with("line 2"));
         }
     }
 
     #[test]
-    fn shards_are_of_one_sample_if_draw_size_and_build_are_the_same() {
-        let head = "# --draw a --sample 200 --shard 1/4, by the build 7\n";
-        assert_eq!(sample(head).map(|sample| sample.size), Some(200));
-        let same = |from, to| sample(&head.replace(from, to)) == sample(head);
-        assert_eq!([same("1/4", "2/4"), same(" a ", " b "), same("7", "8")], [true, false, false]);
-        assert_eq!(sample(&print(&Table::new())), None);
+    fn shards_are_joined_if_they_are_parts_of_one_sample() {
+        let head = "# --draw a --sample 2 --shard 1/2, by the build 7\n";
+        let shard = |head: &str, nths: &[u8]| {
+            nths.iter().fold(head.to_owned(), |text, nth| text + &format!("a.rs\tb\t{nth}\t- same\t- same\t1\tc\n"))
+        };
+        let joined = |texts: &[String]| {
+            let shards: Vec<_> = texts.iter().map(|text| (Path::new("t"), text.clone())).collect();
+            join(&shards).map(|(table, drawn)| (table.len(), drawn))
+        };
+        assert_eq!(joined(&[shard(head, &[1]), shard(&head.replace("1/2", "0/2"), &[2])]), Ok((2, Some(2))));
+        assert_eq!(joined(&[shard("", &[1, 2, 3])]), Ok((3, None)));
+        for (texts, why) in [
+            (vec![shard(head, &[1]), shard(&head.replace(" a ", " b "), &[2])], "not of one sample"),
+            (vec![shard(head, &[1]), shard(&head.replace('7', "8"), &[2])], "not of one sample"),
+            (vec![shard("", &[1]), shard("", &[2])], "not of one sample"),
+            (vec![shard(head, &[1]), shard(head, &[1])], "each shard once"),
+            (vec![shard(head, &[1, 1])], "line 3"),
+            (vec![shard(head, &[1, 2, 3])], "more mutations than were drawn"),
+        ] {
+            assert!(joined(&texts).is_err_and(|error| error.contains(why)), "{texts:?}");
+        }
     }
 
     #[test]

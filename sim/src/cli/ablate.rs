@@ -25,6 +25,9 @@ pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<
             seed_of(bug).ok_or_else(|| wrong(format!("no seed is written down for {bug}; `.ci/planted` does that")))?;
         claims.push((name, bug, seed, Variant { mutants, without, until: Some(STEPS_MAX) }));
     }
+    if claims.is_empty() {
+        return Err(format!("{} names no planted bug; sim/ablation.tsv is such a table", file.display()));
+    }
     let judge = |nth: u64| {
         let (name, bug, seed, variant) = &claims[nth as usize];
         if !report::failed(&pool::one(*seed, &variant.mutants.into())) {

@@ -191,8 +191,10 @@ fn make_small(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
     entries.sort_unstable();
     let median = entries.get(entries.len() / 2).copied().unwrap_or_default();
     println!(
-        "{} made small: median {median} entries, {quick} of them 1-minimal within {} s",
+        "{} of {} made small ({} have no seed written down): median {median} entries, {quick} 1-minimal within {} s",
         entries.len(),
+        bugs.len(),
+        bugs.len() - known.len(),
         QUICK.as_secs()
     );
     failed.map_or(Ok(0), Err)

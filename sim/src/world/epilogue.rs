@@ -526,7 +526,7 @@ impl World {
         let since = self.ending.since;
         // Clients come back a little later than this is looked at.
         if self.now + super::finish::LOOK_EVERY < since + lasts {
-            // Leadership is still to move, even where it has not to be at home in the end; or logs are compacted.
+            // Leadership is still to move, or logs are compacted.
             let compacts = self.rests().iter().any(|rest| rest.compacts);
             let moving = (self.away().is_some() || compacts) && self.now < since + lasts / 2;
             if heard.is_none() && self.now >= since + self.hush() && !moving {
