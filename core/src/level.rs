@@ -15,6 +15,10 @@ pub struct FeatureLevel(pub u32);
 /// The feature whose level it is, as Kafka's tools name it.
 pub const FEATURE: &str = "tidelog.version";
 
+/// Ends every error message that is due to the feature level.
+#[doc(hidden)]
+pub const UPGRADE_HINT: &str = "Run `tidelog cluster upgrade` once all brokers run this version.";
+
 /// The version of each format at a level. What has a version of its own and is not listed has been the same at all levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Formats {
@@ -53,6 +57,8 @@ const OLDEST: Formats = Formats {
 };
 
 impl FeatureLevel {
+    /// The first level with consumer groups.
+    pub const GROUPS: Self = Self(3);
     /// What versions write that do not know of levels.
     pub const FIRST: Self = Self(0);
     /// The newest that this version knows.
@@ -107,6 +113,15 @@ impl FeatureLevel {
     /// The first level whose envelopes are of this version, if it is at most this one.
     pub(crate) fn of_envelope(self, version: u16) -> Option<Self> {
         (0..=self.0).map(Self).find(|level| level.formats().envelope == version)
+    }
+}
+
+impl FeatureLevel {
+    /// The error message for a request that needs level `needed` while this level is in force. `feature` is a plural
+    /// noun, such as "Consumer groups".
+    #[doc(hidden)]
+    pub fn too_low_for(self, feature: &str, needed: Self) -> String {
+        format!("{feature} need feature level {needed}, and this cluster is at level {self}. {UPGRADE_HINT}")
     }
 }
 

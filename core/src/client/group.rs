@@ -253,6 +253,10 @@ impl GroupConsumer {
         let why = self.member.trouble().unwrap_or(ErrorCode::RequestTimedOut);
         let message =
             format!("group {}: no coordinator served in time, the last error was {}", self.config.group, why.name());
+        let message = match &self.member.find_error {
+            Some(detail) => format!("{message}: {detail}"),
+            None => message,
+        };
         if self.stage != Stage::Leaves
             && let Some((call, _)) = self.call.take_if(|(_, until)| *until <= now)
         {

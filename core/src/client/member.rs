@@ -70,6 +70,8 @@ pub(super) struct Member {
     turn: Turn,
     /// What went wrong last.
     trouble: Option<ErrorCode>,
+    /// The error message of the last FindCoordinator response, if that request failed.
+    pub(super) find_error: Option<String>,
 }
 
 impl Member {
@@ -91,6 +93,7 @@ impl Member {
             not_before: Instant(0),
             turn: Turn::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),
             trouble: None,
+            find_error: None,
         }
     }
 
@@ -290,8 +293,10 @@ impl Member {
         };
         match body {
             ResponseBody::FindCoordinator(mut told) => {
-                let one = told.coordinators.pop().map(|one| (one.error_code, one.node_id));
-                match one.unwrap_or((told.error_code, told.node_id)) {
+                let one = told.coordinators.pop().map(|one| (one.error_code, one.node_id, one.error_message));
+                let (code, node, message) = one.unwrap_or((told.error_code, told.node_id, told.error_message));
+                self.find_error = message.filter(|_| code != 0);
+                match (code, node) {
                     (0, node) => (self.coordinator, self.trouble) = (Some(node), None),
                     (code, _) => return self.refused(now, error_of(code)),
                 }

@@ -8,7 +8,8 @@ use crate::kafka::messages::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
     IncrementalAlterableConfig,
 };
-use crate::kafka::{RequestBody, ResponseBody};
+use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
+use crate::level::{FeatureLevel, UPGRADE_HINT};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
@@ -77,7 +78,11 @@ pub(super) fn said(what: &TopicRequest, body: &ResponseBody) -> AdminReply {
             let mut found = response.topics.iter().flat_map(|topic| &topic.partitions);
             let Some(found) = found.next() else { return silent() };
             let starts = Outcome::RecordsDeleted { log_start: Offset(found.low_watermark) };
-            verdict(found.error_code, None, &format!("{topic}/{partition}"), false).unwrap_or(AdminReply::Done(starts))
+            // The response has no message field. A broker sends this code only if the feature level is too low.
+            let message = (found.error_code == ErrorCode::UnsupportedVersion.code())
+                .then(|| format!("Deleting records needs feature level {}. {UPGRADE_HINT}", FeatureLevel::RETENTION));
+            verdict(found.error_code, message.as_ref(), &format!("{topic}/{partition}"), false)
+                .unwrap_or(AdminReply::Done(starts))
         }
         (TopicRequest::Sizes { broker }, ResponseBody::DescribeLogDirs(response)) => {
             let sizes = response.results.iter().flat_map(|directory| &directory.topics).flat_map(|topic| {

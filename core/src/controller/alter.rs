@@ -137,11 +137,7 @@ fn can_change(image: &Image, topic: &str) -> Result<(), Rejection> {
         return Ok(());
     }
     image.topic_named(topic).ok_or_else(apply::unknown_topic_name)?;
-    let message = format!(
-        "Topics can be changed from feature level {needed} on, and the cluster is at {level}: once all brokers run this \
-         version, raise it with `tidelog cluster upgrade`."
-    );
-    Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
+    Err(Rejection::new(ErrorCode::UnsupportedVersion, level.too_low_for("Changes to topics", needed)))
 }
 
 /// The answer for one resource.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
-use crate::level::FeatureLevel;
+use crate::level::{FeatureLevel, UPGRADE_HINT};
 
 /// The type of a config's value, as Kafka names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -271,6 +271,11 @@ impl std::fmt::Display for ConfigError {
             Self::Invalid { name, value, why } => {
                 write!(f, "Invalid value {value} for configuration {name}: {why}")
             }
+            Self::NoEffect { name, value, only } if validate(name, value, FeatureLevel::NEWEST).is_ok() => write!(
+                f,
+                "{name}={value} needs feature level {}; below it, only {name}={only} is accepted. {UPGRADE_HINT}",
+                FeatureLevel::RETENTION
+            ),
             Self::NoEffect { name, value, only } => {
                 write!(f, "{name}={value} would have no effect yet: this broker only accepts {name}={only}")
             }

@@ -146,7 +146,8 @@ fn what_could_not_be_set_once_is_refused_at_the_level_of_then() {
         assert_eq!(validate(name, once, before), Ok(()));
     }
     let refused = validate("retention.ms", "604800000", before).expect_err("nothing goes yet").to_string();
-    let why = "retention.ms=604800000 would have no effect yet: this broker only accepts retention.ms=-1";
+    let why = "retention.ms=604800000 needs feature level 4; below it, only retention.ms=-1 is accepted. \
+               Run `tidelog cluster upgrade` once all brokers run this version.";
     assert_eq!(refused, why);
     assert_eq!(validate("retention.ms", "604800000", NEWEST), Ok(()));
 }

@@ -112,6 +112,10 @@ fn try_reach(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorK
 /// What people are told about a failure, with its cure.
 pub(super) fn sentence(doing: &str, failure: &Failure) -> Stop {
     let text = match failure {
+        // The generic hint for the error code would mislead when the feature level is the cause.
+        Failure::Definite { message, .. } if message.contains("`tidelog cluster upgrade`") => {
+            format!("could not {doing}: {message}")
+        }
         Failure::Definite { error, message } => {
             format!("could not {doing}: {}{}", message.trim_end_matches('.'), cure(*error))
         }

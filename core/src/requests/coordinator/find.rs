@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 
 use super::partition_of;
 use crate::controller::command::{Command, CreateTopic, Defaults, TopicKind};
+use crate::controller::image::Image;
 use crate::coordinator;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
+use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::requests::pending::{Key, Table, Wait};
 use crate::requests::{Ask, Caller, Cx, Kind, Waiter};
@@ -53,8 +55,12 @@ impl Find {
     }
 
     fn answer(self, cx: &mut Cx<'_>) {
+        let message = match cx.view.image().map(Image::level) {
+            Some(level) if level < FeatureLevel::GROUPS => level.too_low_for("Consumer groups", FeatureLevel::GROUPS),
+            _ => "The coordinator is not available.".to_owned(),
+        };
         let answers = self.keys.iter().map(|key| {
-            let found = find(cx, key).ok_or((ErrorCode::CoordinatorNotAvailable, "The coordinator is not available."));
+            let found = find(cx, key).ok_or((ErrorCode::CoordinatorNotAvailable, message.as_str()));
             answer(key, found)
         });
         let answers = answers.collect();
