@@ -381,6 +381,9 @@ fn envelopes_leave_and_a_broken_connection_is_made_anew() {
     drop(refusing);
     for _ in 0..3 {
         let mut stream = other.welcome();
+        client.ask(3, &api_versions());
+        next(&mut stream).expect("the version probe");
+        next(&mut stream).expect("the envelope behind it");
         // What was sent before may have been lost, not what is sent from now on.
         for _ in 0..3 {
             client.ask(3, &api_versions());
@@ -401,6 +404,7 @@ fn the_last_envelopes_leave_before_a_node_stops() {
     let mut stream = other.welcome();
     // The node knows that it is welcome once it sends something.
     Client::connect(node.address()).ask(3, &api_versions());
+    next(&mut stream).expect("the version probe");
     next(&mut stream).expect("it sends");
     node.stop();
     let reader = std::thread::spawn(move || {
@@ -413,4 +417,43 @@ fn the_last_envelopes_leave_before_a_node_stops() {
     });
     assert_eq!(node.wait(), Ended::Halted(Halt::Stopped));
     assert_eq!(reader.join().expect("it reads"), (0..1_000).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_peer_without_feature_levels_is_refused() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, received) = node(&scratch, &other);
+    let mut stream = as_two(node.peer_address().expect("the node listens"));
+    // Such a peer omits the field `newest`, which is how zero is encoded.
+    let envelope = Envelope { level: FeatureLevel::FIRST, newest: FeatureLevel::FIRST, ..to_one("outdated") };
+    stream.write_all(&envelope.encode().concat()).expect("the node reads");
+    expect_end(&mut stream);
+    assert!(received.try_recv().is_err(), "the envelope reached the broker");
+    node.kill();
+}
+
+#[test]
+fn a_peer_with_feature_levels_is_accepted_at_every_level() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, received) = node(&scratch, &other);
+    let mut stream = as_two(node.peer_address().expect("the node listens"));
+    for level in (0..=FeatureLevel::NEWEST.0).map(FeatureLevel) {
+        let envelope = Envelope { level, ..to_one("current") };
+        stream.write_all(&envelope.encode().concat()).expect("the node reads");
+        assert_eq!(received.recv_timeout(Duration::from_secs(30)), Ok((NodeId(2), envelope)));
+    }
+    node.kill();
+}
+
+#[test]
+fn a_connection_starts_with_an_envelope_that_a_peer_without_feature_levels_rejects() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, _received) = node(&scratch, &other);
+    let mut stream = other.welcome();
+    Client::connect(node.address()).ask(3, &api_versions());
+    let probe = next(&mut stream).expect("the version probe");
+    assert_eq!(probe, Envelope { from: NodeId(1), to: NodeId(2), level: FeatureLevel(1), ..Envelope::default() });
+    let frame = Bytes::from(probe.encode().concat()).slice(4..);
+    assert!(Envelope::decode(frame, FeatureLevel::FIRST).is_err());
+    node.kill();
 }

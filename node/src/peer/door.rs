@@ -77,6 +77,8 @@ enum Fault {
     Frame(TooLong),
     Envelope(BadEnvelope),
     Names,
+    /// The peer predates feature levels. It skips controller commands that it cannot decode, and so can lose topics.
+    Outdated,
 }
 
 impl fmt::Display for Fault {
@@ -84,6 +86,10 @@ impl fmt::Display for Fault {
         match self {
             Self::Refused(refusal) => refusal.fmt(f),
             Self::Silent => f.write_str("it does not greet"),
+            Self::Outdated => f.write_str(
+                "the peer runs a tidelog release without feature levels, which cannot share a cluster with this \
+                 version: stop all brokers, then start all of them with this version",
+            ),
             Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes is longer than an envelope may be"),
             Self::Envelope(bad) => bad.fmt(f),
             Self::Names => f.write_str("an envelope that is not from it to this broker"),
@@ -105,6 +111,7 @@ impl Fault {
             Self::Frame(_) => (6, 0),
             Self::Envelope(_) => (7, 0),
             Self::Names => (8, 0),
+            Self::Outdated => (10, 0),
         }
     }
 }
@@ -188,6 +195,9 @@ impl Door {
                 let envelope = Envelope::decode(frame, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
                 if envelope.from != from || envelope.to != self.own {
                     return Err(Fault::Names);
+                }
+                if envelope.newest == FeatureLevel::FIRST {
+                    return Err(Fault::Outdated);
                 }
                 if !self.inbox.send(Message::Peer { from, envelope, room }) {
                     return Ok("the node ends".to_owned());

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Buf;
 use tidelog_core::id::NodeId;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
+use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::lookup_host;
@@ -139,6 +141,7 @@ impl Link {
             }
         });
         let mut pending = Pending::default();
+        pending.extend(version_probe(self.own.node, self.to).encode());
         loop {
             let first = tokio::select! {
                 biased;
@@ -176,6 +179,15 @@ impl Link {
             self.queue.done(taken);
         }
     }
+}
+
+/// The first envelope on every connection: empty, and in the format of feature level 1.
+///
+/// A broker that predates feature levels cannot decode it and closes the connection, so it never receives log entries
+/// that it would misread. Every later version ignores it. The handshake cannot make this distinction, because it is
+/// the same in both.
+fn version_probe(from: NodeId, to: NodeId) -> Envelope {
+    Envelope { from, to, level: FeatureLevel(1), ..Envelope::default() }
 }
 
 async fn write_all(write: &mut (impl AsyncWriteExt + Unpin), pending: &mut Pending) -> io::Result<()> {
