@@ -15,7 +15,7 @@ use crate::plan::Kind;
 /// Exit codes: 0 every promise was kept; 1 something here is missing; 3 a promise was broken; 4 the cluster did not come back,
 /// or a node ended by itself; 7 too little happened to prove anything.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "tidelog-jepsen", version)]
+#[command(name = "tidelog-jepsen", version = env!("TIDELOG_VERSION"))]
 pub struct Options {
     /// How long faults are made, like 60s or 5m; starting, healing and reading it all back come on top
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]

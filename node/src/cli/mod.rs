@@ -43,7 +43,7 @@ const REFUSED: u8 = 2;
 
 /// A partitioned, durable log that speaks the Kafka wire protocol.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "tidelog", version, propagate_version = true)]
+#[command(name = "tidelog", version = env!("TIDELOG_VERSION"), propagate_version = true)]
 pub struct Cli {
     /// What is logged on stderr: error, warn, info, debug or trace, also per module (tidelog::net=debug)
     #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = filter)]

@@ -14,7 +14,7 @@ use super::seed::{SeedArg, Shard};
 /// Simulates a tidelog cluster under faults, from a seed.
 #[derive(Debug, Parser)]
 #[command(
-    version,
+    version = env!("TIDELOG_VERSION"),
     about,
     after_help = "Exit codes: 0 pass, 1 usage or environment, 2 invariant, 3 client history, \
 4 liveness, 5 panic or assert, 6 nondeterminism, 7 vacuous."
