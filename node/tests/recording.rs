@@ -215,3 +215,37 @@ fn a_recording_is_not_written_over() {
     assert!(error.to_string().contains("name a new file"), "{error}");
     assert_eq!(fs::read(&file).expect("it is there"), b"another life");
 }
+
+#[test]
+fn a_recording_of_another_version_is_replayed_or_refused_by_name() {
+    let scratch = Scratch::new();
+    let file = scratch.join("recording");
+    stop(run(&recorded(&scratch.join("data"), &file)));
+    let original = fs::read(&file).expect("a recording");
+    let (magic, entries) = (&original[..15], &original[18 + usize::from(original[17])..]);
+    let mut diverging = entries.to_vec();
+    *diverging.last_mut().expect("an outcome") ^= 1;
+    let replay_as = |header: &[u8], entries: &[u8]| {
+        fs::write(&file, [magic, header, entries].concat()).expect("the file is writable");
+        let output = Command::new(env!("CARGO_BIN_EXE_tidelog")).arg("replay").arg(&file).output();
+        output.expect("tidelog starts")
+    };
+
+    for header in [&b"\x05\0"[..], b"\x06\0\x059.9.9"] {
+        let output = replay_as(header, entries);
+        assert!(output.status.success(), "{output:?}");
+    }
+    for (header, entries, version) in [
+        (&b"\x01\0"[..], entries, "0.1.0 (recording format 1)"),
+        (b"\x05\0", &diverging, "0.1.0 (recording format 5)"),
+        (b"\x06\0\x059.9.9", &diverging, "9.9.9"),
+        (b"\x63\0\x059.9.9", entries, "9.9.9"),
+    ] {
+        let output = replay_as(header, entries);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{stderr}");
+        for expected in [version, env!("TIDELOG_VERSION"), "belongs to the version that made it"] {
+            assert!(stderr.contains(expected), "{stderr}");
+        }
+    }
+}

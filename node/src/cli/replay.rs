@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::stop::Stop;
-use crate::record::{ReplayError, replay};
+use crate::record::{Header, ReplayError, VERSION, replay_entries};
 
 /// What is run again.
 #[derive(Clone, Debug, Args)]
@@ -21,7 +21,18 @@ pub(super) fn run(args: &ReplayArgs) -> Result<(), Stop> {
     let name = args.file.display();
     let file = File::open(&args.file)
         .map_err(|error| format!("{name} can not be read ({error}): name a file that `tidelog node --record` wrote"))?;
-    match replay(BufReader::new(file)) {
+    let mut recording = BufReader::new(file);
+    let header = Header::read(&mut recording);
+    let result = header.as_ref().map_or(Err(ReplayError::Format), |header| replay_entries(header, recording));
+    if let Some(Header { version, .. }) = header.filter(|header| header.version != VERSION)
+        && let Err(ReplayError::Format | ReplayError::Malformed { .. } | ReplayError::Differs { .. }) = result
+    {
+        return Err(Stop::Failed(format!(
+            "cannot replay {name}: it was recorded by tidelog {version}, and this is tidelog {VERSION}. A recording \
+             belongs to the version that made it: replay it with that version"
+        )));
+    }
+    match result {
         Ok(replayed) => {
             let end = if replayed.cut { ", where the recording is cut off" } else { "" };
             let mut out = io::stdout().lock();

@@ -4,8 +4,8 @@
 //! digest of what came of it, so that [`replay`] proves that a bare [`Broker`](tidelog_core::broker::Broker) without files,
 //! sockets or clocks does the same, or names the first step that differs.
 //!
-//! Format 5, all numbers little-endian: the magic `tidelog record\n` and the format (2 bytes), then entries, each a length
-//! (8 bytes) and as many bytes.
+//! Format 6, all numbers little-endian: the magic `tidelog record\n`, the format (2 bytes) and the version of tidelog (a
+//! length of 1 byte, then text; absent in format 5). Entries follow, each a length (8 bytes) and as many bytes.
 //!
 //! | entry | holds |
 //! |---|---|
@@ -17,6 +17,7 @@
 
 mod bytes;
 mod config;
+mod header;
 mod input;
 mod outcome;
 mod replay;
@@ -34,9 +35,11 @@ use tracing::warn;
 pub use bytes::Malformed;
 pub use outcome::Outcome;
 pub use replay::{ReplayError, Replayed, replay};
+#[cfg(not(madsim))]
+pub(crate) use {header::Header, header::VERSION, replay::replay_entries};
 
 /// The format that this version writes and reads.
-pub const FORMAT: u16 = 5;
+pub const FORMAT: u16 = 6;
 
 const MAGIC: &[u8] = b"tidelog record\n";
 /// How much is gathered for one write.
@@ -57,8 +60,7 @@ impl Recorder {
         let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new() };
         config::put(&mut recorder.entry, config, boot);
         let file = recorder.file.as_mut().expect("it was just made");
-        file.write_all(MAGIC)?;
-        file.write_all(&FORMAT.to_le_bytes())?;
+        header::Header::write(file)?;
         write(file, &recorder.entry)?;
         Ok(recorder)
     }

@@ -8,8 +8,9 @@ use tidelog_core::broker::{Broker, Status};
 use tidelog_core::effect::{Effect, Effects};
 
 use super::bytes::{Malformed, Reader};
+use super::header::Header;
 use super::input::Jobs;
-use super::{FORMAT, MAGIC, Outcome, config, input};
+use super::{FORMAT, Outcome, config, input};
 
 /// A recording that was run again, and gave the same at every step.
 #[derive(Debug)]
@@ -71,9 +72,13 @@ impl std::error::Error for ReplayError {}
 ///
 /// [`ReplayError`], with the first step that differs.
 pub fn replay(mut recording: impl Read) -> Result<Replayed, ReplayError> {
-    let mut head = vec![0; MAGIC.len() + 2];
-    recording.read_exact(&mut head).map_err(|_| ReplayError::Format)?;
-    if head != [MAGIC, &FORMAT.to_le_bytes()].concat() {
+    let header = Header::read(&mut recording).ok_or(ReplayError::Format)?;
+    replay_entries(&header, recording)
+}
+
+/// Like [`replay`], for a recording whose header has been read.
+pub(crate) fn replay_entries(header: &Header, mut recording: impl Read) -> Result<Replayed, ReplayError> {
+    if !header.is_supported() {
         return Err(ReplayError::Format);
     }
     let first = entry(&mut recording)?.ok_or(ReplayError::Format)?;
