@@ -1,4 +1,4 @@
-//! Writes the generated part of the Kafka codec anew, from `core/src/kafka/schema.txt`.
+//! Writes the generated part of the Kafka codec anew, from `core/protocol/src/kafka/schema.txt`.
 
 #![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 

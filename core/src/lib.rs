@@ -1,36 +1,17 @@
-//! The pure broker core of tidelog: everything a broker decides, and nothing it does.
+//! The state machines of tidelog in one crate. They make every decision and perform no I/O.
 //!
-//! One door: [`Broker::step`](broker::Broker::step) takes the time and an [`Input`](effect::Input) and gives
-//! [`Effects`](effect::Effects). The core never names tokio, a file, a socket, a clock or a thread; hosts do.
+//! | Modules | Crate |
+//! |---|---|
+//! | [`kafka`], [`id`], [`time`], [`limits`], [`level`], [`rng`], [`mutants`] | `tidelog-protocol` |
+//! | [`client`] | `tidelog-client` |
+//! | [`connect`] | `tidelog-connect` |
+//! | [`broker`] and all others | `tidelog-broker` |
+//!
+//! Depend on one of those crates directly if you need only that part.
 
-// Decisions are integers: the same on every machine.
-#![warn(clippy::float_arithmetic)]
-
-pub mod broker;
-pub mod client;
-mod cluster;
-pub mod compute;
-mod config;
-pub mod connect;
-pub mod controller;
-mod coordinator;
-pub mod coverage;
-pub mod disk;
-pub mod effect;
-pub mod event;
-pub mod formation;
-pub mod halt;
-pub mod id;
-pub mod journal;
-pub mod kafka;
-pub mod level;
-pub mod limits;
-pub mod log;
-pub mod mutants;
-pub mod partition;
-pub mod peer;
-pub mod raft;
-mod replica;
-mod requests;
-pub mod rng;
-pub mod time;
+pub use tidelog_broker::{
+    broker, compute, controller, coverage, disk, effect, event, formation, halt, journal, log, partition, peer, raft,
+};
+pub use tidelog_client as client;
+pub use tidelog_connect as connect;
+pub use tidelog_protocol::{id, kafka, level, limits, mutants, rng, time};

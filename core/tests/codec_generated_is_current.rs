@@ -20,9 +20,9 @@ fn no_file_is_left_from_an_older_schema() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let schema = std::fs::read_to_string(home.join(codec_generator::SCHEMA)).expect("the schema is there");
     let generated = codec_generator::generate(&schema);
-    for entry in home.join("src/kafka/messages").read_dir().expect("the directory is there") {
+    for entry in home.join("protocol/src/kafka/messages").read_dir().expect("the directory is there") {
         let name = entry.expect("it can be read").file_name();
-        let path = format!("src/kafka/messages/{}", name.display());
+        let path = format!("protocol/src/kafka/messages/{}", name.display());
         assert!(generated.iter().any(|(generated, _)| *generated == path), "{path} comes from no schema");
     }
 }

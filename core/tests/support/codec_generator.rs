@@ -1,4 +1,4 @@
-//! Turns `core/src/kafka/schema.txt` into Rust: the message types with their reading and writing, the list of APIs, and the
+//! Turns `core/protocol/src/kafka/schema.txt` into Rust: the message types with their reading and writing, the list of APIs, and the
 //! drawing of random messages for tests. Promises the same bytes for the same schema, in the form rustfmt leaves alone.
 //!
 //! Run by `cargo run -p tidelog-core --example generate_codec`, and checked by `codec_generated_is_current.rs`.
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 /// Where generated files and their schema are, from the directory of the crate.
-pub(crate) const SCHEMA: &str = "src/kafka/schema.txt";
+pub(crate) const SCHEMA: &str = "protocol/src/kafka/schema.txt";
 
 const NOTE: &str =
     "Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.";
@@ -45,12 +45,12 @@ struct Field {
 pub(crate) fn generate(schema: &str) -> Vec<(String, String)> {
     let apis = parse(schema);
     let mut files = vec![
-        ("src/kafka/api.rs".to_owned(), api_file(&apis)),
-        ("src/kafka/messages/mod.rs".to_owned(), mod_file(&apis)),
+        ("protocol/src/kafka/api.rs".to_owned(), api_file(&apis)),
+        ("protocol/src/kafka/messages/mod.rs".to_owned(), mod_file(&apis)),
         ("tests/support/draw_messages.rs".to_owned(), draw_file(&apis)),
     ];
     for api in &apis {
-        files.push((format!("src/kafka/messages/{}.rs", snake(&api.name)), message_file(api)));
+        files.push((format!("protocol/src/kafka/messages/{}.rs", snake(&api.name)), message_file(api)));
     }
     files
 }

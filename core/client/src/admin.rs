@@ -1,0 +1,430 @@
+//! The requests of administrative calls, and what their answers mean. Pure: it knows neither time nor connections.
+
+use std::collections::BTreeMap;
+
+use super::api::{Broker, ConfigEntry, Operation, Outcome, Partition, Position, QuorumMember, Resource, Topic};
+use super::groups::{self, GroupRequest};
+use super::replies::{AdminReply, silent, verdict};
+use super::topics::{self, TopicRequest};
+use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
+use tidelog_protocol::kafka::messages::{
+    AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, CreatableTopic, CreatableTopicConfig,
+    CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
+    DescribeConfigsResponse, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
+    DescribeQuorumRequest, DescribeQuorumTopic, FeatureUpdateKey, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
+};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::level::{FEATURE, FeatureLevel};
+use tidelog_protocol::time::{Duration, Timestamp};
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+/// The source that DescribeConfigs names for a value that was never set.
+const DEFAULT_CONFIG: i8 = 5;
+/// What Kafka calls the controller's log.
+const CONTROLLER_TOPIC: &str = "__cluster_metadata";
+
+/// A call to one broker: a question, or an order that changes something.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum AdminRequest {
+    Offset { topic: String, partition: i32, at: Position },
+    Create { name: String, partitions: i32, replication_factor: i16, configs: Vec<(String, String)> },
+    Delete { name: String },
+    DeleteById { id: TopicId },
+    Describe { topics: Option<Vec<String>>, may_create: bool },
+    Configs { resource: Resource },
+    Quorum,
+    Admit { node: NodeId, directory: DirectoryId },
+    Features,
+    Upgrade { level: FeatureLevel },
+    Group(GroupRequest),
+    Topic(TopicRequest),
+}
+
+impl AdminRequest {
+    /// What an operation asks of one broker. A question about topics that are not there `may_create` them.
+    ///
+    /// # Panics
+    /// If the operation is one of a producer or consumer.
+    pub(super) fn of(operation: Operation, may_create: bool) -> Self {
+        match operation {
+            Operation::ListOffsets { topic, partition, at } => Self::Offset { topic, partition, at },
+            Operation::CreateTopic { name, partitions, replication_factor, configs } => {
+                Self::Create { name, partitions, replication_factor, configs }
+            }
+            Operation::DeleteTopic { name } => Self::Delete { name },
+            Operation::DeleteTopicById { id } => Self::DeleteById { id },
+            Operation::AlterTopic { name, configs } => Self::Topic(TopicRequest::Alter { name, configs }),
+            Operation::CreatePartitions { name, partitions } => Self::Topic(TopicRequest::Grow { name, partitions }),
+            Operation::DeleteRecords { topic, partition, before } => {
+                Self::Topic(TopicRequest::DeleteRecords { topic, partition, before })
+            }
+            Operation::DescribeSizes { broker } => Self::Topic(TopicRequest::Sizes { broker }),
+            Operation::Describe { topics } => Self::Describe { topics, may_create },
+            Operation::ListGroups { broker } => Self::Group(GroupRequest::List { broker }),
+            Operation::DescribeGroup { group } => Self::Group(GroupRequest::Describe { group }),
+            Operation::GroupPositions { group } => Self::Group(GroupRequest::Positions { group }),
+            Operation::SetGroupPositions { group, positions } => {
+                Self::Group(GroupRequest::SetPositions { group, positions })
+            }
+            Operation::ForgetGroupPositions { group, places } => Self::Group(GroupRequest::Forget { group, places }),
+            Operation::DeleteGroup { group } => Self::Group(GroupRequest::Delete { group }),
+            Operation::DescribeConfigs { resource } => Self::Configs { resource },
+            Operation::DescribeQuorum => Self::Quorum,
+            Operation::Admit { node, directory } => Self::Admit { node, directory },
+            Operation::DescribeFeatures => Self::Features,
+            Operation::Upgrade { level } => Self::Upgrade { level },
+            Operation::Produce { .. }
+            | Operation::Assign { .. }
+            | Operation::Seek { .. }
+            | Operation::Poll { .. }
+            | Operation::Subscribe { .. }
+            | Operation::Commit { .. }
+            | Operation::Unsubscribe { .. } => unreachable!("producers and consumers ask several brokers"),
+        }
+    }
+
+    /// Whether carrying it out changes something.
+    pub(super) fn is_order(&self) -> bool {
+        match self {
+            Self::Create { .. }
+            | Self::Delete { .. }
+            | Self::DeleteById { .. }
+            | Self::Admit { .. }
+            | Self::Upgrade { .. } => true,
+            Self::Group(request) => request.is_order(),
+            Self::Topic(request) => request.is_order(),
+            Self::Offset { .. } | Self::Describe { .. } | Self::Configs { .. } | Self::Quorum | Self::Features => false,
+        }
+    }
+
+    /// Whether the controller knows best.
+    pub(super) fn is_for_controller(&self) -> bool {
+        (self.is_order() || *self == Self::Quorum) && self.group().is_none()
+    }
+
+    /// The partition whose leader is to be asked.
+    pub(super) fn partition(&self) -> Option<(&str, i32)> {
+        match self {
+            Self::Offset { topic, partition, .. }
+            | Self::Topic(TopicRequest::DeleteRecords { topic, partition, .. }) => Some((topic, *partition)),
+            _ => None,
+        }
+    }
+
+    /// The broker that is to be asked about itself.
+    pub(super) fn broker(&self) -> Option<i32> {
+        match self {
+            Self::Group(GroupRequest::List { broker }) | Self::Topic(TopicRequest::Sizes { broker }) => Some(*broker),
+            _ => None,
+        }
+    }
+
+    /// The group whose coordinator is to be asked.
+    pub(super) fn group(&self) -> Option<&str> {
+        if let Self::Group(request) = self { request.group() } else { None }
+    }
+}
+
+/// The request that asks it.
+pub(super) fn request(what: &AdminRequest, leader_epoch: i32, timeout: Duration) -> RequestBody {
+    let timeout_ms = i32::try_from(timeout.as_millis() / 5 * 4).unwrap_or(i32::MAX).max(1);
+    match what {
+        AdminRequest::Offset { topic, partition, at } => offset_request(topic, *partition, *at, leader_epoch).into(),
+        AdminRequest::Create { name, partitions, replication_factor, configs } => {
+            create_request(name, *partitions, *replication_factor, configs, timeout_ms).into()
+        }
+        AdminRequest::Delete { name } => DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: Some(name.clone()), topic_id: TopicId::ZERO }],
+            topic_names: vec![name.clone()],
+            timeout_ms,
+        }
+        .into(),
+        AdminRequest::DeleteById { id } => DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: None, topic_id: *id }],
+            topic_names: Vec::new(),
+            timeout_ms,
+        }
+        .into(),
+        AdminRequest::Describe { topics, may_create } => MetadataRequest {
+            topics: topics.as_ref().map(|topics| {
+                let named = topics
+                    .iter()
+                    .map(|name| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() });
+                named.collect()
+            }),
+            allow_auto_topic_creation: *may_create,
+            ..MetadataRequest::default()
+        }
+        .into(),
+        AdminRequest::Quorum => DescribeQuorumRequest {
+            topics: vec![DescribeQuorumTopic {
+                topic_name: CONTROLLER_TOPIC.to_owned(),
+                partitions: vec![DescribeQuorumPartition { partition_index: 0 }],
+            }],
+        }
+        .into(),
+        AdminRequest::Admit { node, directory } => AddRaftVoterRequest {
+            timeout_ms,
+            voter_id: i32::try_from(node.0).unwrap_or(-1),
+            voter_directory_id: TopicId(directory.0),
+            ..AddRaftVoterRequest::default()
+        }
+        .into(),
+        AdminRequest::Configs { resource } => configs_request(resource).into(),
+        AdminRequest::Group(request) => groups::request(request),
+        AdminRequest::Topic(request) => topics::request(request, timeout_ms),
+        AdminRequest::Features => ApiVersionsRequest {
+            client_software_name: "tidelog".to_owned(),
+            client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+        .into(),
+        AdminRequest::Upgrade { level } => UpdateFeaturesRequest {
+            timeout_ms,
+            feature_updates: vec![FeatureUpdateKey {
+                feature: FEATURE.to_owned(),
+                max_version_level: i16::try_from(level.0).unwrap_or(i16::MAX),
+                ..FeatureUpdateKey::default()
+            }],
+            validate_only: false,
+        }
+        .into(),
+    }
+}
+
+/// Asks the leader of a partition for the offset at a place.
+fn offset_request(topic: &str, partition: i32, at: Position, leader_epoch: i32) -> ListOffsetsRequest {
+    ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: 0,
+        topics: vec![ListOffsetsTopic {
+            name: topic.to_owned(),
+            partitions: vec![ListOffsetsPartition {
+                partition_index: partition,
+                current_leader_epoch: leader_epoch,
+                timestamp: code_of(at),
+            }],
+        }],
+    }
+}
+
+fn code_of(at: Position) -> i64 {
+    match at {
+        Position::Latest => LATEST,
+        Position::Earliest => EARLIEST,
+        Position::MaxTimestamp => MAX_TIMESTAMP,
+        Position::Timestamp(Timestamp(at)) => at.max(0),
+        // Never used: a client that has the offset does not ask a broker for it.
+        Position::Offset(Offset(offset)) => offset,
+    }
+}
+
+/// Orders a topic, with its brokers left to the controller.
+fn create_request(
+    name: &str,
+    partitions: i32,
+    replication_factor: i16,
+    configs: &[(String, String)],
+    timeout_ms: i32,
+) -> CreateTopicsRequest {
+    CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: name.to_owned(),
+            num_partitions: partitions,
+            replication_factor,
+            assignments: Vec::new(),
+            configs: (configs.iter())
+                .map(|(name, value)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) })
+                .collect(),
+        }],
+        timeout_ms,
+        validate_only: false,
+    }
+}
+
+/// Asks for all configs of a topic or a broker.
+fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
+    let (resource_type, resource_name) = match resource {
+        Resource::Topic(name) => (TOPIC, name.clone()),
+        Resource::Broker(id) => (BROKER, id.to_string()),
+    };
+    DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }],
+        include_synonyms: false,
+        include_documentation: false,
+    }
+}
+
+/// What the answer means.
+pub(super) fn said(what: &AdminRequest, body: &ResponseBody) -> AdminReply {
+    if let AdminRequest::Group(request) = what {
+        return groups::said(request, body);
+    }
+    if let AdminRequest::Topic(request) = what {
+        return topics::said(request, body);
+    }
+    match (what, body) {
+        (AdminRequest::Offset { topic, partition, at }, ResponseBody::ListOffsets(response)) => {
+            offset_said(topic, *partition, *at, response)
+        }
+        (AdminRequest::Create { name, .. }, ResponseBody::CreateTopics(response)) => {
+            let Some(result) = response.topics.iter().find(|theirs| theirs.name == *name) else {
+                return silent();
+            };
+            verdict(result.error_code, result.error_message.as_ref(), name, true)
+                .unwrap_or(AdminReply::Done(Outcome::Created { id: result.topic_id }))
+        }
+        (AdminRequest::Delete { name }, ResponseBody::DeleteTopics(response)) => {
+            let mut results = response.responses.iter();
+            let Some(result) = results.find(|theirs| theirs.name.as_ref() == Some(name)) else {
+                return silent();
+            };
+            verdict(result.error_code, result.error_message.as_ref(), name, true)
+                .unwrap_or(AdminReply::Done(Outcome::Deleted))
+        }
+        (AdminRequest::DeleteById { id }, ResponseBody::DeleteTopics(response)) => {
+            let Some(result) = response.responses.iter().find(|theirs| theirs.topic_id == *id) else {
+                return silent();
+            };
+            verdict(result.error_code, result.error_message.as_ref(), &format!("topic {id}"), true)
+                .unwrap_or(AdminReply::Done(Outcome::Deleted))
+        }
+        (AdminRequest::Describe { .. }, ResponseBody::Metadata(response)) => {
+            verdict(response.error_code, None, "the cluster", false)
+                .unwrap_or_else(|| AdminReply::Done(cluster(response)))
+        }
+        (AdminRequest::Configs { resource }, ResponseBody::DescribeConfigs(response)) => {
+            configs_said(resource, response)
+        }
+        (AdminRequest::Quorum, ResponseBody::DescribeQuorum(response)) => {
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+            let Some(partition) = partition else {
+                return verdict(response.error_code, response.error_message.as_ref(), "the controller", false)
+                    .unwrap_or_else(silent);
+            };
+            verdict(partition.error_code, partition.error_message.as_ref(), "the controller", false)
+                .unwrap_or_else(|| AdminReply::Done(quorum(partition)))
+        }
+        (AdminRequest::Admit { node, .. }, ResponseBody::AddRaftVoter(response)) => {
+            verdict(response.error_code, response.error_message.as_ref(), &format!("broker {node}"), true)
+                .unwrap_or(AdminReply::Done(Outcome::Admitted))
+        }
+        (AdminRequest::Features, ResponseBody::ApiVersions(response)) => {
+            verdict(response.error_code, None, "the broker", false)
+                .unwrap_or_else(|| AdminReply::Done(features(response)))
+        }
+        (AdminRequest::Upgrade { .. }, ResponseBody::UpdateFeatures(response)) => upgraded(response),
+        _ => silent(),
+    }
+}
+
+/// What the answer means for the offset at a place in a partition.
+fn offset_said(topic: &str, partition: i32, at: Position, response: &ListOffsetsResponse) -> AdminReply {
+    let mut found = response.topics.iter().filter(|theirs| theirs.name == topic).flat_map(|t| &t.partitions);
+    let Some(found) = found.find(|theirs| theirs.partition_index == partition) else {
+        return silent();
+    };
+    verdict(found.error_code, None, &format!("{topic}/{partition}"), false).unwrap_or_else(|| {
+        let by_time = matches!(at, Position::Timestamp(_) | Position::MaxTimestamp);
+        AdminReply::Done(Outcome::Offset {
+            offset: Some(Offset(found.offset)).filter(|offset| offset.0 >= 0),
+            timestamp: Some(Timestamp(found.timestamp)).filter(|at| by_time && at.0 >= 0),
+            leader_epoch: found.leader_epoch,
+        })
+    })
+}
+
+/// What the answer means for the configs of a topic or a broker.
+fn configs_said(resource: &Resource, response: &DescribeConfigsResponse) -> AdminReply {
+    let Some(result) = response.results.first() else {
+        return silent();
+    };
+    let name = match resource {
+        Resource::Topic(name) => name.clone(),
+        Resource::Broker(id) => format!("broker {id}"),
+    };
+    // A topic that is not there is an answer, not a reason to ask again.
+    verdict(result.error_code, result.error_message.as_ref(), &name, true).unwrap_or_else(|| {
+        let entries = result.configs.iter().map(|config| ConfigEntry {
+            name: config.name.clone(),
+            value: config.value.clone(),
+            is_default: config.config_source == DEFAULT_CONFIG,
+        });
+        AdminReply::Done(Outcome::Configs { entries: entries.collect() })
+    })
+}
+
+fn quorum(partition: &DescribeQuorumPartitionState) -> Outcome {
+    let member = |voter: bool| {
+        move |replica: &DescribeQuorumReplica| QuorumMember {
+            node: replica.replica_id,
+            directory: DirectoryId(replica.replica_directory_id.0),
+            voter,
+            end: Some(replica.log_end_offset).filter(|end| *end >= 0),
+        }
+    };
+    let voters = partition.current_voters.iter().map(member(true));
+    Outcome::Quorum {
+        leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
+        epoch: partition.leader_epoch,
+        committed: partition.high_watermark,
+        members: voters.chain(partition.observers.iter().map(member(false))).collect(),
+    }
+}
+
+fn features(response: &ApiVersionsResponse) -> Outcome {
+    let level = |level: Option<i16>| FeatureLevel(level.and_then(|level| u32::try_from(level).ok()).unwrap_or(0));
+    let finalized = response.finalized_features.iter().find(|feature| feature.name == FEATURE);
+    let supported = response.supported_features.iter().find(|feature| feature.name == FEATURE);
+    Outcome::Features {
+        level: level(finalized.map(|feature| feature.max_version_level)),
+        newest: level(supported.map(|feature| feature.max_version)),
+    }
+}
+
+/// What the answer means for the feature level. Up to version 1 each feature has an answer of its own.
+fn upgraded(response: &UpdateFeaturesResponse) -> AdminReply {
+    let (error, message) = match response.results.first() {
+        Some(result) if response.error_code == 0 => (result.error_code, result.error_message.as_ref()),
+        Some(_) | None => (response.error_code, response.error_message.as_ref()),
+    };
+    verdict(error, message, "the feature level", true).unwrap_or(AdminReply::Done(Outcome::Upgraded))
+}
+
+fn cluster(response: &MetadataResponse) -> Outcome {
+    let brokers: BTreeMap<i32, Broker> = (response.brokers.iter())
+        .map(|broker| (broker.node_id, Broker { id: broker.node_id, host: broker.host.clone(), port: broker.port }))
+        .collect();
+    let mut topics: Vec<Topic> = (response.topics.iter())
+        .map(|topic| {
+            let mut partitions: Vec<Partition> = (topic.partitions.iter())
+                .map(|partition| Partition {
+                    partition: partition.partition_index,
+                    leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
+                    leader_epoch: partition.leader_epoch,
+                    replicas: partition.replica_nodes.clone(),
+                    in_sync: partition.isr_nodes.clone(),
+                })
+                .collect();
+            partitions.sort_by_key(|partition| partition.partition);
+            Topic {
+                name: topic.name.clone().unwrap_or_default(),
+                id: topic.topic_id,
+                error: ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError),
+                partitions,
+            }
+        })
+        .collect();
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    Outcome::Cluster {
+        cluster_id: response.cluster_id.clone(),
+        controller: Some(response.controller_id).filter(|id| *id >= 0),
+        brokers: brokers.into_values().collect(),
+        topics,
+    }
+}

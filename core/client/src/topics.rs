@@ -1,0 +1,103 @@
+//! The requests of calls that change a topic that is there, or look at its files, and what their answers mean. Pure, as [`admin`](super::admin).
+
+use super::api::{Outcome, PartitionSize};
+use super::replies::{AdminReply, silent, verdict};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::messages::{
+    CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+    DescribeLogDirsPartition, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+    IncrementalAlterableConfig,
+};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use crate::level::{FeatureLevel, UPGRADE_HINT};
+
+const TOPIC: i8 = 2;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+/// Stands for the end of a partition.
+const END: i64 = -1;
+
+/// A call about a topic that is there.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum TopicRequest {
+    Alter { name: String, configs: Vec<(String, Option<String>)> },
+    Grow { name: String, partitions: i32 },
+    DeleteRecords { topic: String, partition: i32, before: Option<Offset> },
+    Sizes { broker: i32 },
+}
+
+impl TopicRequest {
+    pub(super) fn is_order(&self) -> bool {
+        !matches!(self, Self::Sizes { .. })
+    }
+}
+
+pub(super) fn request(what: &TopicRequest, timeout_ms: i32) -> RequestBody {
+    match what {
+        TopicRequest::Alter { name, configs } => {
+            let configs = configs.iter().map(|(name, value)| IncrementalAlterableConfig {
+                name: name.clone(),
+                config_operation: if value.is_some() { SET } else { DELETE },
+                value: value.clone(),
+            });
+            let resource = IncrementalAlterConfigsResource {
+                resource_type: TOPIC,
+                resource_name: name.clone(),
+                configs: configs.collect(),
+            };
+            IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }.into()
+        }
+        TopicRequest::Grow { name, partitions } => {
+            let topic = CreatePartitionsTopic { name: name.clone(), count: *partitions, assignments: None };
+            CreatePartitionsRequest { topics: vec![topic], timeout_ms, validate_only: false }.into()
+        }
+        TopicRequest::DeleteRecords { topic, partition, before } => {
+            let offset = before.map_or(END, |before| before.0);
+            let partitions = vec![DeleteRecordsPartition { partition_index: *partition, offset }];
+            let topics = vec![DeleteRecordsTopic { name: topic.clone(), partitions }];
+            DeleteRecordsRequest { topics, timeout_ms }.into()
+        }
+        TopicRequest::Sizes { .. } => DescribeLogDirsRequest { topics: None }.into(),
+    }
+}
+
+/// What the answer means.
+pub(super) fn said(what: &TopicRequest, body: &ResponseBody) -> AdminReply {
+    match (what, body) {
+        (TopicRequest::Alter { name, .. }, ResponseBody::IncrementalAlterConfigs(response)) => {
+            let Some(result) = response.responses.first() else { return silent() };
+            verdict(result.error_code, result.error_message.as_ref(), name, true)
+                .unwrap_or(AdminReply::Done(Outcome::Altered))
+        }
+        (TopicRequest::Grow { name, .. }, ResponseBody::CreatePartitions(response)) => {
+            let Some(result) = response.results.first() else { return silent() };
+            verdict(result.error_code, result.error_message.as_ref(), name, true)
+                .unwrap_or(AdminReply::Done(Outcome::Altered))
+        }
+        (TopicRequest::DeleteRecords { topic, partition, .. }, ResponseBody::DeleteRecords(response)) => {
+            let mut found = response.topics.iter().flat_map(|topic| &topic.partitions);
+            let Some(found) = found.next() else { return silent() };
+            let starts = Outcome::RecordsDeleted { log_start: Offset(found.low_watermark) };
+            // The response has no message field. A broker sends this code only if the feature level is too low.
+            let message = (found.error_code == ErrorCode::UnsupportedVersion.code())
+                .then(|| format!("Deleting records needs feature level {}. {UPGRADE_HINT}", FeatureLevel::RETENTION));
+            verdict(found.error_code, message.as_ref(), &format!("{topic}/{partition}"), false)
+                .unwrap_or(AdminReply::Done(starts))
+        }
+        (TopicRequest::Sizes { broker }, ResponseBody::DescribeLogDirs(response)) => {
+            let sizes = response.results.iter().flat_map(|directory| &directory.topics).flat_map(|topic| {
+                let size = |it: &DescribeLogDirsPartition| PartitionSize {
+                    topic: topic.name.clone(),
+                    partition: it.partition_index,
+                    bytes: it.partition_size,
+                    compacted_to: Offset(it.compacted_to),
+                    compacted_bytes: it.compacted_bytes,
+                };
+                topic.partitions.iter().map(size)
+            });
+            verdict(response.error_code, None, &format!("broker {broker}"), false)
+                .unwrap_or_else(|| AdminReply::Done(Outcome::Sizes { partitions: sizes.collect() }))
+        }
+        _ => silent(),
+    }
+}

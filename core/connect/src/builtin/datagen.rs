@@ -1,0 +1,217 @@
+//! Records out of thin air, for trying things out and for measuring. Heeds the keys of Confluent's Datagen.
+//!
+//! What a record says follows from its number alone: one that comes twice, since its position was not remembered, is the same.
+
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+use tidelog_spi::Outbox;
+use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
+use tidelog_spi::data::{Datum, Field, Kind, Schema, Text, Value};
+use tidelog_spi::definition::{Importance, Key, Type};
+
+use super::{Builtin, Next, Plugin};
+use crate::rng::Rng;
+use crate::settings::Settings;
+use crate::time::Duration;
+
+/// Records that are made up.
+pub(super) const SOURCE: Plugin = Plugin {
+    class: "io.confluent.kafka.connect.datagen.DatagenConnector",
+    is_sink: false,
+    keys: &KEYS,
+    read: |settings| Datagen::read(settings).map(Builtin::Datagen),
+};
+
+const KEYS: [Key; 5] = [
+    Key::new("kafka.topic", Type::String, Importance::High, "Where records go.").required(),
+    Key::new("quickstart", Type::String, Importance::High, "What they are about: users, pageviews or orders.")
+        .or("users"),
+    Key::new(
+        "max.interval",
+        Type::Long,
+        Importance::High,
+        "The longest pause between two, in milliseconds; 0 is none at all.",
+    )
+    .or("500"),
+    Key::new("iterations", Type::Long, Importance::High, "How many there are; without end if this is missing."),
+    Key::new("random.seed", Type::Long, Importance::Low, "Another number makes other records.").or("0"),
+];
+
+/// A position that somebody wants it to go on from.
+pub(super) fn position(offset: &SourceOffset) -> Result<SourceOffset, String> {
+    let next = offset.get("next").filter(|next| next.is_u64());
+    let next = next.ok_or("the offset has no next: give the number of the record that comes next, from 0 on")?;
+    Ok(SourceOffset::from([("next".to_owned(), next.clone())]))
+}
+
+/// The most records sent at a time.
+const BATCH: u64 = 1_000;
+/// 2026 begins, in milliseconds since 1970: what records call their time follows from there.
+const BEGINNING: i64 = 1_767_225_600_000;
+
+/// What records are about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Theme {
+    Users,
+    Pageviews,
+    Orders,
+}
+
+/// What it was told.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Datagen {
+    pub(super) topic: Arc<str>,
+    theme: Theme,
+    pause: Duration,
+    last: u64,
+    seed: u64,
+}
+
+impl Datagen {
+    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+        let topic = settings.needed("kafka.topic")?;
+        let theme = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
+            "users" => Theme::Users,
+            "pageviews" => Theme::Pageviews,
+            "orders" => Theme::Orders,
+            other => return Err(format!("quickstart={other} is not here: use users, pageviews or orders")),
+        };
+        Ok(Self {
+            topic: Arc::from(topic),
+            theme,
+            pause: Duration::from_millis(settings.number("max.interval", 500, (0, 86_400_000))?),
+            last: settings.number("iterations", u64::MAX, (1, u64::MAX))?,
+            seed: settings.number("random.seed", 0, (0, u64::MAX))?,
+        })
+    }
+
+    /// The key and the value of a record.
+    fn record(&self, nth: u64) -> (Datum, Vec<(&'static str, Value)>) {
+        let mut rng = Rng::stream(self.seed, &[nth]);
+        let mut one_of = |name: &str, count| text(&format!("{name}_{}", rng.between(1, count)));
+        let time = Value::Int64(BEGINNING.saturating_add(nth as i64 * 1_000));
+        let (key, fields) = match self.theme {
+            Theme::Users => {
+                let user = one_of("User", 9);
+                let gender = one_of("", 3);
+                let gender = if gender == text("_1") {
+                    "MALE"
+                } else if gender == text("_2") {
+                    "FEMALE"
+                } else {
+                    "OTHER"
+                };
+                let fields = vec![
+                    ("registertime", time),
+                    ("userid", user.clone()),
+                    ("regionid", one_of("Region", 9)),
+                    ("gender", text(gender)),
+                ];
+                (user, fields)
+            }
+            Theme::Pageviews => {
+                let key = time.clone();
+                (key, vec![("viewtime", time), ("userid", one_of("User", 9)), ("pageid", one_of("Page", 99))])
+            }
+            Theme::Orders => {
+                let item = one_of("Item", 999);
+                let city = one_of("City", 99);
+                let units = Value::Int32(rng.between(1, 100) as i32);
+                let order = Value::Int32((nth % (1 << 31)) as i32);
+                let fields = vec![
+                    ("ordertime", time),
+                    ("orderid", order.clone()),
+                    ("itemid", item),
+                    ("orderunits", units),
+                    ("city", city),
+                ];
+                (order, fields)
+            }
+        };
+        (Datum { schema: Some(Arc::new(schema(&key))), value: key }, fields)
+    }
+}
+
+fn text(text: &str) -> Value {
+    Value::String(Text::from(text))
+}
+
+fn schema(value: &Value) -> Schema {
+    Schema::new(match value {
+        Value::Int32(_) => Kind::Int32,
+        Value::Int64(_) => Kind::Int64,
+        _ => Kind::String,
+    })
+}
+
+/// An attempt of its task.
+#[derive(Debug)]
+pub(super) struct Source {
+    told: Datagen,
+    partition: Arc<SourcePartition>,
+    schema: Option<Arc<Schema>>,
+    /// The number of the next record.
+    next: u64,
+    outbox: Outbox,
+}
+
+impl Source {
+    pub(super) fn new(told: &Datagen) -> Self {
+        let partition = SourcePartition::from([("quickstart".to_owned(), Json::from(format!("{:?}", told.theme)))]);
+        Self { told: told.clone(), partition: Arc::new(partition), schema: None, next: 0, outbox: Outbox::default() }
+    }
+
+    pub(super) fn step(&mut self, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        let wakes = told.is_empty();
+        if let Some(offsets) = self.outbox.hear(told, out) {
+            let known = offsets.iter().find(|(partition, _)| *partition == *self.partition);
+            self.next = known.and_then(|(_, offset)| offset.get("next")?.as_u64()).unwrap_or_default();
+            out.push(FromConnector::Opened);
+        }
+        if self.outbox.closes() {
+            self.outbox.close(out);
+            return Next::End;
+        }
+        let leave = self.outbox.leave().min(self.told.last.saturating_sub(self.next));
+        if leave == 0 {
+            return Next::Listen;
+        }
+        let paced = self.told.pause > Duration::ZERO;
+        if paced && !wakes {
+            // It is no rest that made it look.
+            return self.rest();
+        }
+        let count = if paced { 1 } else { BATCH.min(leave) };
+        let records: Vec<SourceRecord> = (0..count).map(|_| self.make()).collect();
+        out.push(self.outbox.send(records));
+        if paced { self.rest() } else { Next::Work }
+    }
+
+    /// Until the next record is due.
+    fn rest(&self) -> Next {
+        Next::Look(Duration(Rng::stream(self.next, &[]).below(self.told.pause.0)))
+    }
+
+    fn make(&mut self) -> SourceRecord {
+        let (key, fields) = self.told.record(self.next);
+        self.next += 1;
+        let schema = self.schema.get_or_insert_with(|| {
+            let field =
+                |(name, value): &(&str, Value)| Field { name: (*name).to_owned(), schema: Arc::new(schema(value)) };
+            let named = Some(format!("tidelog.datagen.{:?}", self.told.theme).to_lowercase());
+            Arc::new(Schema { name: named, ..Schema::new(Kind::Struct(fields.iter().map(field).collect())) })
+        });
+        let value = Value::Struct(Arc::clone(schema), fields.into_iter().map(|(_, value)| value).collect());
+        SourceRecord {
+            source: Arc::clone(&self.partition),
+            offset: Some(Arc::new(SourceOffset::from([("next".to_owned(), Json::from(self.next))]))),
+            topic: Arc::clone(&self.told.topic),
+            partition: None,
+            key,
+            value: Datum { schema: Some(Arc::clone(schema)), value },
+            headers: Vec::new(),
+            timestamp: None,
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! What stands in records, POSTed to a server: one by one, or many in a body. Heeds the keys of Aiven's HTTP sink.
+
+use bytes::Bytes;
+use tidelog_spi::contract::SinkRecord;
+use tidelog_spi::data::Value;
+use tidelog_spi::definition::{Importance, Key, Type};
+use tidelog_spi::json;
+
+use super::{Letter, Patience, Request, Secret, Target, size, url};
+use crate::settings::Settings;
+use crate::time::Duration;
+
+/// What it can be told.
+pub(in crate::builtin) const KEYS: [Key; 13] = [
+    Key::new("http.url", Type::String, Importance::High, "Where records are sent.").required(),
+    Key::new(
+        "http.authorization.type",
+        Type::String,
+        Importance::High,
+        "none, or static: with the header that is set here.",
+    )
+    .or("none"),
+    Key::new("http.headers.authorization", Type::Password, Importance::Medium, "The header Authorization."),
+    Key::new("http.headers.content.type", Type::String, Importance::Low, "The header Content-Type."),
+    Key::new("http.headers.additional", Type::Password, Importance::Low, "Other headers, each as name:value."),
+    Key::new("batching.enabled", Type::Boolean, Importance::High, "Whether many records go in one request.")
+        .or("false"),
+    Key::new("batch.max.size", Type::Int, Importance::Medium, "The most records of a request.").or("500"),
+    Key::new(
+        "batch.prefix",
+        Type::String,
+        Importance::High,
+        "Stands before the records of a request. \\n is a new line.",
+    ),
+    Key::new("batch.suffix", Type::String, Importance::High, "Stands behind them.").or("\\n"),
+    Key::new("batch.separator", Type::String, Importance::High, "Stands between them.").or("\\n"),
+    Key::new(
+        "max.retries",
+        Type::Int,
+        Importance::Medium,
+        "How often a request is repeated before its task begins anew.",
+    )
+    .or("1"),
+    Key::new(
+        "retry.backoff.ms",
+        Type::Int,
+        Importance::Medium,
+        "How long the first pause is; each next one is twice as long.",
+    )
+    .or("3000"),
+    Key::new("http.timeout", Type::Int, Importance::Low, "How many seconds an answer may take.").or("30"),
+];
+
+/// See the module.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Plain {
+    url: String,
+    headers: Vec<(String, Secret)>,
+    /// The most records of a request.
+    most: usize,
+    /// What stands before, between and behind them.
+    around: [String; 3],
+}
+
+impl Plain {
+    pub(in crate::builtin) fn read(settings: &Settings) -> Result<(Target, Patience), String> {
+        let address = settings.needed("http.url")?;
+        let mut headers = Vec::new();
+        let authorization = settings.get("http.headers.authorization");
+        match (settings.get("http.authorization.type").unwrap_or("none"), authorization) {
+            ("none", _) => {}
+            ("static", Some(value)) => headers.push(("Authorization".to_owned(), Secret(value.to_owned()))),
+            ("static", None) => return Err("http.headers.authorization is missing: add it".to_owned()),
+            (other, _) => return Err(format!("http.authorization.type={other} is not here: use none or static")),
+        }
+        if let Some(value) = settings.get("http.headers.content.type") {
+            headers.push(("Content-Type".to_owned(), Secret(value.to_owned())));
+        }
+        for header in settings.get("http.headers.additional").into_iter().flat_map(|all| all.split(',')) {
+            let (name, value) = header
+                .split_once(':')
+                .filter(|(name, _)| !name.trim().is_empty())
+                .ok_or("http.headers.additional has a header without a colon: write name:value,name:value")?;
+            headers.push((name.trim().to_owned(), Secret(value.trim().to_owned())));
+        }
+        if headers.iter().any(|(name, Secret(value))| !is_header(name, value)) {
+            return Err("a header has letters that none may have: use plain ones".to_owned());
+        }
+        let many = settings.flag("batching.enabled", false)?;
+        let most = size(settings, "batch.max.size", 500, 1_000_000)?;
+        // An empty one is one, too.
+        let told = |key| settings.all().find(|(known, _)| *known == key).map(|(_, value)| value);
+        let text = |key, default: &str| told(key).unwrap_or(default).replace("\\n", "\n").replace("\\t", "\t");
+        let around = [text("batch.prefix", ""), text("batch.separator", "\n"), text("batch.suffix", "\n")];
+        let plain = Self {
+            url: url("http.url", address)?,
+            headers,
+            most: if many { most } else { 1 },
+            around: if many { around } else { Default::default() },
+        };
+        let answer = settings.number("http.timeout", 30, (1, 3_600))?;
+        let patience = Patience {
+            connect: Duration::from_secs(answer.min(10)),
+            answer: Duration::from_secs(answer),
+            retries: settings.number("max.retries", 1, (0, 1_000_000))? as u32,
+            pause: settings.millis("retry.backoff.ms", 3_000)?,
+        };
+        Ok((Target::Plain(plain), patience))
+    }
+
+    /// The most records of a request.
+    pub(super) fn most(&self) -> usize {
+        self.most
+    }
+
+    pub(super) fn letter(&self, records: &[SinkRecord], most: usize) -> Letter {
+        let [before, between, behind] = &self.around;
+        let (mut letter, mut body) = (Letter::default(), before.clone().into_bytes());
+        for (nth, record) in records.iter().enumerate() {
+            if letter.items.len() >= self.most.min(most) {
+                break;
+            }
+            letter.covers = nth + 1;
+            let from = body.len();
+            if !letter.items.is_empty() {
+                body.extend_from_slice(between.as_bytes());
+            }
+            match write(&record.value.value, record, &mut body) {
+                Ok(()) => letter.items.push(nth),
+                Err(why) => {
+                    body.truncate(from);
+                    letter.refused.push((nth, why));
+                }
+            }
+        }
+        body.extend_from_slice(behind.as_bytes());
+        letter.request = (!letter.items.is_empty()).then(|| Request {
+            method: "POST",
+            url: self.url.clone(),
+            headers: self.headers.clone(),
+            body: Bytes::from(body),
+        });
+        letter
+    }
+}
+
+/// Text and bytes as they are, all else as JSON.
+fn write(value: &Value, record: &SinkRecord, out: &mut Vec<u8>) -> Result<(), String> {
+    match value {
+        Value::Null => return Err("it has no value, and there is nothing to send".to_owned()),
+        Value::String(text) => out.extend_from_slice(text.as_bytes()),
+        Value::Bytes(bytes) => out.extend_from_slice(bytes),
+        value => json::write(value, record.value.schema.as_deref(), out)?,
+    }
+    Ok(())
+}
+
+/// Whether a header may be called and be so (RFC 9110).
+fn is_header(name: &str, value: &str) -> bool {
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte));
+    is_name && value.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte))
+}

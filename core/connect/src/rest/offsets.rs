@@ -1,0 +1,95 @@
+//! Questions and orders about how far connectors are, as Kafka's worker takes them (KIP-875).
+
+use serde_json::{Value as Json, json};
+
+use super::{Reply, bad, not_allowed};
+use crate::api::{RestAnswer, RestRequest};
+use crate::clerk::{Wish, not_stopped};
+use crate::connectors::{Connector, Connectors, TargetState};
+use crate::id::Offset;
+use crate::offsets::Offsets;
+use crate::{SourceOffset, SourcePartition};
+
+pub(super) fn answer(
+    request: &RestRequest,
+    name: &str,
+    connectors: &Connectors,
+    offsets: &Offsets,
+) -> Result<Reply, RestAnswer> {
+    let missing = || RestAnswer::error(404, format!("Connector {name} not found"));
+    let connector = connectors.get(name).ok_or_else(missing)?;
+    let is_sink = connector.config.builtin.is_sink();
+    let wish = match request.method.as_str() {
+        "GET" if is_sink => return Ok(Reply::Later(name.to_owned(), Wish::Sink)),
+        "GET" => {
+            let known = offsets.of(name).into_iter();
+            let known: Vec<Json> =
+                known.map(|(partition, offset)| json!({ "partition": partition, "offset": offset })).collect();
+            return Ok(Reply::Now(RestAnswer::new(200, json!({ "offsets": known }))));
+        }
+        "PATCH" => altered(connector, &request.body)?,
+        "DELETE" if is_sink => Wish::SetSink(None),
+        "DELETE" => Wish::SetSource(None),
+        _ => return Err(not_allowed()),
+    };
+    if connector.target != TargetState::Stopped {
+        return Err(not_stopped(name));
+    }
+    Ok(Reply::Later(name.to_owned(), wish))
+}
+
+/// What a body wants changed: `{"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}`.
+fn altered(connector: &Connector, body: &[u8]) -> Result<Wish, RestAnswer> {
+    let body: Json =
+        serde_json::from_slice(body).map_err(|error| bad(format!("the body is no JSON object: {error}")))?;
+    let entries = body.get("offsets").and_then(Json::as_array).filter(|entries| !entries.is_empty());
+    let none = || bad("Partitions / offsets need to be provided for an alter offsets request".to_owned());
+    let entries = entries.ok_or_else(none)?.iter().map(|entry| (&entry["partition"], &entry["offset"]));
+    if connector.config.builtin.is_sink() {
+        let places = entries.map(|(partition, offset)| sink(partition, offset)).collect::<Result<_, _>>();
+        return places.map(|places| Wish::SetSink(Some(places))).map_err(bad);
+    }
+    let source = |(partition, offset): (&Json, &Json)| {
+        let partition: SourcePartition = serde_json::from_value(partition.clone())
+            .map_err(|_| "each partition has to be an object that names a part of the outside".to_owned())?;
+        let offset: Option<SourceOffset> = serde_json::from_value(offset.clone())
+            .map_err(|_| "each offset has to be an object, or null to begin anew".to_owned())?;
+        let offset = offset.map(|offset| connector.config.builtin.position(&partition, &offset)).transpose()?;
+        Ok((partition, offset))
+    };
+    let changes = entries.map(source).collect::<Result<_, _>>();
+    changes.map(|changes| Wish::SetSource(Some(changes))).map_err(bad)
+}
+
+/// Where a sink is to stand in one partition.
+fn sink(partition: &Json, offset: &Json) -> Result<(String, i32, Option<Offset>), String> {
+    if partition.is_null() {
+        return Err("The partition for a sink connector offset cannot be null or missing".to_owned());
+    }
+    let (Some(topic), Some(number)) = (partition.get("kafka_topic"), partition.get("kafka_partition")) else {
+        let keys = "'kafka_topic' and 'kafka_partition'";
+        return Err(format!("The partition for a sink connector offset must contain the keys {keys}"));
+    };
+    let topic = topic.as_str().map_or_else(|| topic.to_string(), str::to_owned);
+    let number =
+        whole(number).and_then(|number| i32::try_from(number).ok()).ok_or_else(|| wrong("partition", number))?;
+    if offset.is_null() {
+        return Ok((topic, number, None));
+    }
+    let Some(at) = offset.get("kafka_offset") else {
+        let keys = "the key 'kafka_offset'";
+        return Err(format!("The offset for a sink connector should either be null or contain {keys}"));
+    };
+    let at = whole(at).ok_or_else(|| wrong("offset", at))?;
+    Ok((topic, number, Some(Offset(at))))
+}
+
+/// A number from 0 on, which may stand in quotes.
+fn whole(value: &Json) -> Option<i64> {
+    value.as_i64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number >= 0)
+}
+
+fn wrong(what: &str, value: &Json) -> String {
+    let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    format!("the Kafka {what} {value:?} is no whole number from 0 on: set it right")
+}

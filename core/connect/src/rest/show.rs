@@ -1,0 +1,101 @@
+//! What there is, as JSON.
+
+use serde_json::{Value as Json, json};
+
+use crate::connectors::{Connector, Connectors, TargetState};
+use crate::time::Instant;
+use crate::{State, TaskId};
+
+/// What a worker is called, and how late it is there.
+type Worker<'a> = (&'a str, Instant);
+
+/// What tidelog calls its own version.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+pub(super) fn worker() -> Json {
+    json!({ "version": VERSION, "commit": "tidelog" })
+}
+
+pub(super) fn health() -> Json {
+    json!({ "status": "healthy", "message": "Worker has completed startup and is ready to handle requests." })
+}
+
+fn ids(connector: &Connector) -> impl Iterator<Item = TaskId> {
+    let name = connector.config.name.clone();
+    (0..connector.tasks()).map(move |nth| TaskId { connector: name.clone(), nth })
+}
+
+fn kind(connector: &Connector) -> &'static str {
+    if connector.config.builtin.is_sink() { "sink" } else { "source" }
+}
+
+pub(super) fn info(connector: &Connector) -> Json {
+    let tasks: Vec<Json> =
+        ids(connector).map(|task| json!({ "connector": task.connector, "task": task.nth })).collect();
+    json!({
+        "name": connector.config.name,
+        "config": connector.config.settings.shown(),
+        "tasks": tasks,
+        "type": kind(connector),
+    })
+}
+
+pub(super) fn tasks(connector: &Connector) -> Json {
+    let tasks = ids(connector).map(
+        |task| json!({ "id": { "connector": task.connector, "task": task.nth }, "config": connector.config.settings.shown() }),
+    );
+    json!(tasks.collect::<Vec<_>>())
+}
+
+pub(super) fn topics(connector: &Connector) -> Json {
+    let topics = connector.config.builtin.topic().into_iter().chain(connector.config.topics.iter().map(String::as_str));
+    json!({ connector.config.name.clone(): { "topics": topics.collect::<Vec<_>>() } })
+}
+
+pub(super) fn status(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
+    let state = match connector.target {
+        TargetState::Started => "RUNNING",
+        TargetState::Paused => "PAUSED",
+        TargetState::Stopped => "STOPPED",
+    };
+    let tasks: Vec<Json> = ids(connector).map(|id| task(&id, connectors, worker)).collect();
+    json!({
+        "name": connector.config.name,
+        "connector": { "state": state, "worker_id": worker.0, "version": VERSION },
+        "tasks": tasks,
+        "type": kind(connector),
+    })
+}
+
+/// The same, of a connector whose tasks have just been told to begin again.
+pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
+    let mut status = status(connector, connectors, worker);
+    status["connector"]["state"] = json!("RESTARTING");
+    for task in status["tasks"].as_array_mut().into_iter().flatten() {
+        if connectors.restarts(&connector.config.name, task["id"].as_u64().unwrap_or_default() as u32) {
+            task["state"] = json!("RESTARTING");
+        }
+    }
+    status
+}
+
+pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> Json {
+    let known = connectors.state(id);
+    let (state, trace) = match known {
+        None => ("UNASSIGNED", None),
+        Some((State::Running, _)) => ("RUNNING", None),
+        Some((State::Paused, _)) => ("PAUSED", None),
+        // Kafka has no other word for one that tries again.
+        Some((State::Waiting { why } | State::Restarting { why, .. }, _)) => ("RESTARTING", Some(why)),
+        Some((State::Failed { why }, _)) => ("FAILED", Some(why)),
+    };
+    let mut shown = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": VERSION });
+    if let Some(why) = trace {
+        shown["trace"] = json!(why);
+    }
+    if let Some((State::Restarting { pause, .. }, since)) = known {
+        // Ours: so long it rests until it is tried again.
+        shown["next_restart_ms"] = json!((since + *pause).since(worker.1).as_millis());
+    }
+    shown
+}
