@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
 use tidelog_core::broker;
 use tidelog_core::disk::{DiskCommand, DiskOutput, DiskResult};
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, GroupId, Index, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, Term};
 use tidelog_core::journal::{Done, Entry, Identity, Journal, Mark, Recovered, Settings};
 use tidelog_core::limits;
 
@@ -160,7 +160,7 @@ impl Host {
         for group in 1..=groups {
             let entry =
                 Entry { index: self.last, term: Term(1), kind: 1, context: Bytes::new(), data: self.payloads.next() };
-            ticket = self.journal.append(GroupId(group), vec![entry], None, None);
+            ticket = self.journal.append(RaftGroupId(group), vec![entry], None, None);
         }
         while self.journal.durable() < ticket {
             self.turn();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
@@ -70,7 +70,7 @@ fn a_lonely_broker_ends_at_once() {
 #[test]
 fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to() {
     let mut house = strict(3, |_| {});
-    let leader = serves(&house, GroupId::CONTROLLER);
+    let leader = serves(&house, RaftGroupId::CONTROLLER);
     house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
     for (ms, halted) in [(500, None), (499, None), (1, Some(Halt::Stopped))] {
         house.inputs.push_back((leader, Input::Stop));
@@ -85,7 +85,7 @@ fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to()
 #[test]
 fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
     let mut house = strict(3, |_| {});
-    let leader = serves(&house, GroupId::CONTROLLER);
+    let leader = serves(&house, RaftGroupId::CONTROLLER);
     let offers = |effect: &Effect| match effect {
         Effect::Send { envelope, .. } => envelope.messages.iter().any(|it| it.raft.kind == MessageKind::TimeoutNow),
         _ => false,
@@ -96,7 +96,7 @@ fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
 #[test]
 fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_not() {
     let mut running = strict(3, |_| {});
-    let [follower, _] = others(serves(&running, GroupId::CONTROLLER));
+    let [follower, _] = others(serves(&running, RaftGroupId::CONTROLLER));
     let mut forming = House::empty(3);
     forming.start(follower, MemoryDisk::default(), 1);
     forming.settle();
@@ -117,7 +117,7 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
 #[test]
 fn a_broker_that_cannot_go_on_while_it_hands_over_ends_for_that_reason() {
     let mut house = strict(3, |_| {});
-    let stopping = serves(&house, GroupId::CONTROLLER);
+    let stopping = serves(&house, RaftGroupId::CONTROLLER);
     let groups = ["t", "u"].map(|name| (name, topic(&mut house, name, 3)));
     house.ready();
     let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&house, group)));

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, FileKind, GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{DirectoryId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMessage};
@@ -84,7 +84,7 @@ fn lie(house: &mut House, raft: RaftMessage) {
         cluster: house.cluster(ONE),
         from: NodeId(2),
         to: ONE,
-        messages: vec![GroupMessage { group: GroupId::CONTROLLER, from: ReplicaId(2), to: ReplicaId(1), raft }],
+        messages: vec![GroupMessage { group: RaftGroupId::CONTROLLER, from: ReplicaId(2), to: ReplicaId(1), raft }],
         ..Envelope::default()
     };
     house.inputs.push_back((ONE, Input::Peer { from: NodeId(2), envelope }));
@@ -139,7 +139,7 @@ fn leaders_of_nothing_are_forgotten() {
     let cluster = house.cluster(ONE);
     let routes = |house: &House| format!("{:?}", house.homes[&ONE].broker).matches("Route {").count();
     for round in 1..=30 {
-        let leading = (0..1_000).map(|group| (GroupId(round << 40 | group), Term(5))).collect();
+        let leading = (0..1_000).map(|group| (RaftGroupId(round << 40 | group), Term(5))).collect();
         let envelope = Envelope { cluster, from: NodeId(2), to: ONE, leading, ..Envelope::default() };
         house.inputs.push_back((ONE, Input::Peer { from: NodeId(2), envelope }));
         house.settle();
@@ -321,7 +321,7 @@ fn a_broker_that_starts_on_a_full_disk_waits_for_space() {
 #[test]
 fn an_entry_of_a_newer_version_ends_the_broker() {
     let ended = ends_with(|envelope| {
-        let partitions = |group| group != GroupId::CONTROLLER;
+        let partitions = |group| group != RaftGroupId::CONTROLLER;
         spoil(envelope, partitions, |entry| entry.context = Bytes::from_static(&[8, 9]));
     });
     assert!(ended.contains("t-0 was written by a newer version"), "{ended}");
@@ -331,14 +331,14 @@ fn an_entry_of_a_newer_version_ends_the_broker() {
 #[test]
 fn a_command_of_a_newer_version_ends_the_broker() {
     let ended = ends_with(|envelope| {
-        let controller = |group| group == GroupId::CONTROLLER;
+        let controller = |group| group == RaftGroupId::CONTROLLER;
         spoil(envelope, controller, |entry| entry.data = Bytes::from_static(&[8, 99]));
     });
     assert!(ended.contains("controller was written by a newer version"), "{ended}");
 }
 
 /// Changes the entries of such groups on their way to broker 3, or to 2 if that leads.
-fn spoil(envelope: &mut Envelope, groups: fn(GroupId) -> bool, change: fn(&mut RaftEntry)) {
+fn spoil(envelope: &mut Envelope, groups: fn(RaftGroupId) -> bool, change: fn(&mut RaftEntry)) {
     if envelope.to == if envelope.from == NodeId(3) { NodeId(2) } else { NodeId(3) } {
         let of_groups = envelope.messages.iter_mut().filter(|message| groups(message.group));
         let entries = of_groups.flat_map(|message| &mut message.raft.entries);

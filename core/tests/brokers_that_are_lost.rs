@@ -1,7 +1,7 @@
 //! A broker whose connection ended is taken for down: no client is sent to it, and its groups elect without waiting for long.
 
 use tidelog_core::effect::Input;
-use tidelog_core::id::{GroupId, NodeId, Term};
+use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::time::Duration;
 
 use crate::support::house;
@@ -23,7 +23,7 @@ fn three() -> House {
 }
 
 /// The leader that serves each group, and its term.
-fn leaders(house: &House) -> Vec<(GroupId, NodeId, Term)> {
+fn leaders(house: &House) -> Vec<(RaftGroupId, NodeId, Term)> {
     let of = |(node, home): (&NodeId, &house::Home)| {
         let serving = home.broker.status().groups.into_iter().filter(|group| group.serving);
         serving.map(|group| (group.group, *node, group.term)).collect::<Vec<_>>()

@@ -2,7 +2,7 @@
 //! has no replica.
 
 use tidelog_core::effect::Input;
-use tidelog_core::id::{GroupId, NodeId, Term};
+use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest, MetadataRequestTopic};
 use tidelog_core::limits::STRANGE_ROUTES_MAX;
@@ -23,13 +23,13 @@ fn told(house: &mut House, at: NodeId) -> Option<(NodeId, i32)> {
     Some((NodeId(partition.leader_id.try_into().ok()?), partition.leader_epoch))
 }
 
-fn claims(house: &mut House, at: NodeId, from: NodeId, leading: Vec<(GroupId, Term)>) {
+fn claims(house: &mut House, at: NodeId, from: NodeId, leading: Vec<(RaftGroupId, Term)>) {
     let envelope = Envelope { leading, ..blank(house, from, at) };
     hear(house, at, from, envelope);
 }
 
 /// Three brokers and `t` with so many replicas. Gives its group and its leader.
-fn led(replicas: i16) -> (House, GroupId, NodeId) {
+fn led(replicas: i16) -> (House, RaftGroupId, NodeId) {
     let mut house = strict(3, |_| {});
     let group = topic(&mut house, "t", replicas);
     house.ready();
@@ -109,8 +109,8 @@ fn leaders_of_unknown_groups_make_room_and_those_of_known_ones_stay() {
     // Its own replica of the controller knows no leader: all it has is the word of others.
     house.cut_off.insert(at);
     house.pass(Duration::from_millis(600));
-    claims(&mut house, at, leader, vec![(GroupId::CONTROLLER, Term(9)), (group, Term(9))]);
-    let strange = (0..STRANGE_ROUTES_MAX as u64).map(|nth| (GroupId(1 << 40 | nth), Term(1)));
+    claims(&mut house, at, leader, vec![(RaftGroupId::CONTROLLER, Term(9)), (group, Term(9))]);
+    let strange = (0..STRANGE_ROUTES_MAX as u64).map(|nth| (RaftGroupId(1 << 40 | nth), Term(1)));
     claims(&mut house, at, leader, strange.collect());
     assert_eq!(told(&mut house, at), Some((leader, 9)));
     assert_eq!(house.homes[&at].broker.status().waiting_for, "");
@@ -153,7 +153,7 @@ fn a_topic_is_created_in_the_moment_in_which_its_leader_is_known() {
 #[test]
 fn a_leader_that_is_heard_of_before_its_topic_is_remembered() {
     let mut house = strict(3, |_| {});
-    let [at, from] = others(serves(&house, GroupId::CONTROLLER));
+    let [at, from] = others(serves(&house, RaftGroupId::CONTROLLER));
     house.cut_off.insert(at);
     let groups = ["t", "u"].map(|name| (topic(&mut house, name, 3), Term(9)));
     claims(&mut house, at, from, groups.into());

@@ -8,7 +8,7 @@ use tidelog_core::controller::command::{
     RenewReplicas,
 };
 use tidelog_core::controller::image::{Applied, Controller, Image, Rejection};
-use tidelog_core::id::{DirectoryId, GroupId, Index, NodeId, ReplicaId};
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, ReplicaId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 
@@ -213,8 +213,8 @@ fn a_damaged_journal_costs_the_replica_ids_of_the_groups_it_names() {
     let known = cluster.image.applied();
     cluster.create("later", 1, 3).unwrap();
     let before = replica_ids(&cluster, 1);
-    let groups: Vec<GroupId> = cluster.image.replicas_on(NodeId(1)).map(|(group, _)| group).collect();
-    let first = BTreeSet::from([groups[0], GroupId(12_345)]);
+    let groups: Vec<RaftGroupId> = cluster.image.replicas_on(NodeId(1)).map(|(group, _)| group).collect();
+    let first = BTreeSet::from([groups[0], RaftGroupId(12_345)]);
     assert_eq!(renew(&mut cluster, 1, Lost::Only(first.clone()), known), Ok((1, 0)));
     let after = replica_ids(&cluster, 1);
     assert_eq!((after[0], &after[2..]), (before[0], &before[2..]), "no other group");

@@ -11,7 +11,7 @@ use tidelog_core::controller::command::{
 };
 use tidelog_core::controller::image::Image;
 use tidelog_core::controller::snapshot::SnapshotError;
-use tidelog_core::id::{DirectoryId, GroupId, Index, NodeId, TopicId};
+use tidelog_core::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use tidelog_core::level::FeatureLevel;
 
 use crate::support::codec::unhex;
@@ -80,7 +80,7 @@ fn any_register() -> impl Strategy<Value = RegisterBroker> {
 
 fn any_lost() -> impl Strategy<Value = Lost> {
     let groups = prop::collection::btree_set((0u64..30, 0u64..3), 0..4);
-    let groups = groups.prop_map(|some| some.into_iter().map(|(index, at)| GroupId((index << 20) | at)).collect());
+    let groups = groups.prop_map(|some| some.into_iter().map(|(index, at)| RaftGroupId((index << 20) | at)).collect());
     (groups, any::<bool>()).prop_map(|(groups, only)| if only { Lost::Only(groups) } else { Lost::AllBut(groups) })
 }
 

@@ -6,7 +6,7 @@ use tidelog_core::controller::command::{AllocateProducerIds, Command, DeleteTopi
 use tidelog_core::controller::configs::TopicConfig;
 use tidelog_core::controller::image::{Applied, Image};
 use tidelog_core::controller::{ORIGIN_WINDOW, PARTITIONS_TOTAL_MAX, TOMBSTONE_GROUPS_MAX};
-use tidelog_core::id::{ClusterId, GroupId, Index, NodeId, ReplicaId, TopicId};
+use tidelog_core::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
@@ -61,7 +61,7 @@ fn a_topic_created_again_under_its_name_is_another() {
         let id = cluster.create("orders", 3, 1).unwrap();
         assert!(ids.insert(id) && id != TopicId::ZERO);
         let made = cluster.groups(id);
-        assert!(made.iter().all(|group| *group != GroupId::CONTROLLER && groups.insert(*group)));
+        assert!(made.iter().all(|group| *group != RaftGroupId::CONTROLLER && groups.insert(*group)));
         assert_eq!(cluster.delete(name("orders")), Ok((id, made.clone())));
         assert_eq!(cluster.image.topic_named("orders"), None);
         assert_eq!(cluster.image.topic(id), None);

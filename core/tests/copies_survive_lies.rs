@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tidelog_core::coverage;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{FileId, FileKind, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_core::log::Manifest;
 use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, Offer};
 use tidelog_core::raft::Conf;
@@ -79,7 +79,7 @@ fn body() -> impl Strategy<Value = CopyBody> {
 fn lie() -> impl Strategy<Value = CopyMessage> {
     (prop_oneof![6 => Just(0), 1 => 1u64..3], prop_oneof![6 => 2u64..4, 1 => 0u64..5], mostly(39), body()).prop_map(
         |(group, from, index, body)| CopyMessage {
-            group: GroupId(group),
+            group: RaftGroupId(group),
             from: ReplicaId(from),
             to: ReplicaId(1),
             index: Index(index),

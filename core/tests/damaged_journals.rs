@@ -5,7 +5,7 @@
 use tidelog_core::coverage;
 use tidelog_core::formation::Message;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, GroupId, NodeId, ReplicaId};
+use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, RaftGroupId, ReplicaId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::peer::Envelope;
@@ -35,7 +35,7 @@ fn met(house: &House, node: NodeId, mark: &'static str) -> u32 {
 }
 
 /// Which replica a broker is in each group.
-fn replicas(house: &House, node: NodeId) -> Vec<(GroupId, ReplicaId)> {
+fn replicas(house: &House, node: NodeId) -> Vec<(RaftGroupId, ReplicaId)> {
     house.homes[&node].broker.status().groups.iter().map(|group| (group.group, group.replica)).collect()
 }
 
@@ -68,7 +68,7 @@ fn load(house: &mut House, topics: &[&str]) {
 }
 
 /// Creates a topic of one partition, and gives its group.
-fn create(house: &mut House, topic: &str, replicas: i16) -> GroupId {
+fn create(house: &mut House, topic: &str, replicas: i16) -> RaftGroupId {
     let conn = open(house, ONE);
     assert_eq!(house.create(ONE, conn, (topic, 1, replicas), &[]), 0);
     house.pass(Duration::from_secs(1));
@@ -402,7 +402,7 @@ fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
     house.recovered.clear();
     power_fails(&mut house, harm_controller);
     assert_eq!(met(&house, TWO, coverage::CONTROLLER_RENEWED), 2);
-    let was = |of: GroupId| house.recovered.iter().filter(move |one| (one.0, one.1) == (TWO, of)).map(|one| one.2);
+    let was = |of: RaftGroupId| house.recovered.iter().filter(move |one| (one.0, one.1) == (TWO, of)).map(|one| one.2);
     assert_eq!(was(group).collect::<Vec<_>>(), [renewed], "what is whole stays what it is");
     assert_eq!(was(gone).count(), 0, "what is deleted is not begun");
     counts(&mut house, &["t"]);

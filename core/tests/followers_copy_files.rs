@@ -4,7 +4,7 @@
 use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, FileId, FileKind, GroupId, NodeId};
+use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_core::peer::{CopyBody, Envelope};
@@ -351,7 +351,7 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
 fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others() {
     let mut house = strict(3, |house| (house.settings.checkpoint_bytes, house.settings.window_bytes) = (1, 1));
     topic(&mut house, "gone", 3);
-    let leader = serves(&house, GroupId::CONTROLLER);
+    let leader = serves(&house, RaftGroupId::CONTROLLER);
     let [at, _] = others(leader);
     house.cut_off.insert(at);
     let conn = house.open(leader, 1);
@@ -363,5 +363,5 @@ fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others()
     house.pass(Duration::from_millis(500));
     assert_eq!(said(&house, at, "caught up with the controller"), 1, "{:?}", house.notes);
     let groups: Vec<_> = house.homes[&at].broker.status().groups.iter().map(|it| it.group).collect();
-    assert_eq!(groups, [GroupId::CONTROLLER, new]);
+    assert_eq!(groups, [RaftGroupId::CONTROLLER, new]);
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, GroupId};
+use tidelog_core::id::{FileId, RaftGroupId};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
+const A: RaftGroupId = RaftGroupId(1);
 
 /// Writes until the first write of a file (one that was used before, if `recycled`) is in flight. Gives the last block
 /// that was done.

@@ -1,13 +1,13 @@
 //! One block in flight, everything that arrives meanwhile gathers for the next; commits ride along.
 
 use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{GroupId, Index};
+use tidelog_core::id::{Index, RaftGroupId};
 use tidelog_core::journal::{Done, Mark, Settings, Ticket};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 
 #[test]
 fn what_arrives_while_a_block_is_in_flight_shares_the_next() {
@@ -210,7 +210,7 @@ fn a_block_takes_frames_up_to_its_bound() {
         // Frames of 1024, 56 and 64 bytes.
         host.journal.append(A, entries(1..=1, 1, 903), Some(Index(1)), Some(hard(1, 1, 0)));
         host.journal.forget(B);
-        host.journal.lift_suspension(vec![GroupId(3)]);
+        host.journal.lift_suspension(vec![RaftGroupId(3)]);
         host.journal.mark(A, mark_of(904));
         host.journal.install(B, mark_of(last));
         host.settle();

@@ -2,14 +2,14 @@
 //! that a crash would need.
 
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileId, GroupId};
+use tidelog_core::id::{FileId, RaftGroupId};
 use tidelog_core::journal::Settings;
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
-const C: GroupId = GroupId(3);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
+const C: RaftGroupId = RaftGroupId(3);
 
 /// A needs the first file, B the second, and C has begun the third, which is far from half full.
 fn three_files(rest_bytes: u64) -> (Host, [FileId; 3]) {

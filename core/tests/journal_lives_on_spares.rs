@@ -2,13 +2,13 @@
 //! start needs, and it is full no longer as soon as there is room.
 
 use tidelog_core::disk::{DiskCommand, DiskError};
-use tidelog_core::id::{FileId, FileIds, FileKind, GroupId};
+use tidelog_core::id::{FileId, FileIds, FileKind, RaftGroupId};
 use tidelog_core::journal::{Done, Mark, Recovered, Settings};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 /// How long a spare is for a few groups.
 const SPARE: u64 = FIRST / 4;
 /// Of an entry that leaves no room in the first file.
@@ -139,7 +139,7 @@ fn on_a_full_disk_records_leave_half_of_what_is_left() {
 fn no_records_are_taken_while_the_spares_are_too_short_for_the_groups() {
     let mut host = Host::with(roomy());
     host.disk.full = true;
-    (1..=10).for_each(|group| _ = host.write(GroupId(group), 1, 10));
+    (1..=10).for_each(|group| _ = host.write(RaftGroupId(group), 1, 10));
     assert!(!host.journal.takes(1));
     // One retry is enough for both.
     make_room(&mut host, 2 * SPARE);

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tidelog_core::disk::{DiskCommand, DiskOutput};
-use tidelog_core::id::GroupId;
+use tidelog_core::id::RaftGroupId;
 use tidelog_core::journal::{Done, Recovered, Settings};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 /// Where the directory stands in a block of one group, and the frame behind it.
 const DIRECTORY: usize = 48;
 const FRAME: usize = DIRECTORY + 64;

@@ -1,11 +1,11 @@
 //! What was acknowledged is there after a restart, and nothing that was not appended.
 
-use tidelog_core::id::GroupId;
+use tidelog_core::id::RaftGroupId;
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 
 #[test]
 fn a_new_journal_is_empty() {

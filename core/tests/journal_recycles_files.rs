@@ -1,17 +1,17 @@
 //! Files are allocated once and used again; marks and carries release them; what a group needs is never written over.
 
 use proptest::prelude::*;
-use tidelog_core::id::{GroupId, Index};
+use tidelog_core::id::{Index, RaftGroupId};
 use tidelog_core::journal::Settings;
 
 use crate::support::journal::model::{Op, World, op};
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 
 /// A is busy and checkpoints; B wrote once, long ago, and voted.
-fn busy_and_stalled(host: &mut Host, rounds: u64, mut relieve: impl FnMut(&mut Host, GroupId)) {
+fn busy_and_stalled(host: &mut Host, rounds: u64, mut relieve: impl FnMut(&mut Host, RaftGroupId)) {
     host.journal.append(B, entries(1..=3, 1, 100), None, Some(hard(4, 2, 0)));
     for index in 1..=rounds {
         host.journal.append(A, entries(index..=index, 1, 900), None, None);
@@ -49,7 +49,7 @@ fn carrying_many_stalled_groups_empties_the_files_they_kept() {
     let mut host = Host::fresh();
     let mut index = 0;
     for stalled in 2..12 {
-        host.journal.append(GroupId(stalled), entries(1..=2, 1, 100), None, None);
+        host.journal.append(RaftGroupId(stalled), entries(1..=2, 1, 100), None, None);
         for _ in 0..20 {
             index += 1;
             host.journal.append(A, entries(index..=index, 1, 900), None, None);
@@ -65,7 +65,7 @@ fn carrying_many_stalled_groups_empties_the_files_they_kept() {
     let files = host.disk.files.len() as u32;
     assert!(files <= host.settings.files_target + 5, "{files} files");
     let recovered = host.killed().recover();
-    assert!((2..12).all(|group| recovered.groups[&GroupId(group)].entries == entries(1..=2, 1, 100)));
+    assert!((2..12).all(|group| recovered.groups[&RaftGroupId(group)].entries == entries(1..=2, 1, 100)));
 }
 
 #[test]
@@ -191,8 +191,8 @@ fn a_start_writes_over_the_file_before_the_newest_only_if_that_is_known_to_be_sy
 fn a_start_takes_along_what_stands_in_the_files_that_hold_least() {
     let mut host = Host::with(roomy());
     host.write(A, 1, 20_000);
-    host.write(GroupId(3), 1, FIRST - 16_000);
-    host.journal.mark(GroupId(3), mark(1, 1));
+    host.write(RaftGroupId(3), 1, FIRST - 16_000);
+    host.journal.mark(RaftGroupId(3), mark(1, 1));
     (1..=3).for_each(|index| _ = host.write(B, index, 100));
     // The only free files are the spares, which are too short for A's entry.
     let (host, first) = host.restarted();

@@ -2,12 +2,12 @@
 //! stays readable.
 
 use bytes::Bytes;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, GroupId, Index};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, Index, RaftGroupId};
 use tidelog_core::journal::{Done, Identity, Journal};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
+const A: RaftGroupId = RaftGroupId(1);
 
 fn first_event(host: &mut Host) -> Done {
     while host.events.is_empty() {
@@ -80,16 +80,16 @@ fn a_boot_counter_that_went_back_is_refused() {
 fn golden() -> Host {
     let mut host = Host::fresh();
     host.journal.append(A, entries(1..=3, 1, 20), None, Some(hard(1, 2, 0)));
-    host.journal.append(GroupId(2), entries(1..=1, 1, 20), None, None);
+    host.journal.append(RaftGroupId(2), entries(1..=1, 1, 20), None, None);
     host.settle();
     let mut host = host.killed();
     host.recover();
     host.journal.mark(A, mark(1, 1));
     host.journal.append(A, entries(3..=4, 2, 5), Some(Index(3)), None);
     host.journal.rewrite(A, entries(2..=2, 1, 20));
-    host.journal.append(GroupId(3), entries(1..=5, 1, 20), None, None);
-    host.journal.install(GroupId(3), mark(4, 2));
-    host.journal.forget(GroupId(2));
+    host.journal.append(RaftGroupId(3), entries(1..=5, 1, 20), None, None);
+    host.journal.install(RaftGroupId(3), mark(4, 2));
+    host.journal.forget(RaftGroupId(2));
     host.settle();
     host
 }
@@ -152,6 +152,6 @@ fn is_read(image: &'static [u8]) {
     let group = &recovered.groups[&A];
     assert_eq!((group.hard, group.mark.clone()), (hard(1, 2, 0), Some(mark(1, 1))));
     assert_eq!(group.entries, [entries(2..=2, 1, 20), entries(3..=4, 2, 5)].concat());
-    let installed = &recovered.groups[&GroupId(3)];
+    let installed = &recovered.groups[&RaftGroupId(3)];
     assert_eq!((installed.mark.clone(), installed.entries.len()), (Some(mark(4, 2)), 0));
 }

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{FileKind, GroupId};
+use tidelog_core::id::{FileKind, RaftGroupId};
 use tidelog_core::journal::{Damage, Entry, Settings};
 
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
-const C: GroupId = GroupId(3);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
+const C: RaftGroupId = RaftGroupId(3);
 /// Has so much in the first file that no start moves it.
-const BULKY: GroupId = GroupId(4);
+const BULKY: RaftGroupId = RaftGroupId(4);
 const SECTOR_BYTES: u64 = SECTOR as u64;
 
 /// Behind the base, which is block 1, A, B and C wrote blocks 2, 3 and 4, of three sectors each.
@@ -25,7 +25,7 @@ fn three_blocks() -> (Host, [Written; 3]) {
 }
 
 /// Damage in the first file.
-fn damage(block: Written, (first_block, last_block): (u64, u64), groups: &[GroupId]) -> Damage {
+fn damage(block: Written, (first_block, last_block): (u64, u64), groups: &[RaftGroupId]) -> Damage {
     Damage { sequence: 1, at: block.at, first_block, last_block, groups: Some(groups.iter().copied().collect()) }
 }
 

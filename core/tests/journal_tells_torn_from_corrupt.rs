@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use tidelog_core::id::{FileId, GroupId};
+use tidelog_core::id::{FileId, RaftGroupId};
 use tidelog_core::journal::{Recovered, Settings};
 
 use crate::support::journal::model::{GROUPS, Op, World, op};
 use crate::support::journal::*;
 
-const A: GroupId = GroupId(1);
-const B: GroupId = GroupId(2);
+const A: RaftGroupId = RaftGroupId(1);
+const B: RaftGroupId = RaftGroupId(2);
 
 /// A wrote, B wrote, A wrote again: three blocks. Gives where each stands.
 fn three_blocks() -> (Host, Vec<(FileId, u64, u64)>) {
@@ -34,7 +34,7 @@ fn with_damage(seal: bool, block: usize, at: impl Fn(u64) -> u64) -> Recovered {
     host.killed().recover()
 }
 
-fn count(recovered: &Recovered, group: GroupId) -> Option<usize> {
+fn count(recovered: &Recovered, group: RaftGroupId) -> Option<usize> {
     recovered.groups.get(&group).map(|group| group.entries.len())
 }
 
@@ -247,7 +247,7 @@ proptest! {
         prop_assert_eq!(first.all_suspended, second.all_suspended);
         prop_assert_eq!(&first.groups, &second.groups);
         // Once each group is dealt with, life goes on.
-        for group in (0..GROUPS).map(GroupId) {
+        for group in (0..GROUPS).map(RaftGroupId) {
             world.run(&Op::Forget { group: group.0 });
             world.append(group, 3, 20, 0, true);
         }

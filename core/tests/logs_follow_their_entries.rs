@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tidelog_core::broker::GroupAudit;
 use tidelog_core::coverage;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileKind, GroupId, NodeId};
+use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::level::FeatureLevel;
@@ -22,7 +22,7 @@ const ONE: NodeId = NodeId(1);
 
 /// The entries of partitions in an envelope.
 fn entries(envelope: &mut Envelope) -> impl Iterator<Item = &mut RaftEntry> {
-    let of_partitions = envelope.messages.iter_mut().filter(|message| message.group != GroupId::CONTROLLER);
+    let of_partitions = envelope.messages.iter_mut().filter(|message| message.group != RaftGroupId::CONTROLLER);
     of_partitions.flat_map(|message| &mut message.raft.entries)
 }
 

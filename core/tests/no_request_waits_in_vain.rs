@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{ConnId, FileKind, GroupId, NodeId};
+use tidelog_core::id::{ConnId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_core::time::Duration;
@@ -88,7 +88,7 @@ fn what_waits_for_followers_ends_when_its_topic_is_deleted() {
     let group = topic(&mut house, "t", 3);
     house.ready();
     let leader = serves(&house, group);
-    house.spoils = |envelope| envelope.messages.retain(|message| message.group == GroupId::CONTROLLER);
+    house.spoils = |envelope| envelope.messages.retain(|message| message.group == RaftGroupId::CONTROLLER);
     let waiting = [produce("t", batch(None, &["x"], 1)), list("t", -1)].map(|it| send(&mut house, leader, &it));
     assert_eq!(waiting.map(|conn| outcome(&house, conn)), [None; 2]);
     let deleting = send(&mut house, leader, &delete("t"));
@@ -127,7 +127,7 @@ fn a_fetch_ends_at_its_deadline_also_between_two_ticks() {
 fn a_command_is_sent_again_until_its_time_is_up_and_the_next_one_is_sent_anew() {
     let mut house = strict(3, |_| {});
     topic(&mut house, "t", 3);
-    let [at, _] = others(serves(&house, GroupId::CONTROLLER));
+    let [at, _] = others(serves(&house, RaftGroupId::CONTROLLER));
     let new_producer = RequestBody::from(InitProducerIdRequest::default());
     house.spoils = |envelope| envelope.commands.clear();
     let lost = [delete("t"), new_producer.clone()].map(|it| send(&mut house, at, &it));
@@ -145,7 +145,7 @@ fn a_command_is_sent_again_until_its_time_is_up_and_the_next_one_is_sent_anew() 
 #[test]
 fn a_command_waits_for_the_registration_of_its_broker_and_no_longer() {
     let mut house = strict(3, |_| {});
-    let [at, _] = others(serves(&house, GroupId::CONTROLLER));
+    let [at, _] = others(serves(&house, RaftGroupId::CONTROLLER));
     house.pass(Duration::from_millis(100));
     house.loses = |_, _, envelope| envelope.commands.iter().any(|it| it.windows(4).any(|word| word == b"host"));
     house.restart(at);

@@ -5,7 +5,7 @@ use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{FileKind, GroupId, NodeId, OpId};
+use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::peer::{Envelope, MessageKind};
@@ -67,7 +67,7 @@ fn a_broker_says_what_it_is_behind_with_and_once_in_a_life_that_it_has_caught_up
     let node = others(leaders[0]).into_iter().find(|node| *node != leaders[1]).expect("there are three");
     let far_ahead: fn(&mut Envelope) = |envelope| {
         envelope.quiescent = None;
-        let of_partitions = envelope.messages.iter_mut().filter(|it| it.group != GroupId::CONTROLLER);
+        let of_partitions = envelope.messages.iter_mut().filter(|it| it.group != RaftGroupId::CONTROLLER);
         of_partitions.filter(|it| it.raft.kind == MessageKind::Heartbeat).for_each(|it| it.raft.index.0 = 1_000);
     };
     house.spoils = far_ahead;
@@ -288,7 +288,7 @@ fn a_broker_still_recovers_until_its_journal_is_noted_beside_the_charter() {
 #[test]
 fn a_broker_whose_image_is_lost_waits_for_the_controller_and_hears_the_brokers_of_its_charter() {
     let mut house = strict(3, |house| house.settings.checkpoint_bytes = 1);
-    let [node, _] = others(serves(&house, GroupId::CONTROLLER));
+    let [node, _] = others(serves(&house, RaftGroupId::CONTROLLER));
     house.pass(SECOND);
     let mut home = house.stop(node);
     home.disk.files.retain(|file, _| file.kind() != FileKind::State);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::effect::Effect;
-use tidelog_core::id::{GroupId, NodeId, Term};
+use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest};
 use tidelog_core::time::Duration;
 
@@ -28,7 +28,7 @@ fn idle() -> House {
 }
 
 /// The leader of each group, as the brokers that run say it of themselves.
-fn leaders(house: &House) -> BTreeMap<GroupId, NodeId> {
+fn leaders(house: &House) -> BTreeMap<RaftGroupId, NodeId> {
     let led = |(node, home): (&NodeId, &house::Home)| {
         let serving = home.broker.status().groups.into_iter().filter(|group| group.serving);
         serving.map(|group| (group.group, *node)).collect::<Vec<_>>()
@@ -55,7 +55,7 @@ fn the_leader_of_an_idle_group_is_missed() {
     let mut house = idle();
     let before = leaders(&house);
     assert_eq!(before.len(), 13);
-    let gone = before[&GroupId::CONTROLLER];
+    let gone = before[&RaftGroupId::CONTROLLER];
     house.stop(gone);
     let settings = &house.settings;
     let longest = Duration(settings.tick.0 * u64::from(settings.election_ticks_max));
@@ -69,7 +69,7 @@ fn the_leader_of_an_idle_group_is_missed() {
 #[test]
 fn a_leader_that_speaks_but_lists_nothing_is_missed() {
     let mut house = idle();
-    let terms = |house: &House| -> BTreeMap<GroupId, Term> {
+    let terms = |house: &House| -> BTreeMap<RaftGroupId, Term> {
         let groups = house.homes.values().flat_map(|home| home.broker.status().groups);
         groups.filter(|group| group.serving).map(|group| (group.group, group.term)).collect()
     };
@@ -80,7 +80,7 @@ fn a_leader_that_speaks_but_lists_nothing_is_missed() {
     house.spoils = |_| {};
     house.pass(Duration(4 * longest.0));
     let after = terms(&house);
-    let later = |(group, term): (&GroupId, &Term)| after.get(group).is_some_and(|now| now > term);
+    let later = |(group, term): (&RaftGroupId, &Term)| after.get(group).is_some_and(|now| now > term);
     assert!(before.len() == 13 && before.iter().all(later), "{before:?} {after:?}");
 }
 
@@ -89,7 +89,7 @@ fn brokers_without_a_common_quiescent_group_are_silent() {
     let mut house = House::new(3);
     house.ready();
     house.pass(Duration::from_secs(5));
-    let leader = leaders(&house)[&GroupId::CONTROLLER];
+    let leader = leaders(&house)[&RaftGroupId::CONTROLLER];
     house.watch = Some(|_, node, seen| match seen {
         house::Seen::Effect(Effect::Send { to, .. }) => Some(format!("{node} {to}")),
         _ => None,

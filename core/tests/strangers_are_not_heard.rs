@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tidelog_core::controller::command::{AllocateProducerIds, Command, Origin};
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::formation::Message;
-use tidelog_core::id::{ClusterId, DirectoryId, GroupId, NodeId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::UNCONFIRMED_BROKERS_MAX;
 use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
@@ -40,7 +40,7 @@ fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
     let controller = |house: &House, node| house.homes[&node].broker.status().groups.remove(0);
     let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(50), ..RaftMessage::default() };
     let (from, to) = (controller(&house, TWO).replica, controller(&house, ONE).replica);
-    let messages = vec![GroupMessage { group: GroupId::CONTROLLER, from, to, raft }];
+    let messages = vec![GroupMessage { group: RaftGroupId::CONTROLLER, from, to, raft }];
     let whole = Envelope { messages, ..blank(&house, TWO, ONE) };
     for (from, spoil, why) in cases {
         house.restart(ONE);
@@ -101,7 +101,7 @@ fn command(node: NodeId, sequence: u64) -> Bytes {
 #[test]
 fn only_the_controllers_leader_takes_commands_and_only_such_as_it_can_read() {
     let mut house = strict(3, |_| {});
-    let leader = serves(&house, GroupId::CONTROLLER);
+    let leader = serves(&house, RaftGroupId::CONTROLLER);
     let [from, follower] = others(leader);
     let last = |house: &House| house.homes[&leader].broker.status().groups[0].last.0;
     let cases = [
@@ -120,7 +120,7 @@ fn only_the_controllers_leader_takes_commands_and_only_such_as_it_can_read() {
 #[test]
 fn a_member_that_asks_again_is_told_its_replica_unless_a_later_life_has_asked_since() {
     let mut house = strict(3, |_| {});
-    let leader = serves(&house, GroupId::CONTROLLER);
+    let leader = serves(&house, RaftGroupId::CONTROLLER);
     let [node, _] = others(leader);
     house.stop(node);
     let asks = |house: &House, renews| {

@@ -16,7 +16,7 @@ mod topics;
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, GroupId, Index, NodeId, RequestId, TopicId};
+use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::messages::{
     AddRaftVoterResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, UpdateFeaturesResponse,
 };
@@ -40,7 +40,7 @@ impl<'a> Topic<'a> {
 }
 
 /// Which group a partition is, as the broker that answers knows it.
-pub type Groups<'a> = &'a dyn Fn(Topic<'_>, i32) -> Option<GroupId>;
+pub type Groups<'a> = &'a dyn Fn(Topic<'_>, i32) -> Option<RaftGroupId>;
 
 /// A connection of a broker.
 type Line = (NodeId, ConnId);
@@ -59,17 +59,17 @@ pub struct Fields {
     asked: BTreeMap<(Line, RequestId), (u64, RequestBody)>,
     questions: u64,
     /// The furthest that any broker applied, which is committed.
-    committed: BTreeMap<GroupId, Range>,
+    committed: BTreeMap<RaftGroupId, Range>,
     ends: offsets::Ends,
     /// What was said of a partition last on a connection.
-    said: BTreeMap<(Line, GroupId), Range>,
-    epochs: BTreeMap<(Line, GroupId), i32>,
+    said: BTreeMap<(Line, RaftGroupId), Range>,
+    epochs: BTreeMap<(Line, RaftGroupId), i32>,
     /// The broker that was elected last, its epoch, and when.
-    elected: BTreeMap<GroupId, (i32, i32, u64)>,
+    elected: BTreeMap<RaftGroupId, (i32, i32, u64)>,
     /// The broker that was elected in each epoch.
-    winners: BTreeMap<(GroupId, i32), i32>,
+    winners: BTreeMap<(RaftGroupId, i32), i32>,
     /// The newest epoch that any replica speaks in: while one campaigns, there may be no leader.
-    campaigns: BTreeMap<GroupId, i32>,
+    campaigns: BTreeMap<RaftGroupId, i32>,
     /// When each broker was started last.
     started: BTreeMap<NodeId, u64>,
     /// The most that each broker ever had of the controller's log.
@@ -86,7 +86,7 @@ impl Fields {
     }
 
     /// Somebody applied an entry of this epoch, and is so far in the partition: the next offset, and the first that is served.
-    pub fn applied(&mut self, group: GroupId, epoch: i32, next_offset: i64, log_start: i64) {
+    pub fn applied(&mut self, group: RaftGroupId, epoch: i32, next_offset: i64, log_start: i64) {
         self.ends.applied(group, epoch, next_offset, self.questions);
         let range = self.committed.entry(group).or_default();
         range.end = range.end.max(next_offset);
@@ -94,7 +94,7 @@ impl Fields {
     }
 
     /// A broker was elected to lead a partition.
-    pub fn elected(&mut self, now: u64, group: GroupId, node: NodeId, epoch: i32) {
+    pub fn elected(&mut self, now: u64, group: RaftGroupId, node: NodeId, epoch: i32) {
         let leader = i32::try_from(node.0).unwrap_or(-1);
         self.winners.insert((group, epoch), leader);
         let before = self.elected.get(&group).map_or(0, |(_, epoch, _)| *epoch);
@@ -104,7 +104,7 @@ impl Fields {
     }
 
     /// A replica says something in this epoch, perhaps that it campaigns.
-    pub fn spoke(&mut self, group: GroupId, epoch: i32) {
+    pub fn spoke(&mut self, group: RaftGroupId, epoch: i32) {
         let newest = self.campaigns.entry(group).or_default();
         *newest = epoch.max(*newest);
     }
@@ -209,7 +209,7 @@ impl Fields {
         self.verdict.clone().into_violations()
     }
 
-    fn committed(&self, group: GroupId) -> Range {
+    fn committed(&self, group: RaftGroupId) -> Range {
         self.committed.get(&group).copied().unwrap_or_default()
     }
 }

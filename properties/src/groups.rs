@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::client::{Assignor, Subscription, decode_assignment};
-use tidelog_core::id::{ConnId, GroupId, NodeId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_core::kafka::messages::{
     JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
 };
@@ -96,7 +96,7 @@ struct Group {
     members: BTreeMap<String, i32>,
     /// Which ids were given to each name of a static member: who asked when, and was told when.
     names: BTreeMap<String, Vec<Named>>,
-    positions: BTreeMap<GroupId, Vec<Write>>,
+    positions: BTreeMap<RaftGroupId, Vec<Write>>,
     /// Of topics that the broker did not know when it was asked.
     anywhere: BTreeSet<i64>,
     /// Since when it had members all the time, and when it was last known to, if members were heard often enough to tell; microseconds.
@@ -126,7 +126,7 @@ struct Asked {
     at: u64,
     body: RequestBody,
     /// Of a commit, the partitions that it is about.
-    places: Vec<(Option<GroupId>, i64)>,
+    places: Vec<(Option<RaftGroupId>, i64)>,
     /// The time, in microseconds.
     now: u64,
 }
@@ -141,7 +141,7 @@ pub struct ConsumerGroups {
     open: BTreeMap<(Line, RequestId), Asked>,
     groups: BTreeMap<String, Group>,
     /// Partitions of topics that somebody asked to delete: where groups stand in them may be forgotten.
-    dying: BTreeSet<GroupId>,
+    dying: BTreeSet<RaftGroupId>,
     verdict: Verdict,
 }
 
@@ -384,7 +384,7 @@ impl ConsumerGroups {
         &mut self,
         began: u64,
         asked: &OffsetCommitRequest,
-        answers: impl Iterator<Item = ((Option<GroupId>, i64), i16)>,
+        answers: impl Iterator<Item = ((Option<RaftGroupId>, i64), i16)>,
     ) {
         let (name, now) = (&asked.group_id, self.moment);
         let Some(group) = self.groups.get_mut(name) else { return };
@@ -460,12 +460,12 @@ impl ConsumerGroups {
                 let place = |partition| partitions(Topic::of(&topic.name, topic.topic_id), partition);
                 topic.partitions.iter().map(move |one| (place(one.partition_index), one.committed_offset))
             });
-            let listed: Vec<(Option<GroupId>, i64)> = listed.collect();
+            let listed: Vec<(Option<RaftGroupId>, i64)> = listed.collect();
             for (place, writes) in &known.positions {
                 let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
                 let expired = self.expire && !last.is_some_and(|last| known.lived(last, self.now));
                 // A broker that has not heard of a topic tells its positions all the same: they are known by their offsets.
-                let fits = |(of, offset): &(Option<GroupId>, i64)| {
+                let fits = |(of, offset): &(Option<RaftGroupId>, i64)| {
                     of.map_or_else(|| is_legal(writes, *offset, asked), |of| of == *place)
                 };
                 if listed.iter().any(fits) || self.dying.contains(place) || expired || is_legal(writes, -1, asked) {
@@ -500,7 +500,7 @@ fn is_legal(writes: &[Write], offset: i64, (asked, line): (u64, Line)) -> bool {
     }
 }
 
-fn places_of(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> Vec<(Option<GroupId>, i64)> {
+fn places_of(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> Vec<(Option<RaftGroupId>, i64)> {
     let topics = commit.topics.iter().flat_map(|topic| {
         let named = Topic::of(&topic.name, topic.topic_id);
         topic.partitions.iter().map(move |one| (partitions(named, one.partition_index), one.committed_offset))

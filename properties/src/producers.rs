@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidelog_core::event::{Fate, Judged};
-use tidelog_core::id::{ConnId, GroupId, Index, NodeId, Offset, ProducerId, RequestId, TopicId};
+use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 
 use crate::gaps::Stands;
@@ -37,7 +37,7 @@ type Sequence = (ProducerId, i16, i32);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Offer {
     /// The partition, as the broker knows it.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// None without a producer id.
     pub sequence: Option<Sequence>,
     /// How many records it has.
@@ -177,10 +177,10 @@ struct Asked {
 pub struct Producers {
     capacity: usize,
     silence_ms: u64,
-    partitions: BTreeMap<GroupId, Partition>,
+    partitions: BTreeMap<RaftGroupId, Partition>,
     /// Partitions of which something is unknown: they are not judged.
-    strange: BTreeSet<GroupId>,
-    by_place: BTreeMap<(TopicId, i32), GroupId>,
+    strange: BTreeSet<RaftGroupId>,
+    by_place: BTreeMap<(TopicId, i32), RaftGroupId>,
     open: BTreeMap<(NodeId, ConnId, RequestId), Asked>,
     /// When a batch was last refused with an error.
     refused: BTreeMap<(Offer, i16), u64>,
@@ -208,7 +208,13 @@ impl Producers {
 
     /// A broker has applied an entry with a batch, or one of which only the time counts. `place` is the topic, its partition, and the id below which producers may
     /// continue in mid-sequence there, as the broker knows it.
-    pub fn judged(&mut self, group: GroupId, index: Index, judged: &Judged, place: Option<(TopicId, i32, ProducerId)>) {
+    pub fn judged(
+        &mut self,
+        group: RaftGroupId,
+        index: Index,
+        judged: &Judged,
+        place: Option<(TopicId, i32, ProducerId)>,
+    ) {
         self.moment += 1;
         let Judged { stamp, sequence, count, fate } = *judged;
         if let Fate::Refused(error) = fate {

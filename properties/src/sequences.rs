@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ConnId, GroupId, NodeId, ProducerId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
 use tidelog_core::kafka::ErrorCode;
 
 use crate::violation::{Verdict, Violation};
@@ -17,7 +17,7 @@ use crate::violation::{Verdict, Violation};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sent {
     /// The partition, as the broker knows it.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// Whose batch it is.
     pub producer: ProducerId,
     /// Of the producer.
@@ -61,7 +61,7 @@ struct Came {
 struct Line {
     open: BTreeMap<RequestId, Vec<Option<Sent>>>,
     /// Batches each of which came behind the one before it: at most those that matter.
-    runs: BTreeMap<(GroupId, ProducerId), Vec<Came>>,
+    runs: BTreeMap<(RaftGroupId, ProducerId), Vec<Came>>,
 }
 
 impl Line {

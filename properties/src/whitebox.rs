@@ -55,7 +55,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::broker::Audit;
 use tidelog_core::event::Event;
-use tidelog_core::id::{ClusterId, FileId, GroupId, NodeId, Offset, Term};
+use tidelog_core::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
 
 use crate::violation::{Verdict, Violation};
 use commands::Commands;
@@ -66,11 +66,11 @@ use identity::Identities;
 #[derive(Debug, Default)]
 pub struct Whitebox {
     /// Groups of different clusters have nothing to do with each other. The cluster is zero where no broker named it.
-    groups: BTreeMap<(ClusterId, GroupId), Group>,
+    groups: BTreeMap<(ClusterId, RaftGroupId), Group>,
     identities: Identities,
     commands: Commands,
     /// The groups a broker has told of in this life.
-    living: BTreeMap<NodeId, BTreeSet<GroupId>>,
+    living: BTreeMap<NodeId, BTreeSet<RaftGroupId>>,
     started: BTreeSet<NodeId>,
     verdict: Verdict,
     work: u64,
@@ -126,7 +126,7 @@ impl Whitebox {
     }
 
     /// `node` sends something of `group` in `term` to another broker, a pre-vote excepted, which does not bind its sender.
-    pub fn spoke(&mut self, now: u64, node: NodeId, group: GroupId, term: Term) {
+    pub fn spoke(&mut self, now: u64, node: NodeId, group: RaftGroupId, term: Term) {
         self.work += 1;
         if let Some(state) = self.groups.get(&(self.identities.cluster(node), group)) {
             state.spoke(At { now, node }, term, &mut self.verdict);
@@ -134,7 +134,7 @@ impl Whitebox {
     }
 
     /// `node` tells a client that the record at `offset` is held by at least `needed` replicas.
-    pub fn promised(&mut self, now: u64, node: NodeId, group: GroupId, offset: Offset, needed: usize) {
+    pub fn promised(&mut self, now: u64, node: NodeId, group: RaftGroupId, offset: Offset, needed: usize) {
         self.work += 1;
         let holders = self.groups.get(&(self.identities.cluster(node), group)).and_then(|group| group.holders(offset));
         if let Some(holders) = holders.filter(|holders| *holders < needed) {

@@ -1,7 +1,7 @@
 //! A second account of what becomes of the batches of idempotent producers: right ones pass, each wrong one is told.
 
 use tidelog_core::event::{Fate, Judged};
-use tidelog_core::id::{ConnId, GroupId, Index, NodeId, Offset, ProducerId, RequestId, TopicId};
+use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Timestamp;
 use tidelog_properties::Producers;
@@ -9,7 +9,7 @@ use tidelog_properties::gaps::Stands;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::violation::kinds;
 
-const GROUP: GroupId = GroupId(7);
+const GROUP: RaftGroupId = RaftGroupId(7);
 const NODE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(2);
 const TOPIC: TopicId = TopicId([3; 16]);

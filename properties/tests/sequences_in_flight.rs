@@ -1,6 +1,6 @@
 //! What follows a batch that is to be sent again is not out of order.
 
-use tidelog_core::id::{ConnId, GroupId, NodeId, ProducerId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::Sequences;
 use tidelog_properties::sequences::Sent;
@@ -13,7 +13,7 @@ const EARLY: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 const OK: ErrorCode = ErrorCode::None;
 
 fn sent(epoch: i16, first: i32) -> Sent {
-    Sent { group: GroupId(3), producer: ProducerId(7), epoch, first, count: 1 }
+    Sent { group: RaftGroupId(3), producer: ProducerId(7), epoch, first, count: 1 }
 }
 
 /// What one connection says of batches, one a request.

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use proptest::prelude::*;
 use tidelog_core::event::Event;
-use tidelog_core::id::{GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::Whitebox;
 
-const GROUP: GroupId = GroupId(3);
+const GROUP: RaftGroupId = RaftGroupId(3);
 const NODES: usize = 3;
 
 /// One replica; its log is the terms of its entries, the first at index 1.

@@ -3,11 +3,11 @@
 
 use tidelog_core::broker::{Audit, GroupAudit};
 use tidelog_core::event::Event;
-use tidelog_core::id::{FileId, FileKind, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::Whitebox;
 use tidelog_properties::violation::kinds;
 
-const GROUP: GroupId = GroupId(7);
+const GROUP: RaftGroupId = RaftGroupId(7);
 
 fn recovered(node: u32, applied: u64) -> Event {
     Event::Recovered {

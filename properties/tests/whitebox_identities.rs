@@ -1,7 +1,7 @@
 //! The identities of disks: two disks that use the same one, and clusters that count on the same disk, are found.
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_properties::violation::kinds;
 use tidelog_properties::whitebox::Whitebox;
@@ -40,7 +40,7 @@ impl Script {
 
     fn recovers(&mut self, node: u32, group: u64, replica: u64, term: u64) -> &mut Self {
         let event = Event::Recovered {
-            group: GroupId(group),
+            group: RaftGroupId(group),
             replica: ReplicaId(replica),
             term: Term(term),
             vote: ReplicaId(0),
@@ -118,7 +118,7 @@ fn two_clusters_of_the_same_disks_overlap() {
 fn a_charter_is_gone_with_its_disk() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).recovers(1, 0, 1, 0);
-    script.say(1, Event::HardStatePersisted { group: GroupId(0), term: Term(3), vote: ReplicaId(1) });
+    script.say(1, Event::HardStatePersisted { group: RaftGroupId(0), term: Term(3), vote: ReplicaId(1) });
     script.wiped(1);
     for node in 1..=3 {
         script.member(node, 2, [21, 12, 13]).recovers(node, 0, u64::from(node), 0);

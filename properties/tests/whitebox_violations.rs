@@ -1,11 +1,11 @@
 //! Each promise of consensus, broken by a sequence of events that breaks no other.
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::Whitebox;
 use tidelog_properties::violation::kinds;
 
-const GROUP: GroupId = GroupId(7);
+const GROUP: RaftGroupId = RaftGroupId(7);
 
 /// Three brokers 1, 2 and 3, each the replica of ten times its number.
 struct Script {

@@ -13,7 +13,7 @@ use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::formation::Written;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{DirectoryId, FileId, FileKind, GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{DirectoryId, FileId, FileKind, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Now;
@@ -46,7 +46,7 @@ struct Machine {
 #[derive(Default, Debug)]
 struct Start {
     /// Of each replica that came back: id, term, vote, and the end of its log.
-    replicas: BTreeMap<GroupId, (ReplicaId, Term, ReplicaId, Index)>,
+    replicas: BTreeMap<RaftGroupId, (ReplicaId, Term, ReplicaId, Index)>,
     halt: Option<Halt>,
     started: bool,
     /// Whether the operator was told of something.

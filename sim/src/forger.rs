@@ -8,7 +8,7 @@ use tidelog_core::broker::{Broker, GroupStatus, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::formation::{Charter, Message};
-use tidelog_core::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage};
 use tidelog_core::rng::Rng;
@@ -193,7 +193,7 @@ impl Victim<'_> {
     /// Leaders of groups that never were, the last in a term that is no leader epoch: the broker's own checks say what it may remember.
     fn of_leaders(&mut self) {
         let leading =
-            [(1, 1), (2, i32::MAX as u64), (3, 1 << 31)].map(|(nth, term)| (GroupId(NOBODY.0 + nth), Term(term)));
+            [(1, 1), (2, i32::MAX as u64), (3, 1 << 31)].map(|(nth, term)| (RaftGroupId(NOBODY.0 + nth), Term(term)));
         let envelope = Envelope { leading: leading.into(), ..self.blank.clone() };
         let (input, mut out) = (Input::Peer { from: self.blank.from, envelope }, Effects::default());
         let before = self.broker.check_before(self.now, &input);

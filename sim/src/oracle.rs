@@ -8,7 +8,9 @@ use std::ops::RangeInclusive;
 
 use tidelog_core::broker::{Audit, GroupAudit, GroupStatus};
 use tidelog_core::event::{Event, Fate, Judged, Missed};
-use tidelog_core::id::{ConnId, FileId, GroupId, Index, NodeId, Offset, OpId, ProducerId, RequestId, Term, TopicId};
+use tidelog_core::id::{
+    ConnId, FileId, Index, NodeId, Offset, OpId, ProducerId, RaftGroupId, RequestId, Term, TopicId,
+};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::FetchResponse;
 use tidelog_core::kafka::{ErrorCode, Records, Request, Response};
@@ -34,7 +36,7 @@ use crate::writes::Writes;
 #[derive(Debug)]
 pub(crate) struct Oracle {
     findings: Vec<(Verdict, Finding)>,
-    leaders: BTreeMap<GroupId, NodeId>,
+    leaders: BTreeMap<RaftGroupId, NodeId>,
     whitebox: Whitebox,
     responses: Responses,
     sequences: Sequences,
@@ -236,7 +238,7 @@ impl Oracle {
     /// mid-sequence.
     pub(crate) fn judged(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         index: Index,
         judged: &Judged,
         place: Option<(TopicId, i32, ProducerId)>,
@@ -315,18 +317,18 @@ impl Oracle {
     }
 
     /// A broker acknowledges a record as held by so many replicas.
-    pub(crate) fn promised(&mut self, now: u64, node: NodeId, group: GroupId, offset: Offset, needed: usize) {
+    pub(crate) fn promised(&mut self, now: u64, node: NodeId, group: RaftGroupId, offset: Offset, needed: usize) {
         self.whitebox.promised(now, node, group, offset, needed);
     }
 
     /// A broker sends something to another.
-    pub(crate) fn spoke(&mut self, now: u64, node: NodeId, group: GroupId, term: Term) {
+    pub(crate) fn spoke(&mut self, now: u64, node: NodeId, group: RaftGroupId, term: Term) {
         self.whitebox.spoke(now, node, group, term);
         self.fields.spoke(group, i32::try_from(term.0).unwrap_or(i32::MAX));
     }
 
     /// A leader asks another replica to campaign at once: from then on there may be no leader.
-    pub(crate) fn hands_over(&mut self, group: GroupId, term: Term) {
+    pub(crate) fn hands_over(&mut self, group: RaftGroupId, term: Term) {
         self.fields.spoke(group, i32::try_from(term.0 + 1).unwrap_or(i32::MAX));
     }
 
@@ -508,7 +510,7 @@ impl Oracle {
     }
 
     /// A broker goes on waiting for a leader after it was told that its connections have closed.
-    pub(crate) fn awaits_lost(&mut self, node: u32, lost: NodeId, group: GroupId) {
+    pub(crate) fn awaits_lost(&mut self, node: u32, lost: NodeId, group: RaftGroupId) {
         let sentence = format!(
             "broker {node} takes broker {lost} for the leader of {}, although it knows that it is down",
             words::group_name(group)
@@ -531,7 +533,7 @@ impl Oracle {
     }
 
     /// The topic that consumer groups need has fewer replicas than there are brokers for it.
-    pub(crate) fn thin(&mut self, partition: GroupId, replicas: usize) {
+    pub(crate) fn thin(&mut self, partition: RaftGroupId, replicas: usize) {
         let finding = Finding {
             property: "offsets-thin".to_owned(),
             sentence: format!("{} has only {replicas} replicas", words::group_name(partition)),
@@ -576,17 +578,17 @@ impl Oracle {
     }
 
     /// Whether a group ever had a leader.
-    pub(crate) fn led_before(&self, group: GroupId) -> bool {
+    pub(crate) fn led_before(&self, group: RaftGroupId) -> bool {
         self.leaders.contains_key(&group)
     }
 
     /// Every group that ever had a leader, ascending.
-    pub(crate) fn groups(&self) -> Vec<GroupId> {
+    pub(crate) fn groups(&self) -> Vec<RaftGroupId> {
         self.leaders.keys().copied().collect()
     }
 
     /// The broker that was elected last.
-    pub(crate) fn leader(&self, group: GroupId) -> Option<NodeId> {
+    pub(crate) fn leader(&self, group: RaftGroupId) -> Option<NodeId> {
         self.leaders.get(&group).copied()
     }
 
@@ -607,10 +609,10 @@ impl Oracle {
             self.fields.elected(now, *group, node, i32::try_from(term.0).unwrap_or(i32::MAX));
             self.ready.elected(*group, *term);
         }
-        if let Event::Appended { group: GroupId::CONTROLLER, index, .. }
-        | Event::Installed { group: GroupId::CONTROLLER, index, .. }
+        if let Event::Appended { group: RaftGroupId::CONTROLLER, index, .. }
+        | Event::Installed { group: RaftGroupId::CONTROLLER, index, .. }
         // It may have lost power before it could say so.
-        | Event::Recovered { group: GroupId::CONTROLLER, last: index, .. } = event
+        | Event::Recovered { group: RaftGroupId::CONTROLLER, last: index, .. } = event
         {
             self.fields.held(node, *index);
         }

@@ -2,12 +2,12 @@
 //!
 //! Checkers of client histories speak that language already; what the white-box checkers say becomes evidence here.
 
-use tidelog_core::id::GroupId;
+use tidelog_core::id::RaftGroupId;
 
 /// A group for people.
-pub(crate) fn group_name(group: GroupId) -> String {
+pub(crate) fn group_name(group: RaftGroupId) -> String {
     match group {
-        GroupId::CONTROLLER => "the controller".to_owned(),
+        RaftGroupId::CONTROLLER => "the controller".to_owned(),
         other => format!("group {other}"),
     }
 }

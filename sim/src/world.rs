@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::broker::Status;
 use tidelog_core::client;
 use tidelog_core::compute::Output;
-use tidelog_core::id::{ClusterId, ConnId, DirectoryId, GroupId, JobId, OpId, RequestId};
+use tidelog_core::id::{ClusterId, ConnId, DirectoryId, JobId, OpId, RaftGroupId, RequestId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::peer::Envelope;
@@ -188,7 +188,7 @@ pub struct World {
     owed: Owed,
     hoard: hoard::Hoard,
     /// Replicas whose configuration is joint, as far as they know.
-    unsettled: BTreeSet<(u32, GroupId)>,
+    unsettled: BTreeSet<(u32, RaftGroupId)>,
     /// Disks that are no more, and since when.
     gone: Vec<(DirectoryId, u64)>,
     /// Clusters that have been founded.

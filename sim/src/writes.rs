@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{GroupId, Index, NodeId, OpId, Term};
+use tidelog_core::id::{Index, NodeId, OpId, RaftGroupId, Term};
 
 /// The writes of one life of a broker, and what waits for them. Time is the order in which things were told.
 #[derive(Debug, Default)]
@@ -13,7 +13,7 @@ struct Life {
     issued: BTreeMap<OpId, u64>,
     /// When the latest write that is done was issued.
     done: u64,
-    appended: BTreeMap<(GroupId, Index), (Term, u64)>,
+    appended: BTreeMap<(RaftGroupId, Index), (Term, u64)>,
 }
 
 /// See the module.
@@ -78,11 +78,11 @@ mod tests {
     const NODE: NodeId = NodeId(1);
 
     fn appended(index: u64, term: u64) -> Event {
-        Event::Appended { group: GroupId(1), index: Index(index), term: Term(term), digest: 0 }
+        Event::Appended { group: RaftGroupId(1), index: Index(index), term: Term(term), digest: 0 }
     }
 
     fn persisted(index: u64, term: u64) -> Event {
-        Event::Persisted { group: GroupId(1), index: Index(index), term: Term(term) }
+        Event::Persisted { group: RaftGroupId(1), index: Index(index), term: Term(term) }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::controller::command::Origin;
 use crate::controller::image::{Applied, Rejection};
-use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, Offset, ProducerId, ReplicaId, Term};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, Offset, ProducerId, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::time::Timestamp;
@@ -95,7 +95,7 @@ pub enum Event {
     /// A group came back from the disk (or was made, with zeros).
     Recovered {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// Which replica of it this broker is.
         replica: ReplicaId,
         /// Its term on disk.
@@ -112,7 +112,7 @@ pub enum Event {
     /// An entry was put at the end of a replica's log, in memory; what stood at this index or after is gone.
     Appended {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The entry's index.
         index: Index,
         /// The entry's term.
@@ -123,7 +123,7 @@ pub enum Event {
     /// Everything up to this entry of this term is durable on this replica.
     Persisted {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The last durable index.
         index: Index,
         /// The term of the entry there.
@@ -132,7 +132,7 @@ pub enum Event {
     /// A hard state became durable.
     HardStatePersisted {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The term.
         term: Term,
         /// The vote in it; zero is none.
@@ -141,7 +141,7 @@ pub enum Event {
     /// An entry was applied.
     Applied {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// Its index.
         index: Index,
         /// Its term.
@@ -156,7 +156,7 @@ pub enum Event {
     /// What came of the batch of an entry that is applied, or when one without was proposed.
     Judged {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The entry's index.
         index: Index,
         /// What was decided.
@@ -174,28 +174,28 @@ pub enum Event {
     /// A replica won an election.
     Elected {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The term it leads.
         term: Term,
     },
     /// A leader applied its own term's first entry and serves.
     Serving {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The term it leads.
         term: Term,
     },
     /// A leader no longer leads.
     Deposed {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The term it now knows.
         term: Term,
     },
     /// The voters and learners of a group changed, or were learned at recovery.
     Configured {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The index the configuration comes from; zero is the first.
         index: Index,
         /// Voters; in a joint configuration the incoming ones.
@@ -206,7 +206,7 @@ pub enum Event {
     /// A checkpoint mark became durable.
     Checkpointed {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// What it covers.
         applied: Index,
     },
@@ -226,7 +226,7 @@ pub enum Event {
     /// Copied files are durable, and the mark that puts them in the place of all a replica has is on its way to the disk.
     Installing {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// What they cover.
         index: Index,
         /// The term of the entry there.
@@ -237,7 +237,7 @@ pub enum Event {
     /// That mark is durable, and the replica is what it says.
     Installed {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// What the files cover.
         index: Index,
         /// The term of the entry there.
@@ -252,7 +252,7 @@ pub enum Event {
     /// Files that were copied took the place of damaged ones, durably; the log of the group is what it was.
     Healed {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// What the files cover: no less than what was applied.
         index: Index,
         /// The term of the entry there.

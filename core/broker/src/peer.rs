@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes};
 use prost::Message as _;
 
 use crate::formation::Message;
-use crate::id::{ClusterId, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use crate::id::{ClusterId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
 
@@ -27,7 +27,7 @@ pub struct Envelope {
     /// Messages between replicas.
     pub messages: Vec<GroupMessage>,
     /// Groups the sender leads (gossip: a hint for routing, never a proof).
-    pub leading: Vec<(GroupId, Term)>,
+    pub leading: Vec<(RaftGroupId, Term)>,
     /// Encoded controller commands for the receiver to propose, if it leads the controller.
     pub commands: Vec<Bytes>,
     /// A message of cluster formation: which broker is in which cluster.
@@ -35,14 +35,14 @@ pub struct Envelope {
     /// Of files that a follower copies from its leader.
     pub copies: Vec<CopyMessage>,
     /// The quiescent groups that the sender leads with a replica of the receiver's, ascending: a heartbeat of each. From level 1 on.
-    pub quiescent: Option<Vec<(GroupId, Term)>>,
+    pub quiescent: Option<Vec<(RaftGroupId, Term)>>,
 }
 
 /// What two replicas of a group say to each other about the files of a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyMessage {
     /// The group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The sending replica.
     pub from: ReplicaId,
     /// The replica it is for.
@@ -107,7 +107,7 @@ pub struct Offer {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct GroupMessage {
     /// The group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// The sending replica.
     pub from: ReplicaId,
     /// The replica it is for.
@@ -465,12 +465,12 @@ impl Envelope {
     }
 }
 
-fn numbers(groups: &[(GroupId, Term)]) -> Vec<u64> {
+fn numbers(groups: &[(RaftGroupId, Term)]) -> Vec<u64> {
     groups.iter().flat_map(|(group, term)| [group.0, term.0]).collect()
 }
 
-fn pairs(numbers: &[u64]) -> Vec<(GroupId, Term)> {
-    numbers.chunks_exact(2).map(|pair| (GroupId(pair[0]), Term(pair[1]))).collect()
+fn pairs(numbers: &[u64]) -> Vec<(RaftGroupId, Term)> {
+    numbers.chunks_exact(2).map(|pair| (RaftGroupId(pair[0]), Term(pair[1]))).collect()
 }
 
 struct Payloads {
@@ -546,7 +546,7 @@ fn decode_copy(copy: wire::Copy, payloads: &mut Payloads) -> Result<CopyMessage,
         kind => return Err(BadEnvelope::Header(format!("copy message kind {kind}"))),
     };
     Ok(CopyMessage {
-        group: GroupId(copy.group),
+        group: RaftGroupId(copy.group),
         from: ReplicaId(copy.from),
         to: ReplicaId(copy.to),
         index: Index(copy.index),
@@ -595,7 +595,7 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
         });
     }
     Ok(GroupMessage {
-        group: GroupId(message.group),
+        group: RaftGroupId(message.group),
         from: ReplicaId(message.from),
         to: ReplicaId(message.to),
         raft: RaftMessage {
@@ -626,7 +626,7 @@ mod tests {
     fn an_envelope_splits_in_order_below_the_limit() {
         let envelope = Envelope {
             messages: vec![message(600), message(300), message(2_000), message(10)],
-            leading: vec![(GroupId(3), Term(1))],
+            leading: vec![(RaftGroupId(3), Term(1))],
             commands: vec![Bytes::from(vec![1; 500])],
             ..Envelope::default()
         };
@@ -665,7 +665,13 @@ mod tests {
                 CopyBody::HowCompacted,
                 CopyBody::Compacted(Offset(8)),
             ]
-            .map(|body| CopyMessage { group: GroupId(1), from: ReplicaId(2), to: ReplicaId(3), index: Index(4), body })
+            .map(|body| CopyMessage {
+                group: RaftGroupId(1),
+                from: ReplicaId(2),
+                to: ReplicaId(3),
+                index: Index(4),
+                body,
+            })
             .into(),
             ..Envelope::default()
         };

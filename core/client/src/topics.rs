@@ -2,6 +2,7 @@
 
 use super::api::{Outcome, PartitionSize};
 use super::replies::{AdminReply, silent, verdict};
+use crate::level::{FeatureLevel, UPGRADE_HINT};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -9,7 +10,6 @@ use tidelog_protocol::kafka::messages::{
     IncrementalAlterableConfig,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
-use crate::level::{FeatureLevel, UPGRADE_HINT};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;

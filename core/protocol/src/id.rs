@@ -34,7 +34,7 @@ number!(
 );
 number!(
     /// A Raft group. Zero is the controller; the others are minted from an index of the controller's log.
-    GroupId(u64), "g"
+    RaftGroupId(u64), "g"
 );
 number!(
     /// A position in a Raft log, from 1. Never a Kafka offset.
@@ -69,7 +69,10 @@ number!(
     ProducerId(i64), "p"
 );
 
-impl GroupId {
+#[doc(hidden)]
+pub use RaftGroupId as GroupId;
+
+impl RaftGroupId {
     /// The group that holds the cluster's metadata.
     pub const CONTROLLER: Self = Self(0);
 }

@@ -40,18 +40,21 @@ pub struct SourceRecord {
 
 /// A partition of a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct TopicPartition {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
 }
 
+#[doc(hidden)]
+pub use TopicPartition as Place;
+
 /// A record on its way out.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SinkRecord {
     /// Where it stands in the log.
-    pub place: Place,
+    pub place: TopicPartition,
     /// At which offset.
     pub offset: i64,
     /// What its topic is called by now: a transform may have changed that.
@@ -70,7 +73,7 @@ pub struct SinkRecord {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused {
     /// Where it stands in the log.
-    pub place: Place,
+    pub place: TopicPartition,
     /// At which offset.
     pub offset: i64,
     /// Why.

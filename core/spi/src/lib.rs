@@ -13,8 +13,10 @@ pub mod numbers;
 pub mod outbox;
 pub mod time_format;
 
+#[doc(hidden)]
+pub use contract::Place;
 pub use contract::{
-    Class, FromConnector, Place, Refused, SinkRecord, SourceOffset, SourcePartition, SourceRecord, ToConnector,
+    Class, FromConnector, Refused, SinkRecord, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition,
 };
 pub use data::{Datum, Field, Kind, Schema, Text, Value};
 pub use outbox::Outbox;

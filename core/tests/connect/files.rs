@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Web, Worked, Written};
-use tidelog_spi::contract::{Class, FromConnector, Place, SinkRecord, SourceOffset, SourcePartition, ToConnector};
+use tidelog_spi::contract::{
+    Class, FromConnector, SinkRecord, SourceOffset, SourcePartition, ToConnector, TopicPartition,
+};
 use tidelog_spi::data::{Datum, Text, Value};
 
 /// Files that had the name, the last of which has it now; and which is open.
@@ -200,7 +202,7 @@ fn sunk(own: bool, before: &str) -> String {
     let mut names = Names { own, ..Names::of(before) };
     let mut sink = Builtin::FileSink { file: Some("out".to_owned()) }.begin();
     let record = SinkRecord {
-        place: Place { topic: Arc::from("topic"), partition: 0 },
+        place: TopicPartition { topic: Arc::from("topic"), partition: 0 },
         offset: 0,
         topic: Arc::from("topic"),
         timestamp: 0,

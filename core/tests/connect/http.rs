@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Request, Response, Web};
 use tidelog_core::connect::{ConnectorConfig, Providers, Settings};
 use tidelog_core::time::Duration;
-use tidelog_spi::contract::{Class, FromConnector, Place, Refused, SinkRecord, ToConnector};
+use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 use tidelog_spi::data::{Datum, Field, Kind, Schema, Text, Value};
 
 /// Gives the answers it was told, one after the other, and remembers what it was asked.
@@ -43,7 +43,7 @@ fn configured(settings: &str) -> Result<Builtin, String> {
 
 fn record(offset: i64, key: Value, value: Value) -> SinkRecord {
     let datum = |value| Datum { schema: None, value };
-    let place = Place { topic: Arc::from("Orders"), partition: 3 };
+    let place = TopicPartition { topic: Arc::from("Orders"), partition: 3 };
     let topic = Arc::clone(&place.topic);
     SinkRecord { place, offset, topic, timestamp: 0, key: datum(key), value: datum(value), headers: Vec::new() }
 }
@@ -199,7 +199,7 @@ fn documents_that_have_to_wait_are_sent_again_alone_unless_the_order_matters() {
     let (_, asked, _) = put(&deletes, records, vec![bulk(&[("index", 429), ("delete", 200)]), second]);
     assert_eq!(lines(&asked[1]).len(), 3);
     let [FromConnector::Accepted { refused, .. }] = &said[..] else { panic!("{said:?}") };
-    let place = Place { topic: Arc::from("Orders"), partition: 3 };
+    let place = TopicPartition { topic: Arc::from("Orders"), partition: 3 };
     assert_eq!(
         refused[0],
         Refused { place, offset: 1, why: "the cluster answered 400: document_parsing_exception why".to_owned() }

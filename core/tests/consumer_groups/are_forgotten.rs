@@ -1,6 +1,6 @@
 //! Groups and positions go when an operator deletes them, when their topic is gone, and when nobody came for them for long; and no others.
 
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::peer::Envelope;
@@ -202,7 +202,7 @@ fn a_consumer_that_restarts_finds_a_position_that_it_has_not_moved_for_long() {
 fn a_coordinator_that_has_not_heard_of_a_topic_keeps_the_positions_in_it() {
     fn hears_no_controller<const NODE: u32>(envelope: &mut Envelope) {
         if envelope.to == NodeId(NODE) {
-            envelope.messages.retain(|message| message.group != GroupId::CONTROLLER);
+            envelope.messages.retain(|message| message.group != RaftGroupId::CONTROLLER);
         }
     }
     let mut desk = Desk::new(3, |house| house.settings.groups.offsets_look_every = Duration::from_millis(TICK));

@@ -1,6 +1,6 @@
 //! FindCoordinator names the broker that coordinates a group. The first question has the topic made whose partitions do, if it can be.
 
-use tidelog_core::id::{GroupId, Index, NodeId};
+use tidelog_core::id::{Index, NodeId, RaftGroupId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::level::FeatureLevel;
@@ -24,7 +24,7 @@ fn nobody(error: ErrorCode) -> (i16, i32, String, i32) {
 /// How long the log of the controller is.
 fn commands(desk: &Desk) -> Index {
     let groups = desk.house.homes[&desk.node].broker.status().groups;
-    groups.iter().find(|it| it.group == GroupId::CONTROLLER).expect("it is a controller").commit
+    groups.iter().find(|it| it.group == RaftGroupId::CONTROLLER).expect("it is a controller").commit
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Requests wait for a coordinator that begins, for a topic that was just made, and for the disk: in order, and not for ever.
 
 use tidelog_core::effect::Input;
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::limits::GROUPS_ENTRY_BYTES_MAX;
@@ -12,7 +12,10 @@ use super::support::*;
 
 /// Nothing is committed in a partition while such messages are lost, but its leader is elected and stays.
 fn confirms_entries(_: NodeId, _: NodeId, envelope: &Envelope) -> bool {
-    envelope.messages.iter().any(|it| it.group != GroupId::CONTROLLER && it.raft.kind == MessageKind::AppendResponse)
+    envelope
+        .messages
+        .iter()
+        .any(|it| it.group != RaftGroupId::CONTROLLER && it.raft.kind == MessageKind::AppendResponse)
 }
 
 /// The coordinator of the groups `g`, `i` and `k` among three brokers. Another one leads the other partition.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, GroupId, NodeId, ProducerId, TopicId};
+use tidelog_core::id::{ConnId, DirectoryId, FileId, FileKind, NodeId, ProducerId, RaftGroupId, TopicId};
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
@@ -267,7 +267,7 @@ impl Stage {
         let deadline = self.house.now.mono + PATIENCE;
         loop {
             let group = |home: &Home| home.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
-            let leads = |home: &&Home, group: GroupId| {
+            let leads = |home: &&Home, group: RaftGroupId| {
                 home.broker.status().groups.iter().any(|status| status.group == group && status.serving)
             };
             let homes = self.house.homes.iter().filter(|(node, _)| !self.house.cut_off.contains(node));

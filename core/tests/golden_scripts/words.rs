@@ -6,7 +6,7 @@ use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::event::{Event, Fate};
 use tidelog_core::formation::Message;
-use tidelog_core::id::{ConnId, FileId, FileKind, GroupId, NodeId};
+use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::{
     DescribeQuorumReplica, DescribeQuorumResponse, MetadataResponse, PartitionData, PartitionProduceResponse,
@@ -40,8 +40,8 @@ pub(crate) fn line(house: &House, node: NodeId, seen: &Seen<'_>) -> Option<Strin
     Some(format!("{from}\t{to}\t{what}"))
 }
 
-fn name(house: &House, group: GroupId) -> String {
-    if group == GroupId::CONTROLLER {
+fn name(house: &House, group: RaftGroupId) -> String {
+    if group == RaftGroupId::CONTROLLER {
         return "controller".to_owned();
     }
     let known = house.homes.values().find_map(|home| home.broker.inspect().partition_name(group));
@@ -49,7 +49,7 @@ fn name(house: &House, group: GroupId) -> String {
 }
 
 fn happened(house: &House, event: &Event) -> Option<String> {
-    let name = |group: &GroupId| name(house, *group);
+    let name = |group: &RaftGroupId| name(house, *group);
     Some(match event {
         Event::Started => "takes part".to_owned(),
         Event::Recovered { group, last, .. } if last.0 > 0 => format!("has {} with entries up to {last}", name(group)),

@@ -1,7 +1,7 @@
 //! What keeps old files of the journal in use and cannot go into a checkpoint is written again at its end, if that frees more than it takes.
 
 use tidelog_core::coverage;
-use tidelog_core::id::{FileKind, GroupId, NodeId};
+use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
 use tidelog_core::peer::MessageKind;
 
 use super::support::*;
@@ -19,7 +19,7 @@ fn uncommitted(bytes: usize) -> House {
     create(&mut house, "t", &[1, 2, 3], &[]);
     create(&mut house, "u", &[1], &[]);
     house.spoils = |envelope| {
-        envelope.messages.retain(|it| it.group == GroupId::CONTROLLER || it.raft.kind != MessageKind::Append)
+        envelope.messages.retain(|it| it.group == RaftGroupId::CONTROLLER || it.raft.kind != MessageKind::Append)
     };
     (0..2).for_each(|_| put(&mut house, ONE, "t", bytes / 2));
     house

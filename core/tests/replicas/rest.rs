@@ -4,7 +4,7 @@ use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::event::Event;
-use tidelog_core::id::GroupId;
+use tidelog_core::id::RaftGroupId;
 use tidelog_core::level::FeatureLevel;
 
 use super::support::*;
@@ -35,7 +35,7 @@ fn quiescent_groups_wake_for_a_batch_or_a_deletion_and_keep_their_leaders() {
     assert!(is_quiescent(&mut house));
     // Its leader speaks and lists it no more: the follower waits for it as after any heartbeat.
     house.spoils =
-        |envelope| envelope.quiescent.iter_mut().for_each(|list| list.retain(|it| it.0 == GroupId::CONTROLLER));
+        |envelope| envelope.quiescent.iter_mut().for_each(|list| list.retain(|it| it.0 == RaftGroupId::CONTROLLER));
     let waited = until(&mut house, |house| status(house, TWO, "u").leader.0 == 0);
     let settings = &house.settings;
     assert!((settings.election_ticks_min..=settings.election_ticks_max + 2).contains(&waited), "{waited}");

@@ -3,7 +3,7 @@
 use tidelog_core::broker::{GroupStatus, Settings};
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, FileId, FileKind, GroupId, Index, NodeId};
+use tidelog_core::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
@@ -113,7 +113,7 @@ pub(super) fn put(house: &mut House, node: NodeId, topic: &str, bytes: usize) {
     house.send(node, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes - around)], 1)));
 }
 
-pub(super) fn group(house: &House, topic: &str) -> GroupId {
+pub(super) fn group(house: &House, topic: &str) -> RaftGroupId {
     house.homes.values().find_map(|home| home.broker.inspect().topic(topic)).expect("it is known").1[0]
 }
 
@@ -216,7 +216,7 @@ pub(super) fn loses_pieces(envelope: &mut Envelope) {
 
 /// The second broker misses more of these topics than is kept in memory, and is offered files. What is said of them is spoiled so.
 pub(super) fn fall_behind(house: &mut House, topics: &[&str], spoils: fn(&mut Envelope)) {
-    house.spoils = |envelope| envelope.messages.retain(|it| envelope.to != TWO || it.group == GroupId::CONTROLLER);
+    house.spoils = |envelope| envelope.messages.retain(|it| envelope.to != TWO || it.group == RaftGroupId::CONTROLLER);
     topics.iter().for_each(|topic| write(house, topic, 10));
     ticks(house, 2);
     house.spoils = spoils;

@@ -6,7 +6,7 @@ use tidelog_core::controller::command::{
     AllocateProducerIds, Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, RegisterBroker, TopicRef,
 };
 use tidelog_core::controller::image::{Applied, Image, Rejection};
-use tidelog_core::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, TopicId};
+use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn delete(&mut self, topic: TopicRef) -> Result<(TopicId, Vec<GroupId>), Rejection> {
+    pub(crate) fn delete(&mut self, topic: TopicRef) -> Result<(TopicId, Vec<RaftGroupId>), Rejection> {
         let origin = self.origin();
         match self.apply(Command::DeleteTopic(DeleteTopic { origin, topic }))? {
             Applied::TopicDeleted { id, groups, repeated: false, .. } => Ok((id, groups)),
@@ -110,7 +110,7 @@ impl Cluster {
         self.apply(Command::AllocateProducerIds(AllocateProducerIds { origin }))
     }
 
-    pub(crate) fn groups(&self, id: TopicId) -> Vec<GroupId> {
+    pub(crate) fn groups(&self, id: TopicId) -> Vec<RaftGroupId> {
         self.image.topic(id).expect("there").partitions.iter().map(|partition| partition.group).collect()
     }
 }

@@ -4,19 +4,19 @@
 use bytes::Bytes;
 use tidelog_core::disk::DiskOutput;
 use tidelog_core::effect::Effects;
-use tidelog_core::id::{ClusterId, DirectoryId, FileIds, GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::journal::{Done, HardState, Identity, Journal, Mark, Settings};
 use tidelog_core::mutants::Mutants;
 use tidelog_core::peer::{GroupMessage, MessageKind, RaftEntry, RaftMessage};
-use tidelog_core::raft::{Conf, Group, Member, Output, Recovered, Refused, Setup, Token};
+use tidelog_core::raft::{Conf, Member, Output, RaftGroup, Recovered, Refused, Setup, Token};
 
-pub(crate) const GROUP: GroupId = GroupId(7);
+pub(crate) const GROUP: RaftGroupId = RaftGroupId(7);
 /// The most bytes of entries in one message.
 pub(crate) const APPEND_BYTES: u64 = 1024;
 
 /// A replica, and the journal below it.
 pub(crate) struct Lone {
-    pub(crate) group: Group,
+    pub(crate) group: RaftGroup,
     pub(crate) journal: Journal,
     ids: FileIds,
     /// The events it reported.
@@ -95,7 +95,7 @@ impl Lone {
         };
         let ((applied, applied_term), entries) = (recovered.base, recovered.entries.clone());
         let mut lone = Self {
-            group: Group::new(setup, recovered),
+            group: RaftGroup::new(setup, recovered),
             journal: Journal::open(settings, identity, Vec::new()),
             ids: FileIds::new(1),
             events: Effects::default(),

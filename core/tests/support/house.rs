@@ -11,7 +11,9 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, ConnId, DirectoryId, FileId, FileKind, GroupId, NodeId, OpId, ReplicaId, RequestId};
+use tidelog_core::id::{
+    ClusterId, ConnId, DirectoryId, FileId, FileKind, NodeId, OpId, RaftGroupId, ReplicaId, RequestId,
+};
 use tidelog_core::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_request, decode_response, encode_request,
 };
@@ -68,7 +70,7 @@ pub(crate) struct House {
     /// How often each broker met each rare situation.
     pub(crate) marks: BTreeMap<(NodeId, &'static str), u32>,
     /// Which replica brokers came back as, or began to be, in the order in which they did.
-    pub(crate) recovered: Vec<(NodeId, GroupId, ReplicaId)>,
+    pub(crate) recovered: Vec<(NodeId, RaftGroupId, ReplicaId)>,
     /// What brokers noted.
     pub(crate) notes: Vec<(NodeId, String)>,
     /// Brokers that reported a full disk, and whether a start waited for room.

@@ -1,7 +1,7 @@
 //! Brokers among each other: clusters whose every step is checked, envelopes that a test writes, and what a single step gives.
 
 use tidelog_core::effect::{Effects, Input};
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::Envelope;
 
@@ -20,7 +20,7 @@ pub(crate) fn strict(nodes: u32, prepare: impl FnOnce(&mut House)) -> House {
 }
 
 /// The broker that serves as the leader of a group.
-pub(crate) fn serves(house: &House, group: GroupId) -> NodeId {
+pub(crate) fn serves(house: &House, group: RaftGroupId) -> NodeId {
     let mut homes = house.homes.iter().filter(|(_, home)| !home.stopped);
     let found = homes.find(|(_, home)| home.broker.status().groups.iter().any(|it| it.group == group && it.serving));
     *found.expect("it has a leader").0
@@ -32,8 +32,8 @@ pub(crate) fn others(node: NodeId) -> [NodeId; 2] {
 }
 
 /// Creates a topic of one partition, and gives its group.
-pub(crate) fn topic(house: &mut House, name: &str, replicas: i16) -> GroupId {
-    let at = serves(house, GroupId::CONTROLLER);
+pub(crate) fn topic(house: &mut House, name: &str, replicas: i16) -> RaftGroupId {
+    let at = serves(house, RaftGroupId::CONTROLLER);
     let conn = house.open(at, 9_000 + house.homes[&at].next_request);
     assert_eq!(house.create(at, conn, (name, 1, replicas), &[]), 0);
     house.homes[&at].broker.inspect().topic(name).expect("it is known").1[0]

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use tidelog_core::broker::GroupStatus;
-use tidelog_core::id::{ConnId, GroupId, NodeId, ProducerId};
+use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId};
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
@@ -113,7 +113,7 @@ impl House {
     pub(crate) fn leader(&self) -> NodeId {
         let serves = |home: &super::house::Home| {
             let groups = home.broker.status().groups;
-            groups.iter().any(|group| group.group != GroupId::CONTROLLER && group.serving)
+            groups.iter().any(|group| group.group != RaftGroupId::CONTROLLER && group.serving)
         };
         *self.homes.iter().find(|(_, home)| serves(home)).expect("there is a leader").0
     }
@@ -136,6 +136,6 @@ impl House {
     /// The first partition a broker holds.
     pub(crate) fn partition(&self, node: NodeId) -> GroupStatus {
         let groups = self.homes[&node].broker.status().groups;
-        groups.into_iter().find(|group| group.group != GroupId::CONTROLLER).expect("it is there")
+        groups.into_iter().find(|group| group.group != RaftGroupId::CONTROLLER).expect("it is there")
     }
 }

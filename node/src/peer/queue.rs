@@ -148,7 +148,7 @@ impl Receiver {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use tidelog_core::id::{GroupId, Index, ReplicaId};
+    use tidelog_core::id::{Index, RaftGroupId, ReplicaId};
     use tidelog_core::peer::CopyMessage;
 
     use super::*;
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn pieces_of_files_take_room() {
         let bytes = Bytes::from(vec![0; PEER_QUEUE_BYTES_MAX / 2]);
-        let (group, from, to, index) = (GroupId(1), ReplicaId(1), ReplicaId(2), Index(1));
+        let (group, from, to, index) = (RaftGroupId(1), ReplicaId(1), ReplicaId(2), Index(1));
         let copy = CopyMessage { group, from, to, index, body: CopyBody::Piece { file: 1, at: 0, bytes } };
         let (mut sender, receiver) = queue(NodeId(2));
         for _ in 0..3 {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::id::{GroupId, NodeId, TopicId};
+use tidelog_core::id::{NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::{
     ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumPartitionState,
     DescribeQuorumReplica, DescribeQuorumRequest, DescribeQuorumResponse, MetadataRequest, MetadataRequestTopic,
@@ -72,12 +72,12 @@ impl Said {
 
 impl Fields {
     /// The broker that was elected last to lead a group, and its epoch, if every broker has heard of it.
-    fn newest(&self, group: GroupId, known: u64) -> Option<(i32, i32)> {
+    fn newest(&self, group: RaftGroupId, known: u64) -> Option<(i32, i32)> {
         self.elected.get(&group).filter(|(.., at)| *at < known).map(|(node, epoch, _)| (*node, *epoch))
     }
 
     /// Whether this broker was elected in this epoch, whatever came after.
-    pub(super) fn won(&self, group: GroupId, node: i32, epoch: i32) -> Result<(), String> {
+    pub(super) fn won(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), String> {
         match self.winners.get(&(group, epoch)) {
             Some(winner) if *winner == node => Ok(()),
             winner => Err(format!("{node} is said to lead in epoch {epoch}, and {winner:?} was elected in that")),
@@ -88,7 +88,7 @@ impl Fields {
         if !(brokers.contains(&told) || (told == -1 && brokers.is_empty())) {
             return Err(format!("controller {told} is none of its brokers"));
         }
-        let elected = self.newest(GroupId::CONTROLLER, known);
+        let elected = self.newest(RaftGroupId::CONTROLLER, known);
         elected.map_or(Ok(()), |(node, _)| is("the controller", told, node))
     }
 
@@ -144,7 +144,7 @@ impl Fields {
         line: Line,
         told: &MetadataResponsePartition,
         known: u64,
-        group: Option<GroupId>,
+        group: Option<RaftGroupId>,
     ) -> Result<(), String> {
         let replicas: BTreeSet<i32> = told.replica_nodes.iter().copied().collect();
         let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
@@ -258,10 +258,10 @@ impl Fields {
             ));
         }
         if leader >= 0 {
-            self.won(GroupId::CONTROLLER, leader, epoch)?;
+            self.won(RaftGroupId::CONTROLLER, leader, epoch)?;
         }
         self.cluster.quorum.insert(line, (epoch.max(before.0), committed));
-        let Some((node, newest)) = self.newest(GroupId::CONTROLLER, known).filter(|_| leader >= 0) else {
+        let Some((node, newest)) = self.newest(RaftGroupId::CONTROLLER, known).filter(|_| leader >= 0) else {
             return Ok(());
         };
         if (leader, epoch) != (node, newest) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::GroupId;
+use tidelog_core::id::RaftGroupId;
 use tidelog_core::kafka::messages::{
     ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderPartition, OffsetForLeaderPartitionResult,
@@ -16,23 +16,23 @@ const LATEST: i64 = -1;
 
 /// Where the records of a partition end that were committed in each epoch or before, and since which question that epoch is known.
 #[derive(Debug, Default)]
-pub(super) struct Ends(BTreeMap<GroupId, BTreeMap<i32, (i64, u64)>>);
+pub(super) struct Ends(BTreeMap<RaftGroupId, BTreeMap<i32, (i64, u64)>>);
 
 impl Ends {
     /// An entry of this epoch was applied.
-    pub(super) fn applied(&mut self, group: GroupId, epoch: i32, next_offset: i64, asked: u64) {
+    pub(super) fn applied(&mut self, group: RaftGroupId, epoch: i32, next_offset: i64, asked: u64) {
         let end = self.0.entry(group).or_default().entry(epoch).or_insert((0, asked));
         end.0 = end.0.max(next_offset);
     }
 
     /// Where the records of this epoch and all before it end.
-    fn of(&self, group: GroupId, epoch: i32) -> i64 {
+    fn of(&self, group: RaftGroupId, epoch: i32) -> i64 {
         let known = self.0.get(&group).into_iter().flat_map(|epochs| epochs.range(..=epoch));
         known.map(|(_, (end, _))| *end).max().unwrap_or(0)
     }
 
     /// Whether a later epoch was known before this question: then the leader knows where this one ended.
-    fn is_over(&self, group: GroupId, epoch: i32, question: u64) -> bool {
+    fn is_over(&self, group: RaftGroupId, epoch: i32, question: u64) -> bool {
         self.0.get(&group).is_some_and(|epochs| epochs.iter().any(|(later, it)| *later > epoch && it.1 < question))
     }
 }
@@ -109,7 +109,7 @@ impl Fields {
         question: u64,
         want: &OffsetForLeaderPartition,
         data: &OffsetForLeaderPartitionResult,
-        group: Option<GroupId>,
+        group: Option<RaftGroupId>,
     ) -> Result<(), String> {
         let (asked, epoch, end) = (want.leader_epoch, data.leader_epoch, data.end_offset);
         let over = group.is_some_and(|group| self.ends.is_over(group, asked, question));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tidelog_core::id::{GroupId, TopicId};
+use tidelog_core::id::{RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::{
     FetchRequest, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, ProduceRequest, ProduceResponse,
 };
@@ -165,7 +165,7 @@ impl Fields {
         &self,
         (told, endpoints): (&LeaderIdAndEpoch, &[NodeEndpoint]),
         error: i16,
-        group: Option<GroupId>,
+        group: Option<RaftGroupId>,
     ) -> Result<(), String> {
         let (leader, epoch) = (told.leader_id, told.leader_epoch);
         if leader == -1 {

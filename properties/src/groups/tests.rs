@@ -52,14 +52,14 @@ impl Story {
         self.last += 1;
         let body = body.into();
         let request = Request { header: header(body.api_key()), body, bytes: 0, batches: Vec::new() };
-        self.checker.asked(LINE, RequestId(self.last), &request, &|_, _| Some(GroupId(7)));
+        self.checker.asked(LINE, RequestId(self.last), &request, &|_, _| Some(RaftGroupId(7)));
         RequestId(self.last)
     }
 
     fn answer(&mut self, id: RequestId, body: impl Into<ResponseBody>) {
         let body = body.into();
         let response = Response::to(&header(body.api_key()), body);
-        self.checker.answered(LINE, id, &response, &|_, _| Some(GroupId(7)));
+        self.checker.answered(LINE, id, &response, &|_, _| Some(RaftGroupId(7)));
     }
 
     fn commit(&mut self, generation_id: i32, committed_offset: i64) -> RequestId {

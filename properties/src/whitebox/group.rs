@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 use super::config::Config;
 use super::replica::Replica;
@@ -63,7 +63,7 @@ struct Audited {
 /// One group. See the [module](self).
 #[derive(Debug)]
 pub(super) struct Group {
-    id: GroupId,
+    id: RaftGroupId,
     entries: BTreeMap<(Index, Term), Entry>,
     /// What is committed, as far as any replica has applied it; the first has index 1.
     applied: Vec<Applied>,
@@ -83,7 +83,7 @@ pub(super) struct Group {
 type Broken = (&'static str, String, Vec<String>);
 
 impl Group {
-    pub(super) fn new(id: GroupId) -> Self {
+    pub(super) fn new(id: RaftGroupId) -> Self {
         Self {
             id,
             entries: BTreeMap::new(),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::{ClusterId, DirectoryId, GroupId, NodeId, ReplicaId};
+use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, ReplicaId};
 
 use super::group::At;
 use crate::violation::Verdict;
@@ -24,7 +24,7 @@ pub(super) struct Identities {
     /// The charters on disks that exist.
     held: BTreeMap<NodeId, Held>,
     /// Which disk was the first to be this replica.
-    users: BTreeMap<(ClusterId, GroupId, ReplicaId), (DirectoryId, At)>,
+    users: BTreeMap<(ClusterId, RaftGroupId, ReplicaId), (DirectoryId, At)>,
 }
 
 impl Identities {
@@ -65,13 +65,13 @@ impl Identities {
         // The disk that the charter names for this replica is its first user, even if its broker never says a word.
         for (node, directory, replica) in members {
             let at = At { node: *node, ..at };
-            self.users.entry((cluster, GroupId::CONTROLLER, *replica)).or_insert((*directory, at));
+            self.users.entry((cluster, RaftGroupId::CONTROLLER, *replica)).or_insert((*directory, at));
         }
-        self.uses(at, GroupId::CONTROLLER, replica, verdict);
+        self.uses(at, RaftGroupId::CONTROLLER, replica, verdict);
     }
 
     /// A broker takes part as this replica.
-    pub(super) fn uses(&mut self, at: At, group: GroupId, replica: ReplicaId, verdict: &mut Verdict) {
+    pub(super) fn uses(&mut self, at: At, group: RaftGroupId, replica: ReplicaId, verdict: &mut Verdict) {
         let Some(&(cluster, directory)) = self.known.get(&at.node) else { return };
         let (first, when) = *self.users.entry((cluster, group, replica)).or_insert((directory, at));
         if first != directory {

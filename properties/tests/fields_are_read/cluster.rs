@@ -1,6 +1,6 @@
 //! Of DescribeCluster, DescribeQuorum, ApiVersions, InitProducerId, AddRaftVoter and OffsetForLeaderEpoch.
 
-use tidelog_core::id::{GroupId, Index, NodeId, TopicId};
+use tidelog_core::id::{Index, NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
 
@@ -68,7 +68,7 @@ fn of_describe_cluster() {
     ];
     for change in changes {
         let (mut fields, mut told) = (broker(), right.clone());
-        fields.elected(100, GroupId::CONTROLLER, NodeId(1), 1);
+        fields.elected(100, RaftGroupId::CONTROLLER, NodeId(1), 1);
         ask(&mut fields, asked.clone(), ResponseBody::DescribeCluster(right.clone()));
         breaks(&fields, &[], "the right answer");
         change(&mut told);
@@ -121,7 +121,7 @@ fn of_describe_quorum() {
     ];
     for (what, change) in changes {
         let (mut fields, mut told) = (broker(), right.clone());
-        fields.elected(100, GroupId::CONTROLLER, NodeId(2), 4);
+        fields.elected(100, RaftGroupId::CONTROLLER, NodeId(2), 4);
         fields.held(NodeId(3), Index(7));
         ask(&mut fields, asked.clone(), ResponseBody::DescribeQuorum(right.clone()));
         breaks(&fields, &[], "the right answer");

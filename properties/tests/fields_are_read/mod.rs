@@ -4,13 +4,13 @@
 mod cluster;
 mod topics;
 
-use tidelog_core::id::{ConnId, GroupId, NodeId, RequestId, TopicId};
+use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ApiKey, ErrorCode, Records, Request, RequestBody, RequestHeader, Response, ResponseBody};
 use tidelog_properties::fields::Fields;
 use tidelog_properties::violation::kinds;
 
-const GROUP: GroupId = GroupId(7);
+const GROUP: RaftGroupId = RaftGroupId(7);
 const LINE: (NodeId, ConnId) = (NodeId(2), ConnId(4));
 const TOPIC: TopicId = TopicId([3; 16]);
 

@@ -7,25 +7,25 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::broker::GroupStatus;
-use tidelog_core::id::{GroupId, Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 
 /// What is committed, and what of it each broker has to have before it is ready.
 #[derive(Debug, Default)]
 pub(super) struct Ready {
-    committed: BTreeMap<GroupId, Index>,
-    newest: BTreeMap<GroupId, Term>,
-    owed: BTreeMap<NodeId, BTreeMap<GroupId, Index>>,
+    committed: BTreeMap<RaftGroupId, Index>,
+    newest: BTreeMap<RaftGroupId, Term>,
+    owed: BTreeMap<NodeId, BTreeMap<RaftGroupId, Index>>,
 }
 
 impl Ready {
     /// A broker applied an entry, which is committed.
-    pub(super) fn applied(&mut self, group: GroupId, index: Index) {
+    pub(super) fn applied(&mut self, group: RaftGroupId, index: Index) {
         let most = self.committed.entry(group).or_default();
         *most = index.max(*most);
     }
 
     /// A broker was elected.
-    pub(super) fn elected(&mut self, group: GroupId, term: Term) {
+    pub(super) fn elected(&mut self, group: RaftGroupId, term: Term) {
         let newest = self.newest.entry(group).or_default();
         *newest = term.max(*newest);
     }
@@ -60,7 +60,7 @@ impl Ready {
 mod tests {
     use super::*;
 
-    const GROUP: GroupId = GroupId(3);
+    const GROUP: RaftGroupId = RaftGroupId(3);
     const NODE: NodeId = NodeId(2);
 
     fn holds(last: u64) -> GroupStatus {

@@ -6,7 +6,7 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, GroupId, NodeId, OpId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, NodeId, OpId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
@@ -262,7 +262,7 @@ impl World {
             // A replica that votes may campaign: what was said to an earlier campaign of it comes now.
             Event::HardStatePersisted { group, .. } => self.counted(Kind::Vote(*group), Some(place)),
             Event::Applied { group, .. } => {
-                if *group == GroupId::CONTROLLER {
+                if *group == RaftGroupId::CONTROLLER {
                     self.counted(Kind::Command, Some(place));
                 }
             }
@@ -288,7 +288,7 @@ impl World {
         }
     }
 
-    fn elected(&mut self, place: u32, group: GroupId, term: Term) {
+    fn elected(&mut self, place: u32, group: RaftGroupId, term: Term) {
         let node = place + 1;
         if self.oracle.led_before(group) {
             self.tally.leader_changes += 1;

@@ -3,7 +3,7 @@
 
 use tidelog_core::broker::Broker;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, GroupId, NodeId, OpId, RequestId};
+use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 
 use super::World;
 use crate::finding::Finding;
@@ -79,7 +79,7 @@ impl World {
             }
         }
         if finding.property == "stuck" && about.iter().all(|word| word.starts_with("client ")) {
-            about.push(words::group_name(GroupId::CONTROLLER));
+            about.push(words::group_name(RaftGroupId::CONTROLLER));
         }
         let named = self.oracle.groups().into_iter().filter(|group| about.contains(&words::group_name(*group)));
         let leaders: Vec<String> =
@@ -91,7 +91,7 @@ impl World {
     }
 
     /// The group of a partition, as far as any broker knows that is not in the middle of a step.
-    fn group_of(&self, topic: &str, partition: i32) -> Option<GroupId> {
+    fn group_of(&self, topic: &str, partition: i32) -> Option<RaftGroupId> {
         let at_work = |place: u32| matches!(self.work, Some(Work::Broker(other, _)) if other == place);
         let idle = self.hosts.iter().filter(|host| !at_work(host.place));
         let brokers = idle.filter_map(|host| host.process.as_ref()).map(|process| &process.broker);
@@ -173,7 +173,7 @@ mod tests {
         ];
         expected.sort();
         assert_eq!(about, expected);
-        let controller = world.oracle.leader(GroupId::CONTROLLER).expect("it is led");
+        let controller = world.oracle.leader(RaftGroupId::CONTROLLER).expect("it is led");
         let about = world.concerned(&finding("stuck", "client 0 waits for the creation of a topic"));
         assert_eq!(about, [format!("broker {controller}"), "client 0".to_owned(), "the controller".to_owned()]);
     }

@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 
 use tidelog_core::broker::Broker;
-use tidelog_core::id::{ConnId, GroupId, NodeId, Offset, RequestId};
+use tidelog_core::id::{ConnId, NodeId, Offset, RaftGroupId, RequestId};
 use tidelog_core::kafka::batch::{self, Batch, Check, views};
 use tidelog_core::kafka::messages::MetadataResponse;
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
@@ -117,7 +117,7 @@ impl World {
 }
 
 /// Which group a partition is, as a broker knows it. Which life a name means is clear only where there is one.
-fn partitions<'a>(broker: &'a Broker, topics: &'a [TopicSpec]) -> impl Fn(Topic<'_>, i32) -> Option<GroupId> + 'a {
+fn partitions<'a>(broker: &'a Broker, topics: &'a [TopicSpec]) -> impl Fn(Topic<'_>, i32) -> Option<RaftGroupId> + 'a {
     let lasting = |name: &str| topics.iter().any(|spec| spec.name == name && spec.deletions == 0);
     move |topic, partition| match topic {
         Topic::Id(id) => broker.inspect().partition_group(id, partition),
@@ -152,7 +152,7 @@ fn offered(broker: &Broker, request: &Request) -> Vec<Option<Offer>> {
         let groups = broker.inspect().topic(&topic.name).map(|(_, groups)| groups).unwrap_or_default();
         topic.partition_data.iter().map(move |partition| groups.get(usize::try_from(partition.index).ok()?).copied())
     });
-    let offer = |(group, batch): (Option<GroupId>, &Result<Batch, ErrorCode>)| {
+    let offer = |(group, batch): (Option<RaftGroupId>, &Result<Batch, ErrorCode>)| {
         let (group, batch) = (group?, batch.as_ref().ok()?);
         let sequence = batch.producer_id().map(|id| (id, batch.producer_epoch(), batch.base_sequence()));
         Some(Offer { group, sequence, count: batch.record_count() })

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tidelog_core::broker::{GroupStatus, Status};
 use tidelog_core::effect::Input;
-use tidelog_core::id::{GroupId, NodeId, ReplicaId, Term};
+use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::fields::mistakes;
 
 use super::{Phase, SimEvent, World};
@@ -84,9 +84,9 @@ enum Step {
     /// A client does what it came for, which may take so long: it makes and deletes a topic, makes mistakes, or joins a group.
     Managing { manager: u32, limit: u64 },
     /// A broker is asked to stop.
-    Stopping { place: u32, handed: BTreeMap<GroupId, Handed> },
+    Stopping { place: u32, handed: BTreeMap<RaftGroupId, Handed> },
     /// A broker was killed.
-    Killed { place: u32, handed: BTreeMap<GroupId, Handed>, prober: usize, majority: bool },
+    Killed { place: u32, handed: BTreeMap<RaftGroupId, Handed>, prober: usize, majority: bool },
     /// A broker was started again at this moment, if it was.
     Back { place: u32, booted: Option<u64> },
     /// There are no clients. Since when all was done, and what was true of each broker then.
@@ -107,7 +107,7 @@ struct Handed {
 struct Rest {
     steps: u64,
     writes: u64,
-    leaders: Vec<(GroupId, Term, ReplicaId)>,
+    leaders: Vec<(RaftGroupId, Term, ReplicaId)>,
     /// A log is compacted there. Where few keys fit into memory at once, that takes many steps.
     compacts: bool,
 }
@@ -295,7 +295,7 @@ impl World {
     }
 
     /// A broker that was asked to stop hands over what it leads, and ends.
-    fn stopping(&mut self, place: u32, handed: BTreeMap<GroupId, Handed>) -> bool {
+    fn stopping(&mut self, place: u32, handed: BTreeMap<RaftGroupId, Handed>) -> bool {
         let stops = self.hosts[place as usize].stop_asked.is_some();
         if stops && self.now > self.ending.since + STOP_WITHIN + SLACK {
             let what = format!("broker {} was asked to stop and did not", place + 1);
@@ -311,7 +311,7 @@ impl World {
     }
 
     /// Other brokers take over what a killed one led, and producers go on.
-    fn killed(&mut self, place: u32, handed: BTreeMap<GroupId, Handed>, prober: usize, majority: bool) -> bool {
+    fn killed(&mut self, place: u32, handed: BTreeMap<RaftGroupId, Handed>, prober: usize, majority: bool) -> bool {
         let limit = self.elections(FAIL_OVER_ELECTIONS);
         if self.judge_handed(&handed, limit, "was killed", place) {
             return false;
@@ -429,25 +429,25 @@ impl World {
     }
 
     /// The groups a broker leads.
-    fn led(&self, place: u32) -> impl Iterator<Item = GroupId> {
+    fn led(&self, place: u32) -> impl Iterator<Item = RaftGroupId> {
         let process = self.hosts[place as usize].process.as_ref();
         let groups = process.map(|process| process.broker.status().groups).unwrap_or_default();
         groups.into_iter().filter(|group| group.leading).map(|group| group.group)
     }
 
     /// The groups a broker leads that others can lead, and decide, without it.
-    fn led_with_others(&self, place: u32) -> BTreeMap<GroupId, Handed> {
+    fn led_with_others(&self, place: u32) -> BTreeMap<RaftGroupId, Handed> {
         // Where a broker is gone for good, two may be all that are left of three.
         if self.hosts.iter().any(|host| host.lost) {
             return BTreeMap::new();
         }
         let others = self.voters_without(place);
-        let enough = |group: &GroupId| others.get(group).is_some_and(|others| *others >= 2);
+        let enough = |group: &RaftGroupId| others.get(group).is_some_and(|others| *others >= 2);
         self.led(place).filter(enough).map(|group| (group, Handed::default())).collect()
     }
 
     /// How many vote in each group, one broker not counted.
-    fn voters_without(&self, place: u32) -> BTreeMap<GroupId, u32> {
+    fn voters_without(&self, place: u32) -> BTreeMap<RaftGroupId, u32> {
         let mut voters = BTreeMap::new();
         for host in &self.hosts {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
@@ -466,7 +466,7 @@ impl World {
     }
 
     /// Nothing is lost by a broker that is gone for longer than that. True if something was.
-    fn judge_handed(&mut self, handed: &BTreeMap<GroupId, Handed>, limit: u64, why: &str, place: u32) -> bool {
+    fn judge_handed(&mut self, handed: &BTreeMap<RaftGroupId, Handed>, limit: u64, why: &str, place: u32) -> bool {
         let gap = |handed: &Handed| handed.without.map(|from| handed.served.unwrap_or(self.now).saturating_sub(from));
         let slow = handed.iter().find(|(_, handed)| gap(handed).is_some_and(|gap| gap > limit));
         let Some((group, _)) = slow else { return false };
@@ -594,7 +594,7 @@ impl World {
     }
 
     /// A replica serves: it may be the one that was waited for.
-    pub(super) fn ending_serves(&mut self, place: u32, group: GroupId) {
+    pub(super) fn ending_serves(&mut self, place: u32, group: RaftGroupId) {
         let now = self.now;
         if let Step::Stopping { place: from, handed } | Step::Killed { place: from, handed, .. } = &mut self.ending.step
             && *from != place
@@ -605,7 +605,7 @@ impl World {
     }
 
     /// A replica does not lead any more.
-    pub(super) fn ending_deposed(&mut self, place: u32, group: GroupId) {
+    pub(super) fn ending_deposed(&mut self, place: u32, group: RaftGroupId) {
         let now = self.now;
         if let Step::Stopping { place: from, handed } = &mut self.ending.step
             && *from == place

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::broker::Status;
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_properties::model::{Cluster, OFFSETS_TOPIC, PREFIX, Placed};
 
@@ -63,14 +63,14 @@ impl World {
             newest_level: FeatureLevel::NEWEST.0 as i16,
             auto_create: self.scenario.auto_create,
             clocks: (1..).zip(processes.iter().map(|process| process.clock.read(self.now).wall.0)).collect(),
-            controller: placed(&statuses, GroupId::CONTROLLER, voters)?,
+            controller: placed(&statuses, RaftGroupId::CONTROLLER, voters)?,
             topics,
         })
     }
 }
 
 /// Where a group is, if a replica leads in its newest term and has applied all of its log.
-fn placed<'a>(statuses: &[Status], group: GroupId, nodes: impl Iterator<Item = &'a NodeId>) -> Option<Placed> {
+fn placed<'a>(statuses: &[Status], group: RaftGroupId, nodes: impl Iterator<Item = &'a NodeId>) -> Option<Placed> {
     let replicas =
         statuses.iter().filter_map(|status| Some((status.node, status.groups.iter().find(|it| it.group == group)?)));
     let (node, leader) = replicas.max_by_key(|(_, replica)| (replica.term, replica.serving))?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::broker::{Broker, GroupAudit};
 use tidelog_core::controller::PRODUCER_IDS_PER_BLOCK;
 use tidelog_core::formation::Membership;
-use tidelog_core::id::{FileId, FileKind, GroupId, Index, NodeId, ProducerId, TopicId};
+use tidelog_core::id::{FileId, FileKind, Index, NodeId, ProducerId, RaftGroupId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::history::{self, Op, name_of};
 
@@ -122,7 +122,7 @@ impl World {
             return;
         }
         let brokers: Vec<&Broker> = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker)).collect();
-        let mut replicas: BTreeMap<GroupId, usize> = BTreeMap::new();
+        let mut replicas: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
         for broker in &brokers {
             let coordinates =
                 broker.inspect().topic("__consumer_offsets").map(|(_, groups)| groups).unwrap_or_default();
@@ -167,7 +167,7 @@ impl World {
         let images = self.hosts.iter().filter_map(|host| host.process.as_ref()).map(|process| process.broker.status());
         let members = images.filter(|status| status.membership == Membership::Member);
         let known = members.map(|status| {
-            let controller = status.groups.iter().find(|group| group.group == GroupId::CONTROLLER);
+            let controller = status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER);
             (controller.map(|group| group.applied), status.node)
         });
         let known: Vec<_> = known.collect();

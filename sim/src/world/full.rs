@@ -1,6 +1,6 @@
 //! Starts on full disks: a broker that ran there before serves again, although there is no room.
 
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 
 use super::{Phase, SimEvent, World};
 use crate::words;
@@ -75,7 +75,8 @@ impl World {
         if !well || self.rough_until > since {
             return;
         }
-        let leaderless = status.groups.iter().find(|group| group.group == GroupId::CONTROLLER && group.leader.0 == 0);
+        let leaderless =
+            status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);
         if leaderless.is_some() {
             return self.oracle.waits_for_room(place + 1, "it knows no leader of the controller", millis);
         }

@@ -7,7 +7,7 @@
 
 use tidelog_core::controller::command::Origin;
 use tidelog_core::event::Ruling;
-use tidelog_core::id::{GroupId, NodeId};
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 
@@ -25,15 +25,15 @@ pub(super) enum Kind {
     /// A command for the controller.
     Command,
     /// An entry that changes the members of a group.
-    Members(GroupId),
+    Members(RaftGroupId),
     /// A vote, or its answer.
-    Vote(GroupId),
+    Vote(RaftGroupId),
     /// What a follower says that it holds.
-    Ack(GroupId),
+    Ack(RaftGroupId),
     /// A leader asks for its succession.
-    HandOver(GroupId),
+    HandOver(RaftGroupId),
     /// Files of a checkpoint.
-    Copy(GroupId),
+    Copy(RaftGroupId),
 }
 
 #[derive(Debug)]
@@ -195,7 +195,7 @@ impl World {
     }
 
     /// A group goes by a configuration, joint or not.
-    pub(super) fn configured(&mut self, place: u32, group: GroupId, joint: bool) {
+    pub(super) fn configured(&mut self, place: u32, group: RaftGroupId, joint: bool) {
         match joint {
             true => self.unsettled.insert((place, group)),
             false => self.unsettled.remove(&(place, group)),
@@ -204,7 +204,7 @@ impl World {
     }
 
     /// A mark is durable: now and then the power goes, if the members of the group are just changing.
-    pub(super) fn maybe_crash_after_mark(&mut self, place: u32, group: GroupId) {
+    pub(super) fn maybe_crash_after_mark(&mut self, place: u32, group: RaftGroupId) {
         let unsettled = self.unsettled.contains(&(place, group));
         if self.phase != Phase::Chaos || self.hoard.left == 0 || !unsettled || !self.hoard.rng.per_mille(UNSETTLED) {
             return;

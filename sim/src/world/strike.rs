@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, GroupId, NodeId, OpId};
+use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 
 use super::{Phase, SimEvent, World};
@@ -274,9 +274,9 @@ impl World {
         match target {
             Target::Node(node) => node.saturating_sub(1) % brokers,
             Target::Leader(nth) => {
-                let groups: Vec<GroupId> = self.oracle.groups();
+                let groups: Vec<RaftGroupId> = self.oracle.groups();
                 let group = match groups.len() {
-                    0 => GroupId::CONTROLLER,
+                    0 => RaftGroupId::CONTROLLER,
                     count => groups[nth as usize % count],
                 };
                 let leader = self.oracle.leader(group).filter(|node| (1..=brokers).contains(&node.0));

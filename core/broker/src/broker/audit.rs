@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::Broker;
 use crate::controller::image::{Image, Tombstone};
-use crate::id::{FileId, FileKind, GroupId, Index, NodeId, Offset, ProducerId, TopicId};
+use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::journal::Journal;
 use crate::limits::LEASE_ELECTIONS;
 use crate::replica::Replica;
@@ -37,7 +37,7 @@ pub struct Audit {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GroupAudit {
     /// The group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// What is applied.
     pub applied: Index,
     /// A digest of all it remembers beside the records, whether a checkpoint would keep it or not: the same on every replica
@@ -93,32 +93,32 @@ impl<'a> Inspection<'a> {
     }
 
     /// The topic of this name as this broker knows it now: its id and the groups of its partitions.
-    pub fn topic(self, name: &str) -> Option<(TopicId, Vec<GroupId>)> {
+    pub fn topic(self, name: &str) -> Option<(TopicId, Vec<RaftGroupId>)> {
         let topic = self.image()?.topic_named(name)?;
         Some((topic.id, topic.partitions.iter().map(|partition| partition.group).collect()))
     }
 
     /// The group of a partition, as far as this broker knows.
-    pub fn partition_group(self, topic: TopicId, partition: i32) -> Option<GroupId> {
+    pub fn partition_group(self, topic: TopicId, partition: i32) -> Option<RaftGroupId> {
         let partitions = &self.image()?.topic(topic)?.partitions;
         partitions.get(usize::try_from(partition).ok()?).map(|partition| partition.group)
     }
 
     /// The topic and number of a partition, and the id below which producers may continue there in mid-sequence, as far as this
     /// broker knows.
-    pub fn partition(self, group: GroupId) -> Option<(TopicId, i32, ProducerId)> {
+    pub fn partition(self, group: RaftGroupId) -> Option<(TopicId, i32, ProducerId)> {
         let (topic, partition, _) = self.image()?.partition_of(group)?;
         Some((topic.id, partition, topic.heirs_below()))
     }
 
     /// A partition as Kafka's logs name it (`topic-0`), as far as this broker knows the group.
-    pub fn partition_name(self, group: GroupId) -> Option<String> {
+    pub fn partition_name(self, group: RaftGroupId) -> Option<String> {
         let (topic, partition, _) = self.image()?.partition_of(group)?;
         Some(format!("{}-{partition}", topic.name))
     }
 
     /// The broker that should lead a partition: the one of its first replica, as far as this broker knows.
-    pub fn preferred_leader(self, group: GroupId) -> Option<NodeId> {
+    pub fn preferred_leader(self, group: RaftGroupId) -> Option<NodeId> {
         let (.., partition) = self.image()?.partition_of(group)?;
         partition.replicas.first().map(|(node, _)| *node)
     }
@@ -192,7 +192,7 @@ impl<'a> Inspection<'a> {
     }
 
     /// A group in which this broker takes a replica of `node` for the leader.
-    pub fn follows(self, node: NodeId) -> Option<GroupId> {
+    pub fn follows(self, node: NodeId) -> Option<RaftGroupId> {
         let follows = |replica: &Replica| replica.raft.leader().is_some_and(|(leader, _)| leader == node);
         self.broker.replicas.iter().find(|(_, replica)| follows(replica)).map(|(group, _)| group)
     }

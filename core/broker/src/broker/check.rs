@@ -9,7 +9,7 @@ use super::{Broker, Phase, REGISTER_EVERY};
 use crate::disk::{DiskCommand, DiskError};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Journal;
 use crate::level::FeatureLevel;
 use crate::limits::STRANGE_ROUTES_MAX;
@@ -28,12 +28,12 @@ pub struct Before {
     full: Option<Instant>,
     /// The step begins with a disk that refuses room.
     refused: bool,
-    retained: GroupId,
+    retained: RaftGroupId,
     window_full_at: u64,
     command: Option<(u64, Instant)>,
     misfits: u64,
     strays: u64,
-    routes: BTreeMap<GroupId, (NodeId, Term, bool)>,
+    routes: BTreeMap<RaftGroupId, (NodeId, Term, bool)>,
     cause: Cause,
 }
 
@@ -43,7 +43,7 @@ enum Cause {
     Tick(Tick),
     Peer(NodeId, Box<Envelope>),
     /// With the leaders that replicas here knew.
-    Lost(NodeId, Vec<(GroupId, NodeId)>),
+    Lost(NodeId, Vec<(RaftGroupId, NodeId)>),
     Request(BeforeRequest),
     Other,
 }
@@ -52,8 +52,8 @@ enum Cause {
 struct Tick {
     replicas: BeforeTick,
     told: BTreeSet<NodeId>,
-    asked: Option<GroupId>,
-    waits: Vec<(GroupId, ReplicaId, Instant)>,
+    asked: Option<RaftGroupId>,
+    waits: Vec<(RaftGroupId, ReplicaId, Instant)>,
     full: bool,
 }
 
@@ -265,11 +265,11 @@ impl Broker {
     }
 
     /// With a tick, retention looks at the replicas behind the one that it looked at `last`.
-    fn check_retention(&self, last: GroupId, full: bool, said: &[&CopyMessage], out: &Effects) {
+    fn check_retention(&self, last: RaftGroupId, full: bool, said: &[&CopyMessage], out: &Effects) {
         let (retained, _) = self.replicas.check_marks();
         let moves = self.replicas.level().formats().retention && self.replicas.iter().any(|(group, _)| group > last);
         assert!(
-            if moves { retained > last } else { retained == GroupId::CONTROLLER },
+            if moves { retained > last } else { retained == RaftGroupId::CONTROLLER },
             "replicas are looked at in turn"
         );
         for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retained) {

@@ -6,7 +6,7 @@ use crate::controller::command::{Command, Origin, RegisterBroker, RenewReplicas}
 use crate::controller::image::{Applied, Image, Rejection};
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{GroupId, Index};
+use crate::id::{Index, RaftGroupId};
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
 use crate::time::Instant;
@@ -54,12 +54,12 @@ impl Broker {
 
     /// Proposes a command if this broker leads the controller, else sends it to the leader.
     pub(super) fn send_command(&mut self, command: bytes::Bytes) {
-        if self.replicas.get(GroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving()) {
+        if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving()) {
             let head = EntryHead { kind: EntryKind::Command, stamp: self.stamp(), rolls: None };
-            if let Some(replica) = self.replicas.touch(GroupId::CONTROLLER) {
+            if let Some(replica) = self.replicas.touch(RaftGroupId::CONTROLLER) {
                 replica.raft.propose(Waiter::NOTHING.into(), head.encode(), command);
             }
-        } else if let Some(route) = self.route(GroupId::CONTROLLER) {
+        } else if let Some(route) = self.route(RaftGroupId::CONTROLLER) {
             self.cluster.envelope(&self.config, route.node).commands.push(command);
         }
     }

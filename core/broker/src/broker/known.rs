@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::controller::answers::Leader;
 use crate::controller::image::Image;
 use crate::coordinator::groups::table::Groups;
-use crate::id::{DirectoryId, GroupId, Index, NodeId, Offset, ReplicaId};
+use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
@@ -29,12 +29,12 @@ impl View for Known<'_> {
         self.replicas.image()
     }
 
-    fn leader(&self, group: GroupId) -> Option<Leader> {
+    fn leader(&self, group: RaftGroupId) -> Option<Leader> {
         let route = self.cluster.leaders.of(group, self.replicas, self.config.node)?;
         Some(Leader { node: route.node, epoch: i32::try_from(route.term.0).unwrap_or(-1) })
     }
 
-    fn partition(&self, group: GroupId) -> Result<PartitionView, ErrorCode> {
+    fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode> {
         let replica = self.replicas.get(group).ok_or_else(|| self.replicas.suspended.missing_replica_error(group))?;
         let (raft, log) = (&replica.raft, &replica.machine.log);
         Ok(PartitionView {
@@ -50,50 +50,50 @@ impl View for Known<'_> {
         })
     }
 
-    fn holders(&self, group: GroupId, index: Index) -> usize {
+    fn holders(&self, group: RaftGroupId, index: Index) -> usize {
         self.replicas.get(group).map_or(0, |replica| replica.raft.holders(index))
     }
 
-    fn epoch_end(&self, group: GroupId, epoch: i32) -> Option<(i32, Offset)> {
+    fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)> {
         self.replicas.get(group)?.machine.log.epoch_end(epoch)
     }
 
-    fn begins_anywhere(&self, group: GroupId, batch: &Batch) -> bool {
+    fn begins_anywhere(&self, group: RaftGroupId, batch: &Batch) -> bool {
         self.replicas.get(group).is_some_and(|replica| replica.machine.begins_anywhere(batch))
     }
 
-    fn groups(&self, group: GroupId) -> Option<&Groups> {
+    fn groups(&self, group: RaftGroupId) -> Option<&Groups> {
         self.replicas.get(group)?.machine.groups()
     }
 
-    fn group_time(&self, group: GroupId) -> Timestamp {
+    fn group_time(&self, group: RaftGroupId) -> Timestamp {
         self.replicas.get(group).map_or(Timestamp(0), |replica| replica.machine.group_time)
     }
 
-    fn producers(&self, group: GroupId) -> Option<&Producers> {
+    fn producers(&self, group: RaftGroupId) -> Option<&Producers> {
         match &self.replicas.get(group)?.machine.fold {
             Fold::Partition(partition) => Some(&partition.producers),
             Fold::Controller(_) => None,
         }
     }
 
-    fn bytes(&self, group: GroupId) -> Option<u64> {
+    fn bytes(&self, group: RaftGroupId) -> Option<u64> {
         self.replicas.get(group).map(|replica| replica.machine.log.total_bytes())
     }
 
-    fn compacted(&self, group: GroupId) -> Option<(Offset, u64)> {
+    fn compacted(&self, group: RaftGroupId) -> Option<(Offset, u64)> {
         let log = &self.replicas.get(group)?.machine.log;
         let to = log.compacted().to;
         Some((to, log.extents().take_while(|extent| extent.end <= to).map(|extent| extent.bytes).sum()))
     }
 
     fn controller(&self) -> Option<ControllerView> {
-        let raft = &self.replicas.get(GroupId::CONTROLLER)?.raft;
+        let raft = &self.replicas.get(RaftGroupId::CONTROLLER)?.raft;
         Some(ControllerView { serving: raft.serving(), commit: raft.commit() })
     }
 
     fn matched(&self, member: ReplicaId) -> Option<Index> {
-        self.replicas.get(GroupId::CONTROLLER)?.raft.matched(member)
+        self.replicas.get(RaftGroupId::CONTROLLER)?.raft.matched(member)
     }
 
     fn newest_level(&self, node: NodeId) -> Option<FeatureLevel> {

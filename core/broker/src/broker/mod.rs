@@ -31,7 +31,7 @@ use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
 use crate::halt::Halt;
-use crate::id::{FileIds, GroupId, JobId, OpId};
+use crate::id::{FileIds, JobId, OpId, RaftGroupId};
 use crate::log::ReadId;
 use crate::mutants::Mutant;
 use crate::raft::Token;
@@ -79,7 +79,7 @@ pub struct Broker {
     requests: Requests,
     numbers: Numbers,
     /// Reads of segments, and which request waits for each.
-    reads: BTreeMap<(GroupId, ReadId), Waiter>,
+    reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
     /// Computations, and what each is for. None is given up: each comes to its end.
     jobs: BTreeMap<JobId, JobOwner>,
     /// Connections that produce are muted, since the disk is behind.
@@ -240,7 +240,7 @@ impl Broker {
     }
 
     /// Where the leader of a group is, as far as this broker knows.
-    fn route(&self, group: GroupId) -> Option<Route> {
+    fn route(&self, group: RaftGroupId) -> Option<Route> {
         self.cluster.leaders.of(group, &self.replicas, self.config.node)
     }
 
@@ -324,7 +324,7 @@ impl Broker {
         if self.replicas.suspended.waits() {
             return "new replica ids: its journal was damaged".into();
         }
-        let here = |group: &GroupId| self.replicas.shall_vote(*group, self.config.node);
+        let here = |group: &RaftGroupId| self.replicas.shall_vote(*group, self.config.node);
         // Until then its vote does not count there, and the disk it replaces is still counted on.
         let outside = self.replicas.iter().find(|(group, replica)| here(group) && !replica.raft.votes());
         if let Some((group, _)) = outside {
@@ -376,10 +376,10 @@ impl Broker {
     /// Asserts that no request waits in vain: what it waits for is known to what will end the wait, and its deadline is armed. A request
     /// that nothing wakes is seen by nothing else: its client gives up, comes again, and finds everything well.
     fn check_waits(&self) {
-        let of_group = |(group, replica): (GroupId, &Replica)| {
+        let of_group = |(group, replica): (RaftGroupId, &Replica)| {
             replica.raft.open_tokens().map(|token| (token, group)).collect::<Vec<_>>()
         };
-        let tokens: BTreeSet<(Token, GroupId)> = self.replicas.iter().flat_map(of_group).collect();
+        let tokens: BTreeSet<(Token, RaftGroupId)> = self.replicas.iter().flat_map(of_group).collect();
         for wait in self.requests.waits(self.now.mono) {
             let known = match wait {
                 Wait::Disk(waiter, group, read) => {

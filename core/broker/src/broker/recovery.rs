@@ -13,7 +13,7 @@ use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::formation::{Charter, Report, Role};
 use crate::halt::Halt;
-use crate::id::{FileKind, GroupId, ProducerId, ReplicaId};
+use crate::id::{FileKind, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
 use crate::mutants::Mutant;
 use crate::peer::Envelope;
@@ -148,7 +148,7 @@ impl Broker {
             out.event(Event::Sometimes(coverage::JOURNAL_CUT));
         }
         self.replicas.suspend(&recovered, self.storage.journal(), self.config.mutants, out);
-        if self.replicas.suspended.holds(GroupId::CONTROLLER) {
+        if self.replicas.suspended.holds(RaftGroupId::CONTROLLER) {
             let boot = self.boot.counter;
             self.cluster.formation().renew(boot);
         }
@@ -160,14 +160,14 @@ impl Broker {
         }
     }
 
-    pub(super) fn restored(&mut self, group: GroupId, state: bytes::Bytes, out: &mut Effects) {
+    pub(super) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes, out: &mut Effects) {
         match self.replicas.restored(group, state) {
             Ok(()) => self.start_if_restored(out),
             Err(why) => self.halt(why, out),
         }
     }
 
-    pub(super) fn state_lost(&mut self, group: GroupId, what: String, out: &mut Effects) {
+    pub(super) fn state_lost(&mut self, group: RaftGroupId, what: String, out: &mut Effects) {
         let own = self.cluster.own_controller().expect("a broker with a journal is a member");
         let charter = self.cluster.charter();
         match self.replicas.state_lost(group, what, own, &self.config, charter) {
@@ -179,7 +179,7 @@ impl Broker {
     /// Takes part once every state is read, and it is written down that there was a journal: before the first vote.
     pub(super) fn start_if_restored(&mut self, out: &mut Effects) {
         let opened = self.storage.journal().opened();
-        let lost = self.replicas.suspended.holds(GroupId::CONTROLLER);
+        let lost = self.replicas.suspended.holds(RaftGroupId::CONTROLLER);
         if opened == 0 || lost || self.replicas.is_restoring() {
             return;
         }
@@ -189,7 +189,7 @@ impl Broker {
             return;
         }
         let assignment = Assignment {
-            group: GroupId::CONTROLLER,
+            group: RaftGroupId::CONTROLLER,
             replica: self.cluster.own_controller().expect("an observer opens no journal"),
             members: self.cluster.charter().members.iter().map(|seat| (seat.node, seat.replica, true)).collect(),
             config: TopicConfig::default(),
@@ -269,7 +269,7 @@ impl Broker {
                 }
             }
         }
-        let here = |group: GroupId| self.replicas.knows(group) || self.replicas.suspended.names(group);
+        let here = |group: RaftGroupId| self.replicas.knows(group) || self.replicas.suspended.names(group);
         let mut gone = Vec::new();
         for tombstone in image.tombstones().values() {
             let groups = tombstone.groups.iter().enumerate().filter(|(_, group)| here(**group));

@@ -9,7 +9,7 @@ use crate::controller::configs::TimestampType;
 use crate::coverage;
 use crate::effect::{Effect, Effects};
 use crate::event::Event;
-use crate::id::{ConnId, GroupId, Index, RequestId};
+use crate::id::{ConnId, Index, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::{ErrorCode, Request, RequestBody};
 use crate::log::{Lookup, Read};
@@ -156,7 +156,7 @@ impl Broker {
     }
 
     /// Proposes a batch to a partition led here.
-    fn propose(&mut self, group: GroupId, waiter: Waiter, batch: Batch) {
+    fn propose(&mut self, group: RaftGroupId, waiter: Waiter, batch: Batch) {
         let stamp = self.stamp();
         let says_rolls = self.replicas.level().max(self.cluster.level()).formats().rolls;
         if let Some(replica) = self.replicas.touch(group) {
@@ -174,7 +174,7 @@ impl Broker {
 
     /// Proposes changes of consumer groups to the partition that coordinates them. On a full disk they are refused, and asked for again with each
     /// look.
-    fn coordinate(&mut self, group: GroupId, waiter: Waiter, parts: Bytes) -> Option<(Waiter, Outcome)> {
+    fn coordinate(&mut self, group: RaftGroupId, waiter: Waiter, parts: Bytes) -> Option<(Waiter, Outcome)> {
         if !self.storage.journal().takes(parts.len() as u64) {
             let result = Err(ErrorCode::KafkaStorageError);
             return Some((waiter, Outcome::Applied { index: Index(0), result }));
@@ -189,7 +189,7 @@ impl Broker {
     }
 
     /// A group moved: the fetches that wait for it look again.
-    pub(super) fn wake_fetches(&mut self, group: GroupId, out: &mut Effects) {
+    pub(super) fn wake_fetches(&mut self, group: RaftGroupId, out: &mut Effects) {
         for fetch in self.requests.waiting_for(group) {
             self.with_requests(out, |requests, cx| requests.wake(cx, fetch));
         }

@@ -9,7 +9,7 @@ use crate::disk::{DiskCommand, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::{Event, Ruling};
 use crate::halt::Halt;
-use crate::id::{GroupId, Index, NodeId};
+use crate::id::{Index, NodeId, RaftGroupId};
 use crate::journal::Ticket;
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
@@ -86,7 +86,8 @@ impl Broker {
             if !self.caught_up && self.waits_for().is_empty() {
                 self.caught_up = true;
                 if !self.cluster.others(self.config.node, self.replicas.image()).is_empty() {
-                    let partitions = self.replicas.iter().filter(|(group, _)| *group != GroupId::CONTROLLER).count();
+                    let partitions =
+                        self.replicas.iter().filter(|(group, _)| *group != RaftGroupId::CONTROLLER).count();
                     let what = format!("caught up with the leaders of the controller and of {partitions} partitions");
                     out.event(Event::Progress(what));
                 }
@@ -135,7 +136,7 @@ impl Broker {
         }
     }
 
-    fn settle_replica(&mut self, group: GroupId, out: &mut Effects) {
+    fn settle_replica(&mut self, group: RaftGroupId, out: &mut Effects) {
         let settled = self.with_replicas(out, |replicas, cx| replicas.settle(group, cx));
         let Some(Settled { tokens, applied, elected, moved }) = settled else { return };
         self.resume_all(tokens, out);
@@ -168,7 +169,7 @@ impl Broker {
         if elected {
             self.cluster.announce(Some(group), &self.replicas, &self.config);
             self.requests.changed = true;
-            if group == GroupId::CONTROLLER {
+            if group == RaftGroupId::CONTROLLER {
                 self.register();
             }
         }
@@ -193,7 +194,7 @@ impl Broker {
     }
 
     /// Gives up the reads of the segments of a group.
-    fn fail_reads(&mut self, group: GroupId, out: &mut Effects) {
+    fn fail_reads(&mut self, group: RaftGroupId, out: &mut Effects) {
         let reads: Vec<_> = self.reads.keys().filter(|(of, _)| *of == group).copied().collect();
         for read in reads {
             if let Some(waiter) = self.reads.remove(&read) {
@@ -215,12 +216,12 @@ impl Broker {
     }
 
     /// Copied files are what a replica is now.
-    fn install(&mut self, group: GroupId, out: &mut Effects) {
+    fn install(&mut self, group: RaftGroupId, out: &mut Effects) {
         self.fail_reads(group, out);
         let installed = self.with_replicas(out, |replicas, cx| replicas.install(group, cx));
         let Some(Installed { tokens, repaired, did, copied }) = installed else { return };
         self.resume_all(tokens, out);
-        if group == GroupId::CONTROLLER {
+        if group == RaftGroupId::CONTROLLER {
             self.requests.changed = true;
             if repaired {
                 // What was committed since the files were made is here, and comes first: a replica of a topic that was deleted
@@ -237,7 +238,7 @@ impl Broker {
     }
 
     /// Removes everything of a group whose topic was deleted.
-    pub(super) fn remove_group(&mut self, group: GroupId, out: &mut Effects) {
+    pub(super) fn remove_group(&mut self, group: RaftGroupId, out: &mut Effects) {
         let outstanding = self.storage.outstanding(group);
         let removed = self.with_replicas(out, |replicas, cx| replicas.remove(group, outstanding, cx));
         let Some(tokens) = removed else { return };
@@ -249,7 +250,14 @@ impl Broker {
         self.wake_fetches(group, out);
     }
 
-    pub(super) fn group_done(&mut self, group: GroupId, part: Part, tag: u64, result: DiskResult, out: &mut Effects) {
+    pub(super) fn group_done(
+        &mut self,
+        group: RaftGroupId,
+        part: Part,
+        tag: u64,
+        result: DiskResult,
+        out: &mut Effects,
+    ) {
         if self.replicas.disk_ended(group) {
             return;
         }
@@ -420,7 +428,7 @@ impl Broker {
         for (group, term) in envelope.leading {
             if self.cluster.leaders.observe(group, from, term, self.replicas.image(), &self.config) {
                 self.requests.changed = true;
-                if group == GroupId::CONTROLLER {
+                if group == RaftGroupId::CONTROLLER {
                     self.register();
                 }
             }
@@ -439,7 +447,7 @@ impl Broker {
         });
         for command in envelope.commands.into_iter().take(COMMANDS_PER_ENVELOPE_MAX) {
             // Not for us if we do not lead: it will be sent again.
-            let serving = self.replicas.get(GroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving());
+            let serving = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving());
             if serving && Command::decode(command.clone(), self.config.newest_level).is_ok() {
                 self.send_command(command);
             }

@@ -2,7 +2,7 @@
 
 use crate::coordinator::ConsumerGroups;
 use crate::formation::Membership;
-use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 /// The state of a broker at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,7 +40,7 @@ pub struct Status {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GroupStatus {
     /// The group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// Which replica this broker has.
     pub replica: ReplicaId,
     /// Whether it leads, and has applied its own term's first entry.

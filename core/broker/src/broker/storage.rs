@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::Event;
-use crate::id::{ClusterId, FileId, FileIds, FileKind, GroupId, OpId};
+use crate::id::{ClusterId, FileId, FileIds, FileKind, OpId, RaftGroupId};
 use crate::journal::{self, Identity, Journal, Ticket};
 use crate::mutants::{Mutant, Mutants};
 use crate::replica::Part;
@@ -21,7 +21,7 @@ pub(super) enum Owner {
     Listing,
     Formation(u64),
     Journal(u64),
-    Group(GroupId, Part, u64),
+    Group(RaftGroupId, Part, u64),
     /// Removing a file that is not needed any more.
     Cleanup,
 }
@@ -123,7 +123,7 @@ impl Storage {
     }
 
     /// How many operations of a group are under way.
-    pub(super) fn outstanding(&self, group: GroupId) -> u64 {
+    pub(super) fn outstanding(&self, group: RaftGroupId) -> u64 {
         let of_group = |owner: &&Owner| matches!(owner, Owner::Group(of, ..) if *of == group);
         self.operations.values().filter(of_group).count() as u64
     }
@@ -174,7 +174,7 @@ impl Storage {
 
 impl Storage {
     /// How many operations of a group are under way: of its log, and in all.
-    pub(super) fn check_out(&self, group: GroupId) -> (usize, usize) {
+    pub(super) fn check_out(&self, group: RaftGroupId) -> (usize, usize) {
         let all = self.operations.values().filter(|owner| matches!(owner, Owner::Group(of, ..) if *of == group));
         (all.clone().filter(|owner| matches!(owner, Owner::Group(_, Part::Log, _))).count(), all.count())
     }

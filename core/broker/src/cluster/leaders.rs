@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::config::Config;
 use crate::controller::image::Image;
-use crate::id::{GroupId, NodeId, Term};
+use crate::id::{NodeId, RaftGroupId, Term};
 use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutant;
 use crate::replica::{Replica, Replicas};
@@ -20,11 +20,11 @@ pub(crate) struct Route {
 
 /// The leaders that other brokers said to be.
 #[derive(Default, Debug)]
-pub(crate) struct Leaders(BTreeMap<GroupId, Route>);
+pub(crate) struct Leaders(BTreeMap<RaftGroupId, Route>);
 
 impl Leaders {
     /// The leader of a group, as far as this broker knows.
-    pub(crate) fn of(&self, group: GroupId, replicas: &Replicas, here: NodeId) -> Option<Route> {
+    pub(crate) fn of(&self, group: RaftGroupId, replicas: &Replicas, here: NodeId) -> Option<Route> {
         let replica = replicas.get(group);
         // A route older than what this broker knows itself would send clients back to a former leader.
         let term = replica.map_or(Term(0), |replica| replica.raft.term());
@@ -49,7 +49,7 @@ impl Leaders {
     /// A broker says that it leads a group. False if that is nothing new.
     pub(crate) fn observe(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         node: NodeId,
         term: Term,
         image: Option<&Image>,
@@ -62,15 +62,15 @@ impl Leaders {
         }
         // Leaders of partitions that are gone, or never were, make room: those that are led will be told of again.
         if self.0.len() >= image.map_or(0, Image::partitions) + STRANGE_ROUTES_MAX {
-            let led = |group: GroupId| image.is_some_and(|image| image.partition_of(group).is_some());
-            self.0.retain(|group, _| *group == GroupId::CONTROLLER || led(*group));
+            let led = |group: RaftGroupId| image.is_some_and(|image| image.partition_of(group).is_some());
+            self.0.retain(|group, _| *group == RaftGroupId::CONTROLLER || led(*group));
         }
         self.0.insert(group, Route { node, term, lost: false });
         true
     }
 
     /// A replica campaigns: the leader was not heard for too long. If it still leads, it says so again soon. False if none was known.
-    pub(crate) fn campaign(&mut self, group: GroupId, term: Term) -> bool {
+    pub(crate) fn campaign(&mut self, group: RaftGroupId, term: Term) -> bool {
         let known = self.0.get(&group).is_some_and(|route| route.term <= term);
         known && self.0.remove(&group).is_some()
     }
@@ -80,7 +80,7 @@ impl Leaders {
         self.0.values_mut().filter(|route| route.node == node).for_each(|route| route.lost = true);
     }
 
-    pub(crate) fn remove(&mut self, group: GroupId) {
+    pub(crate) fn remove(&mut self, group: RaftGroupId) {
         self.0.remove(&group);
     }
 }
@@ -116,7 +116,7 @@ impl Leaders {
     }
 
     /// What was heard of each group: who leads, in which term, and whether it is lost.
-    pub(crate) fn check_routes(&self) -> BTreeMap<GroupId, (NodeId, Term, bool)> {
+    pub(crate) fn check_routes(&self) -> BTreeMap<RaftGroupId, (NodeId, Term, bool)> {
         self.0.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
     }
 }

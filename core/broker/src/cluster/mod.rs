@@ -13,7 +13,7 @@ use crate::config::{Boot, Config};
 use crate::controller::image::Image;
 use crate::disk::DiskCommand;
 use crate::formation::{Charter, Formation, Membership, Role, Setup};
-use crate::id::{ClusterId, DirectoryId, FileId, FileIds, GroupId, NodeId, ReplicaId};
+use crate::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::mutants::Mutant;
@@ -245,7 +245,7 @@ impl Cluster {
     }
 
     /// Tells the other brokers that this one leads: a group, or whatever it leads.
-    pub(crate) fn announce(&mut self, group: Option<GroupId>, replicas: &Replicas, config: &Config) {
+    pub(crate) fn announce(&mut self, group: Option<RaftGroupId>, replicas: &Replicas, config: &Config) {
         let others = self.others(config.node, replicas.image());
         if others.is_empty() || (group.is_none() && config.mutants.planted(Mutant::LeadsToldOnce)) {
             return;

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{GroupId, ReplicaId};
+use crate::id::{RaftGroupId, ReplicaId};
 use crate::limits::PREFER_ELECTIONS;
 use crate::mutants::Mutant;
 use crate::replica::{Replica, Replicas};
@@ -30,9 +30,9 @@ struct PreferredLeader {
 /// The groups led here that others should lead.
 #[derive(Default, Debug)]
 pub(crate) struct PreferredLeaders {
-    preferred: BTreeMap<GroupId, PreferredLeader>,
+    preferred: BTreeMap<RaftGroupId, PreferredLeader>,
     /// The group whose preferred leader was asked to lead.
-    asked: Option<GroupId>,
+    asked: Option<RaftGroupId>,
 }
 
 impl PreferredLeaders {
@@ -104,7 +104,7 @@ impl PreferredLeaders {
 
 impl PreferredLeaders {
     /// The group that is being handed over, and since when the preferred leader of each could lead.
-    pub(crate) fn check_waits(&self) -> (Option<GroupId>, Vec<(GroupId, ReplicaId, Instant)>) {
+    pub(crate) fn check_waits(&self) -> (Option<RaftGroupId>, Vec<(RaftGroupId, ReplicaId, Instant)>) {
         let waits = self.preferred.iter().filter_map(|(group, it)| Some((*group, it.replica, it.since?)));
         (self.asked, waits.collect())
     }
@@ -129,15 +129,15 @@ impl PreferredLeaders {
     /// After a tick of a broker that does not end, before which [`Self::check_waits`] gave `asked` and `waits`.
     pub(crate) fn check_tick(
         &self,
-        asked: Option<GroupId>,
-        waits: &[(GroupId, ReplicaId, Instant)],
+        asked: Option<RaftGroupId>,
+        waits: &[(RaftGroupId, ReplicaId, Instant)],
         now: Instant,
         replicas: &Replicas,
         config: &Config,
     ) {
         let silence = config.settings.longest_election();
         let patience = Duration(silence.0.saturating_mul(PREFER_ELECTIONS.into()));
-        let hands_over = |group: GroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
+        let hands_over = |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
         assert!(self.asked.is_none_or(hands_over), "who was asked is waited for while it may take over");
         assert!(self.asked == asked || !asked.is_some_and(hands_over), "one group is handed over at a time");
         let (mut ripe, mut changing) = (false, false);

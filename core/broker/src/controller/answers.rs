@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::apply::unknown_topic_name;
 use super::image::{Image, TopicInfo};
 use super::names;
-use crate::id::{GroupId, NodeId, TopicId};
+use crate::id::{NodeId, RaftGroupId, TopicId};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataRequestTopic,
@@ -27,11 +27,11 @@ pub struct Leader {
 /// What a broker has heard of leaders. Any `Fn(GroupId) -> Option<Leader>` is one.
 pub trait Routes {
     /// The leader of a group, if one is known.
-    fn leader(&self, group: GroupId) -> Option<Leader>;
+    fn leader(&self, group: RaftGroupId) -> Option<Leader>;
 }
 
-impl<F: Fn(GroupId) -> Option<Leader>> Routes for F {
-    fn leader(&self, group: GroupId) -> Option<Leader> {
+impl<F: Fn(RaftGroupId) -> Option<Leader>> Routes for F {
+    fn leader(&self, group: RaftGroupId) -> Option<Leader> {
         self(group)
     }
 }

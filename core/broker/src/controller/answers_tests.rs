@@ -46,7 +46,7 @@ fn image() -> (Image, TopicId) {
     (image, a)
 }
 
-fn led(_: GroupId) -> Option<Leader> {
+fn led(_: RaftGroupId) -> Option<Leader> {
     Some(Leader { node: NodeId(2), epoch: 7 })
 }
 

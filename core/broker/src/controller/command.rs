@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::id::{DirectoryId, GroupId, Index, NodeId, TopicId};
+use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
 use crate::rng::mix;
 
@@ -201,14 +201,14 @@ pub struct RenewReplicas {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lost {
     /// Of these.
-    Only(BTreeSet<GroupId>),
+    Only(BTreeSet<RaftGroupId>),
     /// Of all that it holds but these.
-    AllBut(BTreeSet<GroupId>),
+    AllBut(BTreeSet<RaftGroupId>),
 }
 
 impl Lost {
     /// Whether this group is one of them.
-    pub fn covers(&self, group: GroupId) -> bool {
+    pub fn covers(&self, group: RaftGroupId) -> bool {
         match self {
             Self::Only(groups) => groups.contains(&group),
             Self::AllBut(groups) => !groups.contains(&group),
@@ -471,7 +471,7 @@ impl Command {
                 directory: DirectoryId(uuid(&admit.directory, "directory")?),
             }),
             wire::Kind::RenewReplicas(renew) => {
-                let groups = renew.groups.into_iter().map(GroupId).collect();
+                let groups = renew.groups.into_iter().map(RaftGroupId).collect();
                 Self::RenewReplicas(RenewReplicas {
                     origin: origin(renew.origin)?,
                     directory: DirectoryId(uuid(&renew.directory, "directory")?),

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::command::{Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, TopicConfig, validate_all};
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
-use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ProducerId, ReplicaId, TopicId};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
 use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
@@ -140,7 +140,7 @@ impl TopicInfo {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionInfo {
     /// The Raft group that holds its log, never given to another.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// Its replicas as they shall be, the preferred leader first; the group follows by changes of its configuration.
     pub replicas: Vec<(NodeId, ReplicaId)>,
     /// The replicas it began with: the configuration at the beginning of the group's log.
@@ -151,7 +151,7 @@ pub struct PartitionInfo {
 
 impl PartitionInfo {
     /// A partition that begins on these brokers.
-    pub(super) fn new(group: GroupId, nodes: Vec<NodeId>) -> Self {
+    pub(super) fn new(group: RaftGroupId, nodes: Vec<NodeId>) -> Self {
         let next_replica = ReplicaId(nodes.len() as u64 + 1);
         let replicas: Vec<_> = nodes.into_iter().zip((1..).map(ReplicaId)).collect();
         Self { group, founding: replicas.clone(), replicas, next_replica }
@@ -188,7 +188,7 @@ pub struct Tombstone {
     /// The name it had.
     pub name: String,
     /// The groups of its partitions, whose files may be removed.
-    pub groups: Vec<GroupId>,
+    pub groups: Vec<RaftGroupId>,
     /// Where the command that deleted it comes from.
     pub origin: Origin,
 }
@@ -217,7 +217,7 @@ pub enum Applied {
         /// The name it had.
         name: String,
         /// The groups that are no more.
-        groups: Vec<GroupId>,
+        groups: Vec<RaftGroupId>,
         /// Whether it was gone already, deleted by the same command.
         repeated: bool,
     },
@@ -235,9 +235,9 @@ pub enum Applied {
         /// Which one.
         node: NodeId,
         /// The groups in which it has a new id.
-        groups: Vec<GroupId>,
+        groups: Vec<RaftGroupId>,
         /// The groups where it keeps its id, for without it there is no majority to make a new one from.
-        unrecoverable: Vec<GroupId>,
+        unrecoverable: Vec<RaftGroupId>,
     },
     /// The broker is to be another replica of the controller.
     ControllerRenewed {
@@ -332,7 +332,7 @@ pub struct Image {
     // The rest follows from the above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
-    groups: BTreeMap<GroupId, (TopicId, i32)>,
+    groups: BTreeMap<RaftGroupId, (TopicId, i32)>,
     buried: BTreeMap<TopicId, Index>,
     /// The last deletion of a topic of this name.
     buried_names: BTreeMap<String, Index>,
@@ -454,7 +454,7 @@ impl Image {
     }
 
     /// The topic and partition a group holds.
-    pub fn partition_of(&self, group: GroupId) -> Option<(&TopicInfo, i32, &PartitionInfo)> {
+    pub fn partition_of(&self, group: RaftGroupId) -> Option<(&TopicInfo, i32, &PartitionInfo)> {
         let (id, partition) = self.groups.get(&group)?;
         let topic = &self.topics[id];
         Some((topic, *partition, &topic.partitions[usize::try_from(*partition).expect("not negative")]))
@@ -466,7 +466,7 @@ impl Image {
     }
 
     /// The replicas a broker holds, ascending by group.
-    pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
+    pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = (RaftGroupId, ReplicaId)> {
         self.groups.keys().filter_map(move |group| {
             let (_, _, partition) = self.partition_of(*group)?;
             partition.replicas.iter().find(|(holder, _)| *holder == node).map(|(_, replica)| (*group, *replica))
@@ -508,15 +508,15 @@ impl Image {
     }
 
     /// The group of a partition that came to be at `index`. Never the controller's, as indexes begin at one.
-    pub(super) fn group_id(index: Index, partition: u32) -> GroupId {
+    pub(super) fn group_id(index: Index, partition: u32) -> RaftGroupId {
         const { assert!(TOPIC_PARTITIONS_MAX <= 1 << GROUP_PARTITION_BITS) };
         assert!(index.0 >= 1 && index.0 < 1 << (64 - GROUP_PARTITION_BITS), "log indexes exhausted");
         assert!(partition < 1 << GROUP_PARTITION_BITS, "partition numbers exhausted");
-        GroupId((index.0 << GROUP_PARTITION_BITS) | u64::from(partition))
+        RaftGroupId((index.0 << GROUP_PARTITION_BITS) | u64::from(partition))
     }
 
     /// The index that a group came to be at.
-    pub(super) fn came_to_be(group: GroupId) -> Index {
+    pub(super) fn came_to_be(group: RaftGroupId) -> Index {
         Index(group.0 >> GROUP_PARTITION_BITS)
     }
 

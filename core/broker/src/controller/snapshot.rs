@@ -15,7 +15,7 @@ use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
 use super::{ORIGIN_WINDOW, configs, names};
-use crate::id::{ClusterId, DirectoryId, GroupId, Index, NodeId, ReplicaId, TopicId};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
 
 /// Why bytes are no snapshot.
@@ -260,7 +260,8 @@ impl Topic {
         if partitions.is_empty() || partitions.len() > crate::limits::TOPIC_PARTITIONS_MAX as usize {
             return Err(SnapshotError::Field("partitions"));
         }
-        let groups: std::collections::BTreeSet<GroupId> = partitions.iter().map(|partition| partition.group).collect();
+        let groups: std::collections::BTreeSet<RaftGroupId> =
+            partitions.iter().map(|partition| partition.group).collect();
         if groups.len() != partitions.len() {
             return Err(SnapshotError::Field("group"));
         }
@@ -323,7 +324,7 @@ impl Partition {
             return Err(SnapshotError::Field("replicas"));
         }
         Ok(PartitionInfo {
-            group: GroupId(self.group),
+            group: RaftGroupId(self.group),
             founding: if founding.is_empty() { replicas.clone() } else { founding },
             replicas,
             next_replica: ReplicaId(self.next_replica),
@@ -346,7 +347,7 @@ impl Buried {
         let tombstone = Tombstone {
             id: TopicId(command::uuid(&self.id, "topic id")?),
             name: self.name,
-            groups: self.groups.into_iter().map(GroupId).collect(),
+            groups: self.groups.into_iter().map(RaftGroupId).collect(),
             origin: command::origin(self.origin)?,
         };
         Ok((Index(self.index), tombstone))

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::frame::{self, Body, Draft, FRAME_ALIGN, FRAME_HEADER_BYTES, FRAME_MAGIC, Frame, Salt, Stamp};
 use super::gather::{Gather, round_up};
 use super::{FORMAT_VERSION, Identity};
-use crate::id::{FileId, GroupId};
+use crate::id::{FileId, RaftGroupId};
 
 const BLOCK_MAGIC: u32 = u32::from_le_bytes(*b"tlBK");
 const BLOCK_HEADER_BYTES: u64 = 48;
@@ -107,8 +107,9 @@ impl FileHeader {
 }
 
 fn directory_of(drafts: &[Draft]) -> Draft {
-    let named: BTreeSet<GroupId> = drafts.iter().filter(|draft| draft.names_group()).map(|draft| draft.group).collect();
-    Draft::new(GroupId(0), 0, &Body::Directory(named.into_iter().collect()))
+    let named: BTreeSet<RaftGroupId> =
+        drafts.iter().filter(|draft| draft.names_group()).map(|draft| draft.group).collect();
+    Draft::new(RaftGroupId(0), 0, &Body::Directory(named.into_iter().collect()))
 }
 
 /// A block ready to be written: all but its stamp.
@@ -233,7 +234,7 @@ pub(super) struct Found {
     /// It is a block header.
     pub(super) header: bool,
     /// It is a directory, of these groups.
-    pub(super) directory: Option<Vec<GroupId>>,
+    pub(super) directory: Option<Vec<RaftGroupId>>,
     /// The append number of a frame.
     pub(super) append: u64,
 }

@@ -12,7 +12,7 @@ use super::base::{Base, BaseGroup, get_hard, get_mark, put_hard, put_mark};
 use super::cursor::{Cursor, length};
 use super::gather::{Gather, round_up};
 use super::{Entry, HardState, Identity, Mark};
-use crate::id::{GroupId, Index, Term};
+use crate::id::{Index, RaftGroupId, Term};
 
 pub(super) const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"tlFR");
 /// Bytes before the payload.
@@ -48,7 +48,7 @@ pub(super) struct Stamp {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Body {
     /// The groups of a block; at both of its ends.
-    Directory(Vec<GroupId>),
+    Directory(Vec<RaftGroupId>),
     /// Opens a file.
     Base(Base),
     /// One group, in the base of a file.
@@ -66,14 +66,14 @@ pub(super) enum Body {
     /// The group is gone.
     Forget,
     /// The suspension of unknown groups is over: these are suspended, and no others.
-    LiftSuspension(Vec<GroupId>),
+    LiftSuspension(Vec<RaftGroupId>),
 }
 
 /// A frame that was read.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Frame {
     pub(super) stamp: Stamp,
-    pub(super) group: GroupId,
+    pub(super) group: RaftGroupId,
     /// Ascends by one with each fresh frame of a group; a carried frame has that of its entries.
     pub(super) append: u64,
     pub(super) body: Body,
@@ -86,21 +86,21 @@ const HAS_HARD: u8 = 2;
 pub(super) struct Draft {
     kind: u8,
     flags: u8,
-    pub(super) group: GroupId,
+    pub(super) group: RaftGroupId,
     append: u64,
     meta: Vec<u8>,
     payload: Vec<Bytes>,
 }
 
-fn put_groups(meta: &mut Vec<u8>, groups: &[GroupId]) {
+fn put_groups(meta: &mut Vec<u8>, groups: &[RaftGroupId]) {
     meta.extend(groups.iter().flat_map(|group| group.0.to_le_bytes()));
 }
 
-fn get_groups(cursor: &mut Cursor<'_>, len: usize) -> Option<Vec<GroupId>> {
+fn get_groups(cursor: &mut Cursor<'_>, len: usize) -> Option<Vec<RaftGroupId>> {
     if !len.is_multiple_of(8) {
         return None;
     }
-    (0..len / 8).map(|_| cursor.u64().map(GroupId)).collect()
+    (0..len / 8).map(|_| cursor.u64().map(RaftGroupId)).collect()
 }
 
 fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) {
@@ -134,7 +134,7 @@ fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
 
 impl Draft {
     /// Prepares a frame.
-    pub(super) fn new(group: GroupId, append: u64, body: &Body) -> Self {
+    pub(super) fn new(group: RaftGroupId, append: u64, body: &Body) -> Self {
         let (mut flags, mut meta, mut payload) = (0, Vec::with_capacity(FRAME_HEADER_BYTES as usize), Vec::new());
         let kind = match body {
             Body::Directory(groups) => {
@@ -240,7 +240,7 @@ pub(super) fn parse(bytes: &Bytes, at: usize, salt: Salt) -> Option<(Frame, usiz
         return None;
     }
     let stamp = Stamp { sequence: number(header, 16), boot: number(header, 24), block: number(header, 32) };
-    let (group, append) = (GroupId(number(header, 40)), number(header, 48));
+    let (group, append) = (RaftGroupId(number(header, 40)), number(header, 48));
     let body = decode(header[12], header[13], &bytes.slice(start..payload_end))?;
     let end = payload_end.checked_next_multiple_of(FRAME_ALIGN as usize)?;
     Some((Frame { stamp, group, append, body }, end))

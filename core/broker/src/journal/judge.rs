@@ -51,7 +51,7 @@ pub(super) struct Verdict {
 }
 
 /// The groups of blocks `first..=last`, if a directory of each survives.
-fn named(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<crate::id::GroupId>> {
+fn named(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<crate::id::RaftGroupId>> {
     let mut directories = BTreeMap::new();
     for item in found.iter().filter(|item| (first..=last).contains(&item.stamp.block)) {
         if let Some(groups) = &item.directory {

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::disk::{DiskCommand, DiskResult};
-use crate::id::{ClusterId, DirectoryId, FileId, FileIds, GroupId, Index, ReplicaId, Term};
+use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, ReplicaId, Term};
 use crate::mutants::Mutants;
 use recovery::{Recovery, Step};
 use writer::Writer;
@@ -135,7 +135,7 @@ pub struct Damage {
     /// The last damaged block.
     pub last_block: u64,
     /// The groups that the surviving directories name; `None` if some block lost both of its directories.
-    pub groups: Option<BTreeSet<GroupId>>,
+    pub groups: Option<BTreeSet<RaftGroupId>>,
 }
 
 impl std::fmt::Display for Damage {
@@ -164,9 +164,9 @@ pub struct RecoveredGroup {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovered {
     /// The groups that are whole.
-    pub groups: BTreeMap<GroupId, RecoveredGroup>,
+    pub groups: BTreeMap<RaftGroupId, RecoveredGroup>,
     /// Groups that damage hit, now or in an earlier life, and that were not forgotten since: no vote, no acknowledgement.
-    pub suspended: BTreeSet<GroupId>,
+    pub suspended: BTreeSet<RaftGroupId>,
     /// Damage whose groups are unknown: every group that is not in `groups` is suspended, until [`Journal::lift_suspension`].
     pub all_suspended: bool,
     /// The remains of a torn block that this recovery cut off.
@@ -256,7 +256,7 @@ impl Journal {
     /// before the entries are added; these follow the last index that is left.
     pub fn append(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         entries: Vec<Entry>,
         truncate_from: Option<Index>,
         hard: Option<HardState>,
@@ -265,35 +265,35 @@ impl Journal {
     }
 
     /// A new hard state. `lazily` (only the commit changed): it rides along with the next block and never starts a write.
-    pub fn hard_state(&mut self, group: GroupId, hard: HardState, lazily: bool) -> Ticket {
+    pub fn hard_state(&mut self, group: RaftGroupId, hard: HardState, lazily: bool) -> Ticket {
         self.gather(|writer| writer.hard_state(group, hard, lazily))
     }
 
     /// A new checkpoint mark.
-    pub fn mark(&mut self, group: GroupId, mark: Mark) -> Ticket {
+    pub fn mark(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         self.gather(|writer| writer.mark(group, mark))
     }
 
     /// A mark of what was copied from elsewhere: it lets go of every entry of the group, also of those behind what it covers,
     /// for they follow something else. One frame: the group is what it was, or what the mark says.
-    pub fn install(&mut self, group: GroupId, mark: Mark) -> Ticket {
+    pub fn install(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         self.gather(|writer| writer.install(group, mark))
     }
 
     /// Writes entries again that are still needed, so that old files can be released. They keep their append number and
     /// never truncate; those no longer live are left out.
-    pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Ticket {
+    pub fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
         self.gather(|writer| writer.rewrite(group, entries))
     }
 
     /// The group is gone for good, or its suspended remains are given up. It may be made again, as a new replica.
-    pub fn forget(&mut self, group: GroupId) -> Ticket {
+    pub fn forget(&mut self, group: RaftGroupId) -> Ticket {
         self.gather(|writer| writer.forget(group))
     }
 
     /// Ends [`Recovered::all_suspended`]: the owner knows which groups it had. These stay suspended, the others have been dealt
     /// with.
-    pub fn lift_suspension(&mut self, suspended: Vec<GroupId>) -> Ticket {
+    pub fn lift_suspension(&mut self, suspended: Vec<RaftGroupId>) -> Ticket {
         self.gather(|writer| writer.lift_suspension(suspended))
     }
 
@@ -389,7 +389,7 @@ impl Journal {
 
     /// Groups whose entries keep the oldest files in use while more are in use than the target, or take more than they may while
     /// little is written: to be checkpointed or carried. Suspended groups are not among them: they are to be forgotten.
-    pub fn groups_pinning_oldest(&self) -> Vec<GroupId> {
+    pub fn groups_pinning_oldest(&self) -> Vec<RaftGroupId> {
         self.open_writer().map_or_else(Vec::new, Writer::groups_pinning_oldest)
     }
 
@@ -434,14 +434,14 @@ impl Journal {
 
 impl Journal {
     /// Asserts what holds after [`Journal::commands`]. `owns` says whether the owner knows of a group, given whether it is suspended.
-    pub(crate) fn check_settled(&self, owns: impl Fn(GroupId, bool) -> bool) {
+    pub(crate) fn check_settled(&self, owns: impl Fn(RaftGroupId, bool) -> bool) {
         if let Some(writer) = self.open_writer() {
             writer.check_settled(owns);
         }
     }
 
     /// Asserts that it was told of this hard state of a group, and of entries up to `last`.
-    pub(crate) fn check_group(&self, group: GroupId, hard: HardState, last: Index) {
+    pub(crate) fn check_group(&self, group: RaftGroupId, hard: HardState, last: Index) {
         if let Some(writer) = self.open_writer() {
             writer.check_group(group, hard, last);
         }

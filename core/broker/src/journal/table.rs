@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::base::{BaseGroup, Run};
 use super::{HardState, Mark};
-use crate::id::{GroupId, Index};
+use crate::id::{Index, RaftGroupId};
 
 /// One group.
 ///
@@ -27,7 +27,7 @@ pub(super) struct Group {
 /// All groups, and which files their runs are in.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Table {
-    groups: BTreeMap<GroupId, Group>,
+    groups: BTreeMap<RaftGroupId, Group>,
     /// The highest append number ever given.
     pub(super) high: u64,
     /// Groups that are not here are suspended.
@@ -38,17 +38,17 @@ pub(super) struct Table {
 /// How many live runs each group has in each file: who keeps a file in use is asked at every step.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 struct LiveRuns {
-    by_file: BTreeMap<u64, BTreeMap<GroupId, u64>>,
+    by_file: BTreeMap<u64, BTreeMap<RaftGroupId, u64>>,
     all: u64,
 }
 
 impl LiveRuns {
-    fn add(&mut self, id: GroupId, sequence: u64) {
+    fn add(&mut self, id: RaftGroupId, sequence: u64) {
         *self.by_file.entry(sequence).or_default().entry(id).or_default() += 1;
         self.all += 1;
     }
 
-    fn remove(&mut self, id: GroupId, sequence: u64) {
+    fn remove(&mut self, id: RaftGroupId, sequence: u64) {
         let groups = self.by_file.get_mut(&sequence).expect("a run was counted");
         let left = groups.get_mut(&id).expect("a run was counted");
         *left -= 1;
@@ -100,12 +100,12 @@ impl Group {
 
 impl Table {
     /// All groups, ascending.
-    pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (GroupId, &Group)> {
+    pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (RaftGroupId, &Group)> {
         self.groups.iter().map(|(id, group)| (*id, group))
     }
 
     /// One group.
-    pub(super) fn get(&self, id: GroupId) -> Option<&Group> {
+    pub(super) fn get(&self, id: RaftGroupId) -> Option<&Group> {
         self.groups.get(&id)
     }
 
@@ -125,17 +125,17 @@ impl Table {
     }
 
     /// The groups that need entries of this file, ascending.
-    pub(super) fn groups_in(&self, sequence: u64) -> impl Iterator<Item = GroupId> {
+    pub(super) fn groups_in(&self, sequence: u64) -> impl Iterator<Item = RaftGroupId> {
         self.live.by_file.get(&sequence).into_iter().flat_map(|groups| groups.keys().copied())
     }
 
     /// The number of the group's next fresh frame.
-    pub(super) fn next_append(&self, id: GroupId) -> u64 {
+    pub(super) fn next_append(&self, id: RaftGroupId) -> u64 {
         self.groups.get(&id).map_or(self.high, |group| group.append) + 1
     }
 
     /// Admits a fresh frame: its number follows the group's last one.
-    fn fresh(&mut self, id: GroupId, append: u64) -> Result<&mut Group, Inconsistency> {
+    fn fresh(&mut self, id: RaftGroupId, append: u64) -> Result<&mut Group, Inconsistency> {
         match self.groups.get(&id) {
             // A number may be skipped where a group begins: numbers of groups lost to damage are not seen again.
             None if append <= self.high => return Err("append number of a new group was used before"),
@@ -151,7 +151,7 @@ impl Table {
     /// A fresh append of the entries `range` (first and last), standing in file `sequence`.
     pub(super) fn append(
         &mut self,
-        id: GroupId,
+        id: RaftGroupId,
         append: u64,
         truncate_from: Option<Index>,
         hard: Option<HardState>,
@@ -176,7 +176,7 @@ impl Table {
         Ok(())
     }
 
-    pub(super) fn truncate(&mut self, id: GroupId, from: Index) {
+    pub(super) fn truncate(&mut self, id: RaftGroupId, from: Index) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         while let Some(run) = group.runs.back_mut() {
             if run.last < from {
@@ -192,13 +192,13 @@ impl Table {
     }
 
     /// A new hard state.
-    pub(super) fn hard(&mut self, id: GroupId, append: u64, hard: HardState) -> Result<(), Inconsistency> {
+    pub(super) fn hard(&mut self, id: RaftGroupId, append: u64, hard: HardState) -> Result<(), Inconsistency> {
         self.fresh(id, append)?.hard = hard;
         Ok(())
     }
 
     /// A new mark: lets go of the entries it covers.
-    pub(super) fn mark(&mut self, id: GroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
+    pub(super) fn mark(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
         self.fresh(id, append)?;
         let group = self.groups.get_mut(&id).expect("made by fresh");
         if mark.applied < group.covered() {
@@ -221,7 +221,7 @@ impl Table {
     }
 
     /// A mark that no entry of the group outlives.
-    pub(super) fn install(&mut self, id: GroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
+    pub(super) fn install(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
         let covered = mark.applied;
         self.mark(id, append, mark)?;
         self.truncate(id, covered.next());
@@ -229,7 +229,7 @@ impl Table {
     }
 
     /// Entries written again: those that are still live with this append number now stand in file `sequence`.
-    pub(super) fn rewrite(&mut self, id: GroupId, append: u64, first: Index, last: Index, sequence: u64) {
+    pub(super) fn rewrite(&mut self, id: RaftGroupId, append: u64, first: Index, last: Index, sequence: u64) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let begin = group.runs.partition_point(|run| run.last < first);
         let end = group.runs.partition_point(|run| run.first <= last);
@@ -257,7 +257,7 @@ impl Table {
     }
 
     /// Removes everything about a group, its suspension included.
-    pub(super) fn forget(&mut self, id: GroupId, append: u64) {
+    pub(super) fn forget(&mut self, id: RaftGroupId, append: u64) {
         self.high = self.high.max(append);
         if let Some(group) = self.groups.remove(&id) {
             group.runs.iter().for_each(|run| self.live.remove(id, run.sequence));
@@ -265,7 +265,7 @@ impl Table {
     }
 
     /// Notes that damage hit a group, known or not. The rest of its entries is not needed any more.
-    pub(super) fn suspend(&mut self, id: GroupId) {
+    pub(super) fn suspend(&mut self, id: RaftGroupId) {
         let group = self.groups.entry(id).or_default();
         group.suspended = true;
         group.runs.drain(..).for_each(|run| self.live.remove(id, run.sequence));
@@ -274,12 +274,12 @@ impl Table {
     /// Notes that damage hit all groups, known or not.
     pub(super) fn suspend_all(&mut self) {
         self.all_suspended = true;
-        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
+        let groups: Vec<RaftGroupId> = self.groups.keys().copied().collect();
         groups.into_iter().for_each(|group| self.suspend(group));
     }
 
     /// Takes a group from a base.
-    pub(super) fn restore(&mut self, id: GroupId, append: u64, base: BaseGroup) -> Result<(), Inconsistency> {
+    pub(super) fn restore(&mut self, id: RaftGroupId, append: u64, base: BaseGroup) -> Result<(), Inconsistency> {
         let mut last = base.mark.as_ref().map_or(Index(0), |mark| mark.applied);
         for run in &base.runs {
             if last.0.checked_add(1) != Some(run.first.0) || run.last < run.first {
@@ -319,15 +319,15 @@ mod tests {
     use super::*;
     use crate::id::Term;
 
-    const A: GroupId = GroupId(1);
-    const B: GroupId = GroupId(2);
+    const A: RaftGroupId = RaftGroupId(1);
+    const B: RaftGroupId = RaftGroupId(2);
 
     fn mark(applied: u64) -> Mark {
         Mark { applied: Index(applied), applied_term: Term(1), body: bytes::Bytes::new() }
     }
 
     /// Entries in file 1.
-    fn append(table: &mut Table, id: GroupId, append: u64, (first, last): (u64, u64)) -> Result<(), Inconsistency> {
+    fn append(table: &mut Table, id: RaftGroupId, append: u64, (first, last): (u64, u64)) -> Result<(), Inconsistency> {
         table.append(id, append, None, None, Some((Index(first), Index(last))), 1)
     }
 

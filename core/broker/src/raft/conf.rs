@@ -12,7 +12,7 @@ use raft::eraftpb::ConfState;
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::halt::whole;
-use crate::id::{GroupId, Index, NodeId, ReplicaId};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
 /// The configuration of a group.
@@ -164,7 +164,7 @@ impl Conf {
     }
 
     /// Reports as an event that the group uses this configuration, from the entry at `index` on.
-    pub(super) fn tell(&self, group: GroupId, index: Index, events: &mut Effects) {
+    pub(super) fn tell(&self, group: RaftGroupId, index: Index, events: &mut Effects) {
         let voters = self.nodes.iter().filter(|(_, replica)| self.voters.contains(replica)).copied().collect();
         events.event(Event::Configured { group, index, voters, outgoing: self.outgoing.clone() });
     }

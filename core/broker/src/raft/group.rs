@@ -1,8 +1,8 @@
-//! One replica of one Raft group: its start, its ticks, its role, and [`Group::pump`], which passes all input through raft-rs
+//! One replica of one Raft group: its start, its ticks, its role, and [`RaftGroup::pump`], which passes all input through raft-rs
 //! in one order.
 //!
 //! Proposals and reads, durability, members, messages, and snapshots have a module each below. Promises are bullets on
-//! [`Group`]. Does not know what an entry says, or what time it is.
+//! [`RaftGroup`]. Does not know what an entry says, or what time it is.
 
 mod asked;
 mod check;
@@ -26,7 +26,7 @@ use super::window::Window;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::{self, Journal, Ticket};
 use crate::limits::LAST_RESORT_ELECTIONS;
 use crate::mutants::Mutant;
@@ -40,7 +40,7 @@ pub(super) use self::disk::entry_digest;
 /// - a sole voter with a write outstanding does not campaign
 /// - a proposal is answered as its own only at its own index in its own term
 /// - while a snapshot is being installed nothing of the group moves, and nothing is said for it
-pub struct Group {
+pub struct RaftGroup {
     setup: Setup,
     raw: RawNode<Window>,
     campaigns: u64,
@@ -76,9 +76,9 @@ pub struct Group {
     leaderless: u32,
 }
 
-impl std::fmt::Debug for Group {
+impl std::fmt::Debug for RaftGroup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Group")
+        f.debug_struct("RaftGroup")
             .field("group", &self.setup.group)
             .field("replica", &self.setup.replica)
             .field("term", &self.term())
@@ -97,7 +97,7 @@ const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The most bytes of committed entries given out at once.
 const COMMITTED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-impl Group {
+impl RaftGroup {
     /// A replica at the start of a life. `recovered.applied` is what its state machine has applied already.
     pub fn new(setup: Setup, recovered: Recovered) -> Self {
         let (last, commit) = (recovered.last(), recovered.commit());
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// The group's id.
-    pub fn id(&self) -> GroupId {
+    pub fn id(&self) -> RaftGroupId {
         self.setup.group
     }
 
@@ -210,7 +210,7 @@ impl Group {
         matches!(self.role, Role::Leading { .. })
     }
 
-    /// Whether raft-rs has it lead: before the next pump already, when [`Group::leading`] knows of it.
+    /// Whether raft-rs has it lead: before the next pump already, when [`RaftGroup::leading`] knows of it.
     fn is_elected(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }

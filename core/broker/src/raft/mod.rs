@@ -26,7 +26,9 @@ pub(crate) use fence::is_change;
 pub use change::{Change, Member};
 pub use conf::Conf;
 pub use fence::{Offered, Refused};
-pub use group::Group;
+pub use group::RaftGroup;
+#[doc(hidden)]
+pub use group::RaftGroup as Group;
 pub use terms::{Admission, Committed, Output, Recovered, Role, Setup, Token};
 
 /// The digest of a committed entry's bytes; the same that [`crate::event::Event::Appended`] carries.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal;
 use crate::mutants::Mutants;
 use crate::peer::GroupMessage;
@@ -19,7 +19,7 @@ pub struct Token(pub u128);
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// This replica.
     pub replica: ReplicaId,
     /// The members the group began with: where each is, which replica it has, whether it votes.
@@ -127,7 +127,7 @@ pub struct Output {
     pub messages: Vec<(NodeId, GroupMessage)>,
     /// Members that need the files of a checkpoint.
     pub snapshots: Vec<(NodeId, ReplicaId)>,
-    /// To be applied, in order; then [`Group::applied`](super::Group::applied) is called.
+    /// To be applied, in order; then [`RaftGroup::applied`](super::RaftGroup::applied) is called.
     pub committed: Vec<Committed>,
     /// Proposals whose outcome this replica cannot know any more.
     pub lost: Vec<Token>,

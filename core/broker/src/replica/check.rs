@@ -5,7 +5,7 @@
 use super::{Checkpoint, Filling, Replica, Replicas};
 use crate::config::Config;
 use crate::controller::configs::WHOLE;
-use crate::id::{GroupId, Index, NodeId, Offset, ReplicaId};
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::journal::{Journal, Ticket};
 use crate::level::FeatureLevel;
 use crate::log::Extent;
@@ -26,7 +26,7 @@ pub(crate) struct BeforeTick {
 /// One of them.
 #[derive(Debug)]
 struct Found {
-    group: GroupId,
+    group: RaftGroupId,
     ticking: bool,
     /// Nothing is to be done for its log or its files.
     idle: bool,
@@ -45,7 +45,7 @@ struct Found {
 
 /// The leaders as a request finds them: the end of each log, and what they count on if proposals are under way.
 #[derive(Debug)]
-pub(crate) struct BeforeRequest(Vec<(GroupId, Index, Filling, bool)>);
+pub(crate) struct BeforeRequest(Vec<(RaftGroupId, Index, Filling, bool)>);
 
 impl Replica {
     fn check_settled(&self, journal: &Journal, out: usize, config: &Config) {
@@ -150,7 +150,12 @@ impl Replica {
 
 impl Replicas {
     /// Panics with what does not hold. `out` says how many commands of a group are at the disk: of its log, and in all.
-    pub(crate) fn check_settled(&self, journal: &Journal, config: &Config, out: impl Fn(GroupId) -> (usize, usize)) {
+    pub(crate) fn check_settled(
+        &self,
+        journal: &Journal,
+        config: &Config,
+        out: impl Fn(RaftGroupId) -> (usize, usize),
+    ) {
         for (group, replica) in self.iter() {
             replica.check_settled(journal, out(group).0, config);
             replica.machine.log.check_scrub(self.scrubs.contains(&group));
@@ -224,7 +229,7 @@ impl Replicas {
     }
 
     /// A broker is lost: its followers here, and no others, look for a leader soon. `leaders` are those from before.
-    pub(crate) fn check_lost(&self, node: NodeId, leaders: &[(GroupId, NodeId)], config: &Config) {
+    pub(crate) fn check_lost(&self, node: NodeId, leaders: &[(RaftGroupId, NodeId)], config: &Config) {
         for (group, leader) in leaders {
             let Some(Replica { raft, .. }) = self.get(*group).filter(|it| !it.raft.leading()) else { continue };
             assert_eq!(raft.leader().is_none(), *leader == node, "only who is lost leads no more");
@@ -236,7 +241,7 @@ impl Replicas {
     }
 
     /// Where retention has come to, and what entries may take before some are let go of.
-    pub(crate) fn check_marks(&self) -> (GroupId, u64) {
+    pub(crate) fn check_marks(&self) -> (RaftGroupId, u64) {
         (self.retained, self.window_full_at)
     }
 
@@ -255,7 +260,7 @@ impl Replicas {
 
     /// What [`Self::check_tick`] compares with.
     pub(crate) fn check_before_tick(&self, journal: &Journal, config: &Config) -> BeforeTick {
-        let found = |(group, replica): (GroupId, &Replica)| {
+        let found = |(group, replica): (RaftGroupId, &Replica)| {
             let (log, copies) = (&replica.machine.log, replica.transfer.check_timers());
             let checkpoint_due = replica.applied_bytes >= config.settings.checkpoint_bytes || log.wants_checkpoint();
             Found {

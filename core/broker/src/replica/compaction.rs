@@ -13,7 +13,7 @@ use crate::compute::{Job, Output};
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, Offset, ReplicaId};
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::log::{Compacted, NotNow};
 use crate::mutants::Mutant;
 use crate::partition::compaction::{Goal, due};
@@ -26,7 +26,7 @@ use crate::time::{Duration, Instant, Timestamp};
 /// A computation for the log of a group. Its number tells a replica from another one that took its place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LogJob {
-    group: GroupId,
+    group: RaftGroupId,
     number: u64,
 }
 
@@ -34,11 +34,11 @@ pub(crate) struct LogJob {
 #[derive(Default, Debug)]
 pub(super) struct Compactions {
     /// Those whose logs are to be compacted.
-    waiting: BTreeSet<GroupId>,
+    waiting: BTreeSet<RaftGroupId>,
     /// The last that had its turn.
-    last: GroupId,
+    last: RaftGroupId,
     /// The one that is, and how far it was before.
-    current: Option<(GroupId, Offset)>,
+    current: Option<(RaftGroupId, Offset)>,
     jobs: Vec<(LogJob, Job)>,
     next_job: u64,
 }
@@ -144,7 +144,13 @@ impl Replica {
 
 impl Replicas {
     /// Looks whether the log of this group is to be compacted further, here or everywhere.
-    pub(super) fn look_at_compaction(&mut self, group: GroupId, now: Option<Timestamp>, stamp: Timestamp, cx: &Cx<'_>) {
+    pub(super) fn look_at_compaction(
+        &mut self,
+        group: RaftGroupId,
+        now: Option<Timestamp>,
+        stamp: Timestamp,
+        cx: &Cx<'_>,
+    ) {
         let Some(replica) = self.running.get_mut(&group) else { return };
         let (tombstones_to, late) = replica.look_for_tombstones(cx.now.mono);
         // Before it gives room back, it takes some.
@@ -163,7 +169,7 @@ impl Replicas {
     }
 
     /// A leader asks how far the log is compacted that a crash would leave.
-    pub(super) fn say_how_compacted(&mut self, group: GroupId, node: NodeId, to: ReplicaId, index: Index) {
+    pub(super) fn say_how_compacted(&mut self, group: RaftGroupId, node: NodeId, to: ReplicaId, index: Index) {
         let Some(replica) = self.running.get(&group) else { return };
         // What is on its way to take the place of the log may not be compacted so far.
         let settled = replica.transfer.replaces_nothing() || replica.mutants.planted(Mutant::LentLevelForgotten);
@@ -214,7 +220,7 @@ impl Replicas {
     }
 
     /// A log may have something to compute.
-    pub(super) fn queue_job(&mut self, group: GroupId) {
+    pub(super) fn queue_job(&mut self, group: RaftGroupId) {
         let Some(replica) = self.running.get_mut(&group) else { return };
         if let Some(job) = replica.machine.log.take_job() {
             self.compactions.next_job += 1;

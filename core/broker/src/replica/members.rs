@@ -1,14 +1,14 @@
 //! Members of groups: every leader brings the configuration of its group to what the metadata image says.
 
 use super::Replicas;
-use crate::id::{GroupId, Index, NodeId};
+use crate::id::{Index, NodeId, RaftGroupId};
 use crate::raft::Member;
 
 impl Replicas {
     /// The members a group shall have; none if the image does not say.
-    fn target(&self, group: GroupId) -> Option<Vec<Member>> {
+    fn target(&self, group: RaftGroupId) -> Option<Vec<Member>> {
         let image = self.image()?;
-        if group == GroupId::CONTROLLER {
+        if group == RaftGroupId::CONTROLLER {
             let members = image.controllers().iter().map(|(node, member)| (*node, member.replica, member.voter));
             return Some(members.collect());
         }
@@ -17,13 +17,14 @@ impl Replicas {
     }
 
     /// Whether the image makes this broker a voter of the group.
-    pub(crate) fn shall_vote(&self, group: GroupId, own: NodeId) -> bool {
+    pub(crate) fn shall_vote(&self, group: RaftGroupId, own: NodeId) -> bool {
         self.target(group).is_some_and(|target| target.iter().any(|member| member.0 == own && member.2))
     }
 
     /// Takes every group led here one step further towards the members it shall have.
     pub(crate) fn reconfigure(&mut self) {
-        let asked = self.running.get(&GroupId::CONTROLLER).map_or(Index(0), |controller| controller.machine.applied);
+        let asked =
+            self.running.get(&RaftGroupId::CONTROLLER).map_or(Index(0), |controller| controller.machine.applied);
         for group in std::mem::take(&mut self.reconfiguring) {
             let Some(target) = self.target(group) else { continue };
             let Some(replica) = self.running.get_mut(&group).filter(|replica| replica.raft.leading()) else {
@@ -39,14 +40,14 @@ impl Replicas {
 
     /// Tells every replica where its members-to-be are.
     pub(crate) fn set_all_addresses(&mut self) {
-        let groups: Vec<GroupId> = self.running.keys().copied().collect();
+        let groups: Vec<RaftGroupId> = self.running.keys().copied().collect();
         for group in groups {
             self.set_addresses(group);
         }
     }
 
     /// Tells a replica where its members-to-be are; what this broker leads is brought there.
-    pub(super) fn set_addresses(&mut self, group: GroupId) {
+    pub(super) fn set_addresses(&mut self, group: RaftGroupId) {
         let Some(target) = self.target(group) else { return };
         if let Some(replica) = self.running.get_mut(&group) {
             replica.raft.set_addresses(target.iter().map(|member| (member.0, member.1)));

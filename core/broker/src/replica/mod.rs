@@ -27,13 +27,13 @@ use crate::controller::configs::TopicConfig;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{FileId, FileIds, GroupId, Index, Offset, Term};
+use crate::id::{FileId, FileIds, Index, Offset, RaftGroupId, Term};
 use crate::journal::{self, Journal, Mark, Ticket};
 use crate::level::FeatureLevel;
 use crate::log::Manifest;
 use crate::mutants::{Mutant, Mutants};
 use crate::partition::state_machine::{Machine, Unknown};
-use crate::raft::{Committed, Conf, Group, Output, Recovered, Setup, is_change};
+use crate::raft::{Committed, Conf, Output, RaftGroup, Recovered, Setup, is_change};
 use crate::time::{Instant, Now, Timestamp};
 
 pub(crate) use check::{BeforeRequest, BeforeTick};
@@ -92,7 +92,7 @@ enum Checkpoint {
 /// One replica of a group on this broker.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    pub(crate) raft: Group,
+    pub(crate) raft: RaftGroup,
     pub(crate) machine: Machine,
     pub(crate) config: TopicConfig,
     checkpoint: Checkpoint,
@@ -159,7 +159,7 @@ impl Replica {
             tell_applied(setup.group, &mut machine, out);
         }
         recovered.applied = machine.applied;
-        let mut raft = Group::new(setup, recovered);
+        let mut raft = RaftGroup::new(setup, recovered);
         raft.disable_campaigns(lost.is_some());
         let held = raft.window_bytes();
         raft.tell(out);
@@ -417,14 +417,14 @@ impl Replica {
 }
 
 /// An entry was applied: says so, and what came of its batch.
-fn tell_applied(group: GroupId, machine: &mut Machine, out: &mut Effects) {
+fn tell_applied(group: RaftGroupId, machine: &mut Machine, out: &mut Effects) {
     if let Some(judged) = machine.judged.take() {
         out.event(Event::Judged { group, index: machine.applied, judged });
     }
     out.event(applied_event(group, machine));
 }
 
-pub(crate) fn applied_event(group: GroupId, machine: &Machine) -> Event {
+pub(crate) fn applied_event(group: RaftGroupId, machine: &Machine) -> Event {
     Event::Applied {
         group,
         index: machine.applied,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Cx, Replica, Replicas};
 use crate::config::Config;
-use crate::id::{GroupId, NodeId, Term};
+use crate::id::{NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 
@@ -20,7 +20,7 @@ use crate::mutants::{Mutant, Mutants};
 const QUIESCENCE: FeatureLevel = FeatureLevel(1);
 
 /// The quiescent groups that a broker leads, ascending, and in which term.
-type Quiescent = Vec<(GroupId, Term)>;
+type Quiescent = Vec<(RaftGroupId, Term)>;
 
 /// What another broker said last.
 #[derive(Default, Debug)]
@@ -34,7 +34,7 @@ struct Heard {
 #[derive(Default, Debug)]
 pub(super) struct Quiescence {
     /// Groups led here that are quiescent.
-    led: BTreeSet<GroupId>,
+    led: BTreeSet<RaftGroupId>,
     /// What other brokers were told of them, as long as that is true.
     lists: BTreeMap<NodeId, Quiescent>,
     /// Brokers whose last list named a group.
@@ -52,12 +52,12 @@ impl Quiescence {
     }
 
     /// Whether a group that is led here is quiescent.
-    pub(super) fn leads(&self, group: GroupId) -> bool {
+    pub(super) fn leads(&self, group: RaftGroupId) -> bool {
         self.led.contains(&group)
     }
 
     /// Panics if something is under way in a group that is quiescent.
-    pub(super) fn check(&self, running: &BTreeMap<GroupId, Box<Replica>>) {
+    pub(super) fn check(&self, running: &BTreeMap<RaftGroupId, Box<Replica>>) {
         for group in &self.led {
             let raft = &running[group].raft;
             assert!(raft.serving() && raft.is_settled(), "group {group} is quiescent while nothing happens");
@@ -65,7 +65,7 @@ impl Quiescence {
     }
 
     /// Something happens to a group, or it is gone. Whether it was quiescent, and led here.
-    pub(super) fn wake(&mut self, group: GroupId) -> bool {
+    pub(super) fn wake(&mut self, group: RaftGroupId) -> bool {
         let led = self.led.remove(&group);
         if led {
             self.lists.clear();
@@ -170,7 +170,7 @@ impl Replicas {
                 self.dirty.insert(group);
             }
         }
-        let awake: Vec<GroupId> = self.quiescent_with(node).into_iter().map(|(group, _)| group).collect();
+        let awake: Vec<RaftGroupId> = self.quiescent_with(node).into_iter().map(|(group, _)| group).collect();
         for group in awake {
             self.quiescence.wake(group);
             self.ticking.insert(group);
@@ -198,7 +198,7 @@ impl Replicas {
         }
     }
 
-    fn check_shared(&self, node: NodeId) -> impl Iterator<Item = (GroupId, Term)> {
+    fn check_shared(&self, node: NodeId) -> impl Iterator<Item = (RaftGroupId, Term)> {
         let led = self.quiescence.led.iter().map(|group| &self.running[group].raft);
         led.filter(move |raft| raft.conf().nodes.iter().any(|it| it.0 == node)).map(|raft| (raft.id(), raft.term()))
     }

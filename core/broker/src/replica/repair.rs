@@ -20,7 +20,7 @@ use super::{Cx, Replica, Replicas};
 use crate::config::Config;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, ReplicaId};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::mutants::Mutant;
@@ -179,7 +179,7 @@ impl Replicas {
     pub(crate) fn repair_tick(&mut self, cx: &mut Cx<'_>) {
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
         let damaged = ticking.filter(|replica| replica.is_damaged() || replica.repair.told);
-        let groups: Vec<GroupId> = damaged.map(|replica| replica.raft.id()).collect();
+        let groups: Vec<RaftGroupId> = damaged.map(|replica| replica.raft.id()).collect();
         for group in groups {
             self.repair(group, cx);
         }
@@ -187,7 +187,7 @@ impl Replicas {
 
     /// Starts a scrub of a group: its segments are read though no client asks for them, so that damage is found before they are
     /// needed.
-    pub(crate) fn scrub(&mut self, group: GroupId) {
+    pub(crate) fn scrub(&mut self, group: RaftGroupId) {
         if let Some(replica) = self.running.get_mut(&group) {
             replica.machine.log.begin_scrub();
             self.scrubs.insert(group);
@@ -212,7 +212,7 @@ impl Replicas {
         }
     }
 
-    fn repair(&mut self, group: GroupId, cx: &mut Cx<'_>) {
+    fn repair(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let (node_here, now, memory) = (cx.config.node, cx.now.mono, cx.config.settings.damage_memory());
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -273,7 +273,7 @@ impl Replicas {
     /// A follower wants the files of a checkpoint that covers `index`, though it needs none to follow.
     pub(crate) fn wanted(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         node: NodeId,
         to: ReplicaId,
         index: Index,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Cx, Replica, Replicas};
 use crate::controller::configs::TopicConfig;
-use crate::id::{GroupId, Offset};
+use crate::id::{Offset, RaftGroupId};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::{Over, over};
@@ -38,7 +38,7 @@ impl Replica {
 
 impl Replicas {
     /// The configuration of the topic of a partition is this now.
-    pub(crate) fn configure(&mut self, group: GroupId, config: TopicConfig, segment_bytes: u64) {
+    pub(crate) fn configure(&mut self, group: RaftGroupId, config: TopicConfig, segment_bytes: u64) {
         if let Some(replica) = self.running.get_mut(&group)
             && replica.config != config
         {
@@ -58,8 +58,8 @@ impl Replicas {
         let ticks = usize::try_from(settings.retention_look_every.0 / settings.tick.0.max(1)).unwrap_or(usize::MAX);
         let after = (Bound::Excluded(self.retained), Bound::Unbounded);
         let next = self.running.range(after).take(self.running.len().div_ceil(ticks.max(1)));
-        let next: Vec<GroupId> = next.map(|(group, _)| *group).collect();
-        self.retained = next.last().copied().unwrap_or(GroupId::CONTROLLER);
+        let next: Vec<RaftGroupId> = next.map(|(group, _)| *group).collect();
+        self.retained = next.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
         for group in next {
             let Some(replica) = self.running.get_mut(&group) else { continue };
             let by_group_time = cx.config.mutants.planted(Mutant::DueByGroupTimeAlone);

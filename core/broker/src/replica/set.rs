@@ -16,7 +16,7 @@ use crate::controller::image::Image;
 use crate::coverage;
 use crate::disk::DiskCommand;
 use crate::event::Event;
-use crate::id::{FileId, FileIds, GroupId, NodeId};
+use crate::id::{FileId, FileIds, NodeId, RaftGroupId};
 use crate::journal::Ticket;
 use crate::level::FeatureLevel;
 use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE};
@@ -50,7 +50,7 @@ pub(crate) enum Part {
 }
 
 /// A disk command of a group, under a tag of that part.
-pub(crate) type GroupCommand = (GroupId, Part, u64, DiskCommand);
+pub(crate) type GroupCommand = (RaftGroupId, Part, u64, DiskCommand);
 
 /// What a group has not brought to its segments.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -64,7 +64,7 @@ struct Load {
 #[derive(Default, Debug)]
 pub(crate) struct Loads {
     /// Of those groups that have any.
-    groups: BTreeMap<GroupId, Load>,
+    groups: BTreeMap<RaftGroupId, Load>,
     pub(crate) unwritten_bytes: u64,
     pub(crate) full: u64,
     pub(crate) checkpointing: u64,
@@ -72,7 +72,7 @@ pub(crate) struct Loads {
 
 impl Loads {
     /// Takes note of a group as it is now; `None` is gone.
-    fn update(&mut self, group: GroupId, replica: Option<&Replica>) {
+    fn update(&mut self, group: RaftGroupId, replica: Option<&Replica>) {
         let now = replica.map_or(Load::default(), |replica| Load {
             unwritten_bytes: replica.machine.log.unwritten_bytes(),
             full: replica.machine.log.is_full(),
@@ -90,31 +90,31 @@ impl Loads {
 #[derive(Default, Debug)]
 pub(crate) struct Replicas {
     /// In boxes, as a replica takes some kilobytes and the map's nodes are often half empty.
-    pub(super) running: BTreeMap<GroupId, Box<Replica>>,
-    pub(super) recovering: BTreeMap<GroupId, Recovering>,
-    pub(super) retiring: BTreeMap<GroupId, Retiring>,
+    pub(super) running: BTreeMap<RaftGroupId, Box<Replica>>,
+    pub(super) recovering: BTreeMap<RaftGroupId, Recovering>,
+    pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
     /// Those that time may bring something to; the others are at rest, and looked at now and then.
-    pub(super) ticking: BTreeSet<GroupId>,
+    pub(super) ticking: BTreeSet<RaftGroupId>,
     /// The last one at rest that was looked at.
-    pub(super) looked_at: GroupId,
+    pub(super) looked_at: RaftGroupId,
     /// The last one that retention looked at.
-    pub(super) retained: GroupId,
+    pub(super) retained: RaftGroupId,
     pub(super) compactions: Compactions,
     /// Groups in which nothing happens, and whose leaders are heard all the same.
     pub(super) quiescence: Quiescence,
     /// Those that Raft or the state machine has something to do for.
-    pub(super) dirty: BTreeSet<GroupId>,
+    pub(super) dirty: BTreeSet<RaftGroupId>,
     /// Those that may want something of the disk.
-    pub(super) disk_pending: BTreeSet<GroupId>,
+    pub(super) disk_pending: BTreeSet<RaftGroupId>,
     /// Those led here whose members may not be those that the image gives them.
-    pub(super) reconfiguring: BTreeSet<GroupId>,
+    pub(super) reconfiguring: BTreeSet<RaftGroupId>,
     /// Those with something on its way to the journal.
-    pub(super) awaiting_journal: BTreeSet<GroupId>,
+    pub(super) awaiting_journal: BTreeSet<RaftGroupId>,
     /// Those whose segments are to be read from end to end, one after the other.
-    pub(super) scrubs: BTreeSet<GroupId>,
+    pub(super) scrubs: BTreeSet<RaftGroupId>,
     /// Those that copy files from their leaders, and perhaps some that did.
-    pub(super) downloading: BTreeSet<GroupId>,
+    pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,
     pub(crate) loads: Loads,
     /// What the entries of all groups in memory take.
@@ -129,7 +129,7 @@ pub(crate) struct Replicas {
     pub(crate) listed: BTreeMap<FileId, u64>,
     messages: Vec<(NodeId, Message)>,
     /// A newer version wrote an entry of this group, or the state that its leader sent.
-    pub(super) newer: Option<(GroupId, Option<Unknown>)>,
+    pub(super) newer: Option<(RaftGroupId, Option<Unknown>)>,
     /// Files that no replica needs any more.
     pub(super) unneeded: Vec<FileId>,
     /// The planted bug: producer tables of deleted topics, by name and partition. Empty without it.
@@ -137,37 +137,37 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    pub(crate) fn get(&self, group: GroupId) -> Option<&Replica> {
+    pub(crate) fn get(&self, group: RaftGroupId) -> Option<&Replica> {
         self.running.get(&group).map(Box::as_ref)
     }
 
     /// A replica that something is done to: it is settled in this step.
-    pub(crate) fn touch(&mut self, group: GroupId) -> Option<&mut Replica> {
+    pub(crate) fn touch(&mut self, group: RaftGroupId) -> Option<&mut Replica> {
         let replica = self.running.get_mut(&group)?;
         self.dirty.insert(group);
         Some(replica)
     }
 
     /// A replica whose log is read.
-    pub(crate) fn read(&mut self, group: GroupId) -> Option<&mut Replica> {
+    pub(crate) fn read(&mut self, group: RaftGroupId) -> Option<&mut Replica> {
         let replica = self.running.get_mut(&group)?;
         self.disk_pending.insert(group);
         Some(replica)
     }
 
     /// All that run, ascending.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (GroupId, &Replica)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (RaftGroupId, &Replica)> {
         self.running.iter().map(|(group, replica)| (*group, replica.as_ref()))
     }
 
     /// Whether there is anything of the group here.
-    pub(crate) fn knows(&self, group: GroupId) -> bool {
+    pub(crate) fn knows(&self, group: RaftGroupId) -> bool {
         self.running.contains_key(&group) || self.recovering.contains_key(&group)
     }
 
     /// The metadata image; none while its state is not here.
     pub(crate) fn image(&self) -> Option<&Image> {
-        let replica = self.running.get(&GroupId::CONTROLLER)?;
+        let replica = self.running.get(&RaftGroupId::CONTROLLER)?;
         match &replica.machine.fold {
             // Nothing is known of what was lost.
             Fold::Controller(_) if replica.is_lost() => None,
@@ -182,11 +182,11 @@ impl Replicas {
     }
 
     /// A group in an operator's words.
-    pub(crate) fn name_of(&self, group: GroupId) -> String {
+    pub(crate) fn name_of(&self, group: RaftGroupId) -> String {
         let named = self.image().and_then(|image| image.partition_of(group));
         match named {
             Some((topic, partition, _)) => format!("{}-{partition}", topic.name),
-            None if group == GroupId::CONTROLLER => "the controller".into(),
+            None if group == RaftGroupId::CONTROLLER => "the controller".into(),
             None => format!("group {group}"),
         }
     }
@@ -216,7 +216,7 @@ impl Replicas {
 
     /// Removes everything of a group whose topic was deleted, its files last. Gives what was waited for there; `None` if nothing of it is
     /// here. `outstanding` are the disk operations on its files.
-    pub(crate) fn remove(&mut self, group: GroupId, outstanding: u64, cx: &mut Cx<'_>) -> Option<Tokens> {
+    pub(crate) fn remove(&mut self, group: RaftGroupId, outstanding: u64, cx: &mut Cx<'_>) -> Option<Tokens> {
         let (files, tokens): (BTreeSet<FileId>, _) = if let Some(replica) = self.running.remove(&group) {
             self.window_bytes -= replica.raft.window_bytes();
             let files = replica.machine.log.files().chain(replica.transfer.files()).collect();
@@ -240,14 +240,14 @@ impl Replicas {
     }
 
     /// A disk operation of a group begins.
-    pub(crate) fn disk_begins(&mut self, group: GroupId) {
+    pub(crate) fn disk_begins(&mut self, group: RaftGroupId) {
         if let Some(retiring) = self.retiring.get_mut(&group) {
             retiring.outstanding += 1;
         }
     }
 
     /// A disk operation of a group ended. Whether the group is retiring: then nothing waits for the result.
-    pub(crate) fn disk_ended(&mut self, group: GroupId) -> bool {
+    pub(crate) fn disk_ended(&mut self, group: RaftGroupId) -> bool {
         let Some(retiring) = self.retiring.get_mut(&group) else { return false };
         retiring.outstanding -= 1;
         true
@@ -261,7 +261,7 @@ impl Replicas {
         }
         let (retired, rest) = std::mem::take(&mut self.retiring).into_iter().partition(|(_, retiring)| over(retiring));
         self.retiring = rest;
-        let retired: BTreeMap<GroupId, Retiring> = retired;
+        let retired: BTreeMap<RaftGroupId, Retiring> = retired;
         let unneeded = std::mem::take(&mut self.unneeded).into_iter();
         unneeded.chain(retired.into_values().flat_map(|retiring| retiring.files)).collect()
     }
@@ -346,7 +346,7 @@ impl Replicas {
     }
 
     /// The planted bug: producers of a deleted topic are kept by the name of their partition.
-    pub(crate) fn keep_by_name(&mut self, group: GroupId, name: (String, usize), cx: &Cx<'_>) {
+    pub(crate) fn keep_by_name(&mut self, group: RaftGroupId, name: (String, usize), cx: &Cx<'_>) {
         let fold = self.running.get(&group).map(|replica| &replica.machine.fold);
         if let (true, Some(Fold::Partition(partition))) = (cx.config.mutants.planted(Mutant::NameNotId), fold) {
             self.by_name.insert(name, partition.producers.clone());
@@ -354,7 +354,7 @@ impl Replicas {
     }
 
     /// The planted bug: and a new topic of that name begins with them.
-    pub(crate) fn restore_by_name(&mut self, group: GroupId, name: &(String, usize)) {
+    pub(crate) fn restore_by_name(&mut self, group: RaftGroupId, name: &(String, usize)) {
         if let Some(found) = self.by_name.remove(name)
             && let Some(replica) = self.running.get_mut(&group)
         {
@@ -411,7 +411,8 @@ impl Replicas {
         assert!(!self.pulls.is_stalled(), "pieces that were asked for are being read");
         self.quiescence.check(&self.running);
         assert!(self.dirty.is_empty(), "every group was settled");
-        let waits = |group: &GroupId| self.running[group].raft.leading() && self.running[group].raft.waits_for_disk();
+        let waits =
+            |group: &RaftGroupId| self.running[group].raft.leading() && self.running[group].raft.waits_for_disk();
         let forgotten = self.running.keys().find(|group| !self.ticking.contains(group) && waits(group));
         assert_eq!(forgotten, None, "a replica with something under way is not at rest");
     }
@@ -427,7 +428,7 @@ impl Replicas {
         assert!(groups.values().all(|load| *load != Load::default()), "only groups with a load are listed");
     }
 
-    pub(super) fn check_retiring(&self, durable: Ticket, out: impl Fn(GroupId) -> usize) {
+    pub(super) fn check_retiring(&self, durable: Ticket, out: impl Fn(RaftGroupId) -> usize) {
         for (group, retiring) in &self.retiring {
             assert_eq!(retiring.outstanding, out(*group) as u64, "commands of a group that is gone are counted");
             assert!(

@@ -7,7 +7,7 @@ use super::{Cx, Replicas};
 use crate::config::Config;
 use crate::disk::DiskResult;
 use crate::event::Event;
-use crate::id::{GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Ticket;
 use crate::log;
 use crate::mutants::Mutant;
@@ -60,12 +60,12 @@ const REST_TICKS: usize = 200;
 
 impl Replicas {
     /// A tick of every replica that time may bring something to. Gives those that campaign, and in which term.
-    pub(crate) fn tick(&mut self, cx: &mut Cx<'_>) -> Vec<(GroupId, Term)> {
+    pub(crate) fn tick(&mut self, cx: &mut Cx<'_>) -> Vec<(RaftGroupId, Term)> {
         let (checkpoint_bytes, level) = (cx.config.settings.checkpoint_bytes, self.level());
         let mut campaigning = Vec::new();
         self.quiescence_tick(cx.config);
         let (running, quiescence) = (&self.running, &self.quiescence);
-        let rests = |group: &GroupId| {
+        let rests = |group: &RaftGroupId| {
             let replica = &running[group];
             let raft = &replica.raft;
             let heard = || !raft.leading() && raft.is_settled() && quiescence.covers(replica, cx.config.mutants);
@@ -96,12 +96,12 @@ impl Replicas {
     }
 
     /// Some of the replicas at rest, each in its turn: their share of memory may have become smaller.
-    fn next_at_rest(&mut self) -> Vec<GroupId> {
+    fn next_at_rest(&mut self) -> Vec<RaftGroupId> {
         let resting = self.running.len() - self.ticking.len();
         let after = (Bound::Excluded(self.looked_at), Bound::Unbounded);
         let some = self.running.range(after).map(|(group, _)| *group).filter(|group| !self.ticking.contains(group));
-        let some: Vec<GroupId> = some.take(resting.div_ceil(REST_TICKS)).collect();
-        self.looked_at = some.last().copied().unwrap_or(GroupId::CONTROLLER);
+        let some: Vec<RaftGroupId> = some.take(resting.div_ceil(REST_TICKS)).collect();
+        self.looked_at = some.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
         some
     }
 
@@ -116,7 +116,7 @@ impl Replicas {
     }
 
     /// Asks a member to lead a group that is led here. False if it cannot.
-    pub(crate) fn hand_over_to(&mut self, group: GroupId, member: ReplicaId) -> bool {
+    pub(crate) fn hand_over_to(&mut self, group: RaftGroupId, member: ReplicaId) -> bool {
         let asked = self.running.get_mut(&group).is_some_and(|replica| replica.raft.hand_over_to(member));
         if asked {
             self.dirty.insert(group);
@@ -146,7 +146,7 @@ impl Replicas {
         let group = message.group;
         // On a full disk there is room for elections and commands only: entries of a partition do as if they had been lost.
         let bytes = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        if group != GroupId::CONTROLLER && bytes > 0 && !cx.journal.takes(bytes) {
+        if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.takes(bytes) {
             return;
         }
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -165,12 +165,12 @@ impl Replicas {
     }
 
     /// The next replica that is to be settled.
-    pub(crate) fn next_dirty(&mut self) -> Option<GroupId> {
+    pub(crate) fn next_dirty(&mut self) -> Option<RaftGroupId> {
         self.dirty.pop_first()
     }
 
     /// Lets Raft and the state machine of a replica do what there is to do.
-    pub(crate) fn settle(&mut self, group: GroupId, cx: &mut Cx<'_>) -> Option<Settled> {
+    pub(crate) fn settle(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) -> Option<Settled> {
         let replica = self.running.get_mut(&group)?;
         self.ticking.insert(group);
         if self.quiescence.wake(group) {
@@ -211,7 +211,7 @@ impl Replicas {
     }
 
     /// Sends what Raft has to say. Gives the rest.
-    pub(super) fn deliver(&mut self, group: GroupId, output: Output, cx: &mut Cx<'_>) -> Tokens {
+    pub(super) fn deliver(&mut self, group: RaftGroupId, output: Output, cx: &mut Cx<'_>) -> Tokens {
         let Output { messages, snapshots, committed, lost, readable, unreadable } = output;
         assert!(committed.is_empty(), "what is committed was applied");
         let twice = cx.config.mutants.planted(Mutant::SaidTwice);
@@ -228,12 +228,12 @@ impl Replicas {
     }
 
     /// The groups that wait for the journal. Each is to be given to [`Self::durable`].
-    pub(crate) fn take_awaiting_journal(&mut self) -> impl Iterator<Item = GroupId> + use<> {
+    pub(crate) fn take_awaiting_journal(&mut self) -> impl Iterator<Item = RaftGroupId> + use<> {
         std::mem::take(&mut self.awaiting_journal).into_iter()
     }
 
     /// The journal is durable up to here. Gives whether copied files are the replica's now: then [`Self::install`] follows.
-    pub(crate) fn durable(&mut self, group: GroupId, durable: Ticket, cx: &mut Cx<'_>) -> Option<(Tokens, bool)> {
+    pub(crate) fn durable(&mut self, group: RaftGroupId, durable: Ticket, cx: &mut Cx<'_>) -> Option<(Tokens, bool)> {
         let replica = self.running.get_mut(&group)?;
         let mut output = Output::default();
         replica.raft.durable(durable, cx.out, &mut output);
@@ -247,7 +247,7 @@ impl Replicas {
     }
 
     /// A disk command of a log came to its end. Gives what came of it, and for how many bytes there was no room, if that is so.
-    pub(crate) fn log_done(&mut self, group: GroupId, tag: u64, result: DiskResult) -> (Vec<log::Done>, u64) {
+    pub(crate) fn log_done(&mut self, group: RaftGroupId, tag: u64, result: DiskResult) -> (Vec<log::Done>, u64) {
         let log = if let Some(replica) = self.running.get_mut(&group) {
             &mut replica.machine.log
         } else if let Some(recovering) = self.recovering.get_mut(&group) {
@@ -260,7 +260,7 @@ impl Replicas {
     }
 
     /// The data and the state of a checkpoint are durable.
-    pub(crate) fn checkpoint_ready(&mut self, group: GroupId, manifest: &log::Manifest, cx: &mut Cx<'_>) {
+    pub(crate) fn checkpoint_ready(&mut self, group: RaftGroupId, manifest: &log::Manifest, cx: &mut Cx<'_>) {
         if let Some(replica) = self.running.get_mut(&group) {
             replica.checkpoint_ready(manifest, cx.journal);
             self.awaiting_journal.insert(group);

@@ -12,7 +12,7 @@ use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Controller, Image};
 use crate::formation::Charter;
 use crate::halt::Halt;
-use crate::id::{FileId, GroupId, Index, NodeId, ProducerId, ReplicaId, Term};
+use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, Term};
 use crate::journal::{self, RecoveredGroup};
 use crate::log::{self, Log};
 use crate::partition::producers::Producers;
@@ -22,7 +22,7 @@ use crate::raft::Setup;
 /// A replica that this broker is given.
 #[derive(Debug)]
 pub(crate) struct Assignment {
-    pub(crate) group: GroupId,
+    pub(crate) group: RaftGroupId,
     pub(crate) replica: ReplicaId,
     /// Those that the group was founded with.
     pub(crate) members: Vec<(NodeId, ReplicaId, bool)>,
@@ -46,9 +46,9 @@ fn log_settings(config: &Config) -> log::Settings {
 }
 
 /// A state machine that nothing was applied to.
-fn blank(group: GroupId, config: &Config, charter: &Charter) -> Machine {
+fn blank(group: RaftGroupId, config: &Config, charter: &Charter) -> Machine {
     let bounds = config.settings.producers();
-    let fold = if group == GroupId::CONTROLLER {
+    let fold = if group == RaftGroupId::CONTROLLER {
         let founding = charter.members.iter().map(|seat| {
             (seat.node, Controller { replica: seat.replica, directory: seat.directory, voter: true, renewed: 0 })
         });
@@ -75,7 +75,7 @@ impl Replicas {
     /// Why the broker has to end: its mark cannot be read.
     pub(crate) fn recover(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         mut recovered: RecoveredGroup,
         config: &Config,
         charter: &Charter,
@@ -103,7 +103,7 @@ impl Replicas {
     /// # Errors
     ///
     /// Why the broker has to end.
-    pub(crate) fn restored(&mut self, group: GroupId, state: bytes::Bytes) -> Result<(), Halt> {
+    pub(crate) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes) -> Result<(), Halt> {
         let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
         let (applied, term) = (recovering.machine.applied, recovering.machine.applied_term);
         let loaded =
@@ -121,7 +121,7 @@ impl Replicas {
     /// If it is the controller's, and there is no other.
     pub(crate) fn state_lost(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         what: String,
         own: ReplicaId,
         config: &Config,
@@ -129,7 +129,7 @@ impl Replicas {
     ) -> Result<(), String> {
         let mut machine = blank(group, config, charter);
         let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
-        if group == GroupId::CONTROLLER && recovering.conf.as_ref().is_none_or(|conf| conf.is_alone(own)) {
+        if group == RaftGroupId::CONTROLLER && recovering.conf.as_ref().is_none_or(|conf| conf.is_alone(own)) {
             return Err(format!("the state of the controller: {what}"));
         }
         (machine.applied, machine.applied_term) = (recovering.machine.applied, recovering.machine.applied_term);
@@ -202,7 +202,7 @@ impl Replicas {
     /// Every file that a group may still need, or is about to remove.
     pub(crate) fn files(&self) -> BTreeSet<FileId> {
         let recovering = self.recovering.values().flat_map(|recovering| recovering.machine.log.files());
-        let running = |(_, replica): (GroupId, &Replica)| {
+        let running = |(_, replica): (RaftGroupId, &Replica)| {
             replica.machine.log.files().chain(replica.transfer.files()).collect::<Vec<_>>()
         };
         let retiring = self.retiring.values().flat_map(|retiring| retiring.files.iter().copied());

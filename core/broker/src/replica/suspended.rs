@@ -19,7 +19,7 @@ use crate::controller::image::{Applied, Rejection};
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::GroupId;
+use crate::id::RaftGroupId;
 use crate::journal::{Journal, Recovered};
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
@@ -27,11 +27,11 @@ use crate::mutants::{Mutant, Mutants};
 /// The groups in which this broker has no valid replica id.
 #[derive(Debug, Default)]
 pub(crate) struct Suspended {
-    groups: BTreeSet<GroupId>,
+    groups: BTreeSet<RaftGroupId>,
     /// The damage may have hit any group: all are suspended but these.
-    all_but: Option<BTreeSet<GroupId>>,
+    all_but: Option<BTreeSet<RaftGroupId>>,
     /// Groups that the other replicas cannot restore.
-    unrecoverable: BTreeSet<GroupId>,
+    unrecoverable: BTreeSet<RaftGroupId>,
     /// The controller was asked for new ids.
     asked: bool,
 }
@@ -43,27 +43,27 @@ impl Suspended {
     }
 
     /// Whether the group is suspended on this broker.
-    pub(crate) fn holds(&self, group: GroupId) -> bool {
+    pub(crate) fn holds(&self, group: RaftGroupId) -> bool {
         self.waits_for(group) || self.unrecoverable.contains(&group)
     }
 
     /// Whether the other replicas cannot restore what this broker had of the group.
-    pub(crate) fn is_unrecoverable(&self, group: GroupId) -> bool {
+    pub(crate) fn is_unrecoverable(&self, group: RaftGroupId) -> bool {
         self.unrecoverable.contains(&group)
     }
 
     /// The error that clients get for a partition that this broker has no replica of.
-    pub(crate) fn missing_replica_error(&self, group: GroupId) -> ErrorCode {
+    pub(crate) fn missing_replica_error(&self, group: RaftGroupId) -> ErrorCode {
         if self.is_unrecoverable(group) { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower }
     }
 
     /// Whether the group is known by its id to be suspended.
-    pub(crate) fn names(&self, group: GroupId) -> bool {
+    pub(crate) fn names(&self, group: RaftGroupId) -> bool {
         self.groups.contains(&group) || self.unrecoverable.contains(&group)
     }
 
-    fn waits_for(&self, group: GroupId) -> bool {
-        let unnamed = |whole: &BTreeSet<GroupId>| !whole.contains(&group);
+    fn waits_for(&self, group: RaftGroupId) -> bool {
+        let unnamed = |whole: &BTreeSet<RaftGroupId>| !whole.contains(&group);
         self.groups.contains(&group) || self.all_but.as_ref().is_some_and(unnamed)
     }
 
@@ -85,15 +85,15 @@ impl Suspended {
 
     /// It is durable that this broker has a new replica id in the controller's group: the former one is given up.
     pub(crate) fn controller_renewed(&mut self, journal: &mut Journal) {
-        journal.forget(GroupId::CONTROLLER);
-        self.groups.remove(&GroupId::CONTROLLER);
+        journal.forget(RaftGroupId::CONTROLLER);
+        self.groups.remove(&RaftGroupId::CONTROLLER);
         if let Some(whole) = &mut self.all_but {
-            whole.insert(GroupId::CONTROLLER);
+            whole.insert(RaftGroupId::CONTROLLER);
         }
     }
 
     /// The topic of a group is deleted.
-    pub(crate) fn removed(&mut self, group: GroupId, journal: &mut Journal) {
+    pub(crate) fn removed(&mut self, group: RaftGroupId, journal: &mut Journal) {
         let unrecoverable = self.unrecoverable.remove(&group);
         if self.groups.remove(&group) || unrecoverable {
             journal.forget(group);

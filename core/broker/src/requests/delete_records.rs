@@ -4,7 +4,7 @@ use super::pending::{Key, Table, Wait};
 use super::view::View;
 use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
-use crate::id::{GroupId, Offset};
+use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -19,7 +19,7 @@ const ALL: i64 = -1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     /// Proposed, not applied yet.
-    Proposed(GroupId),
+    Proposed(RaftGroupId),
     /// Where the log starts now.
     Done(Result<Offset, ErrorCode>),
 }
@@ -122,7 +122,7 @@ impl Deletions {
 }
 
 /// Where the log of a partition is to start, if this broker may say so.
-fn accept(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Result<(GroupId, Offset), ErrorCode> {
+fn accept(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Result<(RaftGroupId, Offset), ErrorCode> {
     let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let image = view.image().ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if image.topic_named(topic).is_some_and(|topic| topic.kind != TopicKind::Records) {

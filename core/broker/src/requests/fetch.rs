@@ -18,7 +18,7 @@ use super::view::{PartitionView, View};
 use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{ConnId, GroupId, Offset, TopicId};
+use crate::id::{ConnId, Offset, RaftGroupId, TopicId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::messages::{
     EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse, PartitionData,
@@ -50,7 +50,7 @@ struct Part {
     topic_id: TopicId,
     by_id: bool,
     wanted: FetchPartition,
-    group: Option<GroupId>,
+    group: Option<RaftGroupId>,
     state: State,
     error: ErrorCode,
     /// This leader still led after the offset was found out of range.
@@ -92,7 +92,7 @@ pub(super) struct Fetch {
 
 impl Fetch {
     /// The groups of its partitions.
-    fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
+    fn groups(&self) -> impl Iterator<Item = RaftGroupId> + '_ {
         self.parts.iter().filter_map(|part| part.group)
     }
 
@@ -121,7 +121,7 @@ impl Fetch {
 pub(super) struct Fetches {
     pub(super) requests: Table<Fetch>,
     /// Those that look again when the group moves.
-    waiting_for: BTreeMap<GroupId, BTreeSet<Key>>,
+    waiting_for: BTreeMap<RaftGroupId, BTreeSet<Key>>,
     /// What they take, and those that wait behind another of their connection.
     memory: MemoryPool<(Key, Fetch)>,
     /// How many there were so far.
@@ -324,7 +324,7 @@ impl Fetches {
     }
 
     /// The fetches that wait for a group that has moved.
-    pub(super) fn waiting_for(&mut self, group: GroupId) -> Vec<Key> {
+    pub(super) fn waiting_for(&mut self, group: RaftGroupId) -> Vec<Key> {
         self.waiting_for.remove(&group).unwrap_or_default().into_iter().collect()
     }
 
@@ -442,7 +442,7 @@ impl Part {
     }
 
     /// From where records are read, if they can be. If not, says why.
-    fn reads_from(&mut self, cx: &Cx<'_>, group: GroupId) -> Option<Offset> {
+    fn reads_from(&mut self, cx: &Cx<'_>, group: RaftGroupId) -> Option<Offset> {
         let verdict = cx.view.partition(group).and_then(|partition| self.validate(cx, &partition));
         match verdict {
             Ok(()) => {}

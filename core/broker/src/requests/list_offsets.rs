@@ -4,7 +4,7 @@ use super::fetch::read_error;
 use super::pending::{Key, Table, Wait};
 use super::{Ask, Caller, Cx, Kind, Outcome, Search, Waiter};
 use crate::compute::{Job, Output};
-use crate::id::{GroupId, Offset};
+use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Header;
 use crate::kafka::messages::{
@@ -61,7 +61,7 @@ struct Part {
     topic: String,
     partition: i32,
     question: Question,
-    group: Option<GroupId>,
+    group: Option<RaftGroupId>,
     state: State,
     /// The record with the largest timestamp so far, while later batches may have a larger one.
     best: Found,
@@ -251,7 +251,7 @@ impl OffsetLookups {
     fn looked(
         cx: &mut Cx<'_>,
         waiter: Waiter,
-        part: (Option<GroupId>, Question),
+        part: (Option<RaftGroupId>, Question),
         next: Offset,
         output: Output,
     ) -> State {
@@ -296,7 +296,7 @@ impl OffsetLookups {
 }
 
 /// The group, if this broker may be asked about it.
-fn may_answer(cx: &Cx<'_>, group: Option<GroupId>, epoch: i32) -> Result<GroupId, ErrorCode> {
+fn may_answer(cx: &Cx<'_>, group: Option<RaftGroupId>, epoch: i32) -> Result<RaftGroupId, ErrorCode> {
     let group = group.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = cx.view.partition(group)?;
     let early = cx.planted(Mutant::LatestGoesBack) && partition.leading;
@@ -308,7 +308,7 @@ fn may_answer(cx: &Cx<'_>, group: Option<GroupId>, epoch: i32) -> Result<GroupId
 }
 
 /// Answers from what is in memory, or asks the log.
-fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: GroupId, question: Question) -> State {
+fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, question: Question) -> State {
     let Ok(partition) = cx.view.partition(group) else {
         return State::Done(Err(ErrorCode::UnknownTopicOrPartition));
     };

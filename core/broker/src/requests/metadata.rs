@@ -7,7 +7,7 @@ use super::{Ask, Caller, Cx, Kind, Waiter, features};
 use crate::controller::answers;
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::describe::{self, BrokerSettings};
-use crate::id::GroupId;
+use crate::id::RaftGroupId;
 use crate::kafka::messages::{DescribeClusterRequest, DescribeConfigsRequest, MetadataRequest};
 use crate::kafka::{ErrorCode, api_versions_response};
 use crate::mutants::Mutant;
@@ -22,7 +22,7 @@ impl AutoCreates {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(caller);
         };
-        let controller = cx.view.leader(GroupId::CONTROLLER).map(|leader| leader.node);
+        let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
         let version = caller.header.api_version;
         let answer = answers::metadata(image, &|group| cx.view.leader(group), controller, version, request);
         let mut response = answer.response;
@@ -87,7 +87,7 @@ pub(super) fn api_versions_unsupported(cx: &mut Cx<'_>, caller: &Caller) {
 
 pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClusterRequest) {
     let own = cx.planted(Mutant::ControllerIsMe).then_some(cx.config.node);
-    let controller = own.or_else(|| cx.view.leader(GroupId::CONTROLLER).map(|leader| leader.node));
+    let controller = own.or_else(|| cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node));
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };

@@ -34,7 +34,7 @@ use crate::controller::command::{Command, Origin};
 use crate::controller::image::{Applied, Rejection};
 use crate::coordinator::ConsumerGroups;
 use crate::effect::Effects;
-use crate::id::{ConnId, DirectoryId, GroupId, Index, JobId, NodeId, Offset, RequestId};
+use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{Candidate, Lookup, Read, ReadError, ReadId};
@@ -130,19 +130,19 @@ impl From<Token> for Waiter {
 #[derive(Debug)]
 pub(crate) enum Ask {
     /// Propose a batch to a partition led here: [`Outcome::Applied`].
-    Propose { group: GroupId, waiter: Waiter, batch: Batch },
+    Propose { group: RaftGroupId, waiter: Waiter, batch: Batch },
     /// Propose changes of consumer groups to the partition that coordinates them: [`Outcome::Coordinated`], or [`Outcome::Applied`] with an
     /// error if what became of them is not known here.
-    Coordinate { group: GroupId, waiter: Waiter, parts: Bytes },
+    Coordinate { group: RaftGroupId, waiter: Waiter, parts: Bytes },
     /// Have the log of a partition led here start at an offset: [`Outcome::LogStarts`], or [`Outcome::Applied`] with an error if what became of
     /// it is not known here.
-    StartLogAt { group: GroupId, waiter: Waiter, offset: Offset },
+    StartLogAt { group: RaftGroupId, waiter: Waiter, offset: Offset },
     /// Confirm that this broker still leads (Raft, section 6.4): [`Outcome::Confirmed`].
-    Barrier { group: GroupId, waiter: Waiter },
+    Barrier { group: RaftGroupId, waiter: Waiter },
     /// Read records in batches that begin below an offset: [`Outcome::Read`] at once; after [`Read::Pending`], [`Outcome::ReadDone`] follows.
-    Read { group: GroupId, waiter: Waiter, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool },
+    Read { group: RaftGroupId, waiter: Waiter, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool },
     /// Find a batch by time: [`Outcome::Found`] at once; after [`Lookup::Pending`], [`Outcome::FindDone`] follows.
-    Find { group: GroupId, waiter: Waiter, search: Search },
+    Find { group: RaftGroupId, waiter: Waiter, search: Search },
     /// Compute something outside the driver: [`Outcome::Computed`].
     Compute { waiter: Waiter, job: Job },
     /// Have the controller carry out a command by `deadline`: [`Outcome::Commanded`] or [`Outcome::NotCommanded`].
@@ -423,7 +423,7 @@ impl Requests {
     }
 
     /// The fetches that look at a partition again now that it has moved. Each is to be given to [`Self::wake`].
-    pub(crate) fn waiting_for(&mut self, group: GroupId) -> Vec<Key> {
+    pub(crate) fn waiting_for(&mut self, group: RaftGroupId) -> Vec<Key> {
         self.fetches.waiting_for(group)
     }
 

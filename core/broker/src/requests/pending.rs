@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use super::Waiter;
-use crate::id::{ConnId, GroupId, NodeId, Offset};
+use crate::id::{ConnId, NodeId, Offset, RaftGroupId};
 use crate::log::ReadId;
 use crate::time::Instant;
 
@@ -16,9 +16,9 @@ pub(crate) struct Key(pub(crate) u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wait {
     /// A read of a segment.
-    Disk(Waiter, GroupId, ReadId),
+    Disk(Waiter, RaftGroupId, ReadId),
     /// A round of the group, or an entry proposed to it.
-    Group(Waiter, GroupId),
+    Group(Waiter, RaftGroupId),
     /// More replicas of an entry.
     Replicas,
     /// A computation.
@@ -26,7 +26,7 @@ pub(crate) enum Wait {
     /// A command of the controller.
     Command(Waiter),
     /// Records at this offset.
-    Records(GroupId, Offset),
+    Records(RaftGroupId, Offset),
     /// That what was answered on the connection has been sent: its memory counts until then.
     Flush(ConnId),
     /// The registration of a broker that was admitted.

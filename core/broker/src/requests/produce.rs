@@ -13,7 +13,7 @@ use super::view::View;
 use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
 use crate::controller::names;
-use crate::id::{GroupId, Index, Offset, TopicId};
+use crate::id::{Index, Offset, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
@@ -33,13 +33,13 @@ const IDS_FROM: i16 = 13;
 enum Slot {
     /// Proposed, not applied yet. `gap_error` is what it is told instead of OUT_OF_ORDER_SEQUENCE_NUMBER.
     Proposed {
-        group: GroupId,
+        group: RaftGroupId,
         sequence: Option<Sequence>,
         gap_error: Option<ErrorCode>,
     },
     /// Applied; fewer than `needed` replicas are known to hold it.
     AwaitingReplicas {
-        group: GroupId,
+        group: RaftGroupId,
         index: Index,
         needed: usize,
         placed: Placed,
@@ -295,7 +295,7 @@ impl Produce {
         view: &dyn View,
         (topic, partition): (&str, i32),
         batch: Batch,
-    ) -> Result<(GroupId, Batch), ErrorCode> {
+    ) -> Result<(RaftGroupId, Batch), ErrorCode> {
         let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let named = view.image().and_then(|image| image.topic_named(topic));
         if named.is_some_and(|topic| topic.kind != TopicKind::Records) {
@@ -379,7 +379,7 @@ fn placed_response(cx: &Cx<'_>, partition: i32, placed: &Placed) -> PartitionPro
 }
 
 /// Whether the topic takes the records.
-fn judge_records(cx: &Cx<'_>, group: GroupId, place: (&str, i32), batch: &Batch) -> Result<(), RefusedRecords> {
+fn judge_records(cx: &Cx<'_>, group: RaftGroupId, place: (&str, i32), batch: &Batch) -> Result<(), RefusedRecords> {
     let Ok(partition) = cx.view.partition(group) else { return Ok(()) };
     refused_records::judge_keys(batch, &partition.config, place, partition.log_start)?;
     match cx.planted(Mutant::TimestampsUnjudged) || (cx.planted(Mutant::FirstLeaderJudges) && partition.epoch() > 2) {

@@ -8,7 +8,7 @@ use super::pending::{Key, Table, Wait};
 use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AdmitBroker, Command};
 use crate::controller::image::{Applied, Controller, Rejection};
-use crate::id::{DirectoryId, GroupId, NodeId, TopicId};
+use crate::id::{DirectoryId, NodeId, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumListener, DescribeQuorumNode,
@@ -64,7 +64,7 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
             image.controllers().get(node).is_none_or(|member| member.directory != *directory)
         });
     let applicants = applicants.map(|(node, directory)| replica(node, directory, -1));
-    let leader = cx.view.leader(GroupId::CONTROLLER);
+    let leader = cx.view.leader(RaftGroupId::CONTROLLER);
     let nodes = image.brokers().iter().map(|(node, info)| DescribeQuorumNode {
         node_id: i32::try_from(node.0).unwrap_or(-1),
         listeners: vec![DescribeQuorumListener {

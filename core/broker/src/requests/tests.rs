@@ -13,7 +13,7 @@ use crate::controller::command::{Command, CreateTopic, Defaults, Origin, Registe
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Applied, Image};
 use crate::effect::{Effect, Effects};
-use crate::id::{ClusterId, ConnId, DirectoryId, GroupId, Index, NodeId, Offset, ReplicaId, RequestId, Term};
+use crate::id::{ClusterId, ConnId, DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, RequestId, Term};
 use crate::kafka::batch::{Batch, Builder, validate};
 use crate::kafka::messages::{
     AddRaftVoterRequest, CreatableTopic, CreateTopicsRequest, DeleteRecordsPartition, DeleteRecordsRequest,
@@ -36,22 +36,22 @@ const WALL: Timestamp = Timestamp(1_750_000_000_000);
 /// A few facts instead of a broker.
 struct Facts {
     image: Image,
-    partitions: BTreeMap<GroupId, PartitionView>,
+    partitions: BTreeMap<RaftGroupId, PartitionView>,
     holders: usize,
     /// What the other brokers know.
     newest: Option<FeatureLevel>,
 }
 
 impl View for Facts {
-    fn producers(&self, _: GroupId) -> Option<&Producers> {
+    fn producers(&self, _: RaftGroupId) -> Option<&Producers> {
         None
     }
 
-    fn compacted(&self, _: GroupId) -> Option<(Offset, u64)> {
+    fn compacted(&self, _: RaftGroupId) -> Option<(Offset, u64)> {
         unreachable!()
     }
 
-    fn bytes(&self, _: GroupId) -> Option<u64> {
+    fn bytes(&self, _: RaftGroupId) -> Option<u64> {
         None
     }
 
@@ -59,23 +59,23 @@ impl View for Facts {
         Some(&self.image)
     }
 
-    fn leader(&self, group: GroupId) -> Option<Leader> {
+    fn leader(&self, group: RaftGroupId) -> Option<Leader> {
         self.partitions.get(&group).map(|_| Leader { node: HERE, epoch: 4 })
     }
 
-    fn partition(&self, group: GroupId) -> Result<PartitionView, ErrorCode> {
+    fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode> {
         self.partitions.get(&group).copied().ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    fn holders(&self, _: GroupId, _: Index) -> usize {
+    fn holders(&self, _: RaftGroupId, _: Index) -> usize {
         self.holders
     }
 
-    fn epoch_end(&self, _: GroupId, epoch: i32) -> Option<(i32, Offset)> {
+    fn epoch_end(&self, _: RaftGroupId, epoch: i32) -> Option<(i32, Offset)> {
         Some((epoch, Offset(100)))
     }
 
-    fn begins_anywhere(&self, _: GroupId, _: &Batch) -> bool {
+    fn begins_anywhere(&self, _: RaftGroupId, _: &Batch) -> bool {
         false
     }
 
@@ -87,11 +87,11 @@ impl View for Facts {
         None
     }
 
-    fn groups(&self, _: GroupId) -> Option<&crate::coordinator::groups::table::Groups> {
+    fn groups(&self, _: RaftGroupId) -> Option<&crate::coordinator::groups::table::Groups> {
         None
     }
 
-    fn group_time(&self, _: GroupId) -> Timestamp {
+    fn group_time(&self, _: RaftGroupId) -> Timestamp {
         Timestamp(0)
     }
 
@@ -181,7 +181,7 @@ impl Harness {
         }
     }
 
-    fn group(&self) -> GroupId {
+    fn group(&self) -> RaftGroupId {
         *self.facts.partitions.keys().next().expect("there is one")
     }
 

@@ -4,7 +4,7 @@ use crate::controller::answers::Leader;
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::Image;
 use crate::coordinator::groups::table::Groups;
-use crate::id::{DirectoryId, GroupId, Index, NodeId, Offset, ReplicaId, Term};
+use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
@@ -71,38 +71,38 @@ pub(crate) trait View {
     fn image(&self) -> Option<&Image>;
 
     /// The leader of a group, as far as this broker has heard.
-    fn leader(&self, group: GroupId) -> Option<Leader>;
+    fn leader(&self, group: RaftGroupId) -> Option<Leader>;
 
     /// A partition of this broker.
     ///
     /// # Errors
     ///
     /// What clients are told if it has no replica here.
-    fn partition(&self, group: GroupId) -> Result<PartitionView, ErrorCode>;
+    fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode>;
 
     /// How many replicas hold the entry, as far as this leader knows.
-    fn holders(&self, group: GroupId, index: Index) -> usize;
+    fn holders(&self, group: RaftGroupId, index: Index) -> usize;
 
     /// The leader epoch that is `epoch` or the last before it, and where it ended.
-    fn epoch_end(&self, group: GroupId, epoch: i32) -> Option<(i32, Offset)>;
+    fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)>;
 
     /// Whether the partition would take the batch for the first of its producer, in mid-sequence.
-    fn begins_anywhere(&self, group: GroupId, batch: &Batch) -> bool;
+    fn begins_anywhere(&self, group: RaftGroupId, batch: &Batch) -> bool;
 
     /// The consumer groups that a partition of this broker coordinates.
-    fn groups(&self, group: GroupId) -> Option<&Groups>;
+    fn groups(&self, group: RaftGroupId) -> Option<&Groups>;
 
     /// The largest time that a leader wrote into the log of a partition of this broker.
-    fn group_time(&self, group: GroupId) -> Timestamp;
+    fn group_time(&self, group: RaftGroupId) -> Timestamp;
 
     /// What a partition of this broker remembers of producers.
-    fn producers(&self, group: GroupId) -> Option<&Producers>;
+    fn producers(&self, group: RaftGroupId) -> Option<&Producers>;
 
     /// How many bytes of batches a partition of this broker holds.
-    fn bytes(&self, group: GroupId) -> Option<u64>;
+    fn bytes(&self, group: RaftGroupId) -> Option<u64>;
 
     /// Up to where its log is compacted, and how many bytes stand before that.
-    fn compacted(&self, group: GroupId) -> Option<(Offset, u64)>;
+    fn compacted(&self, group: RaftGroupId) -> Option<(Offset, u64)>;
 
     /// This broker's replica of the controller's log.
     fn controller(&self) -> Option<ControllerView>;
@@ -119,7 +119,7 @@ pub(crate) trait View {
 
 impl dyn View + '_ {
     /// The group of a partition, by the name of its topic.
-    pub(super) fn group_of(&self, topic: &str, partition: i32) -> Option<GroupId> {
+    pub(super) fn group_of(&self, topic: &str, partition: i32) -> Option<RaftGroupId> {
         let topic = self.image()?.topic_named(topic)?;
         topic.partitions.get(usize::try_from(partition).ok()?).map(|partition| partition.group)
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidelog_spi::contract::{Class, FromConnector, Place, Refused, SinkRecord, ToConnector};
+use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 
 use super::source::class;
 use super::stage::{Misfit, Stage};
@@ -30,7 +30,7 @@ const YIELD_MAX: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Up to where something was done in each partition: the next offset, and the id of the topic that it is one of.
-type Reached = BTreeMap<Place, (TopicId, i64)>;
+type Reached = BTreeMap<TopicPartition, (TopicId, i64)>;
 
 /// What a call is for.
 #[derive(Debug)]
@@ -227,12 +227,12 @@ impl Sink {
             }
             (Call::Poll, Ok(Outcome::Rebalances)) => self.yields = Some(now + YIELD_MAX),
             (Call::Commit(reached), Ok(Outcome::Committed { positions })) => {
-                let taken = |place: &Place| {
+                let taken = |place: &TopicPartition| {
                     positions.iter().any(|at| at.topic == *place.topic && at.partition == place.partition)
                 };
                 let news = reached.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
                 let lost = news.filter(|(place, _)| !taken(place)).map(|(place, (id, _))| (place.clone(), *id));
-                let lost: Vec<(Place, TopicId)> = lost.collect();
+                let lost: Vec<(TopicPartition, TopicId)> = lost.collect();
                 self.committed = reached;
                 // Others have them by now, or this one begins there anew.
                 for (place, lost) in lost {
@@ -288,7 +288,7 @@ impl Sink {
                 Some(name) => Arc::clone(name),
                 None => Arc::from(record.topic.as_str()),
             };
-            let place = Place { topic, partition: record.partition };
+            let place = TopicPartition { topic, partition: record.partition };
             let next = (record.topic_id, record.offset.0 + 1);
             self.began.entry(place.clone()).or_insert((record.topic_id, record.offset.0));
             let original = self.errors.letters.as_ref().map(|_| record.clone());
@@ -317,13 +317,19 @@ impl Sink {
             return;
         }
         for at in progress.into_iter().filter(|at| at.position.0 >= 0) {
-            let place = Place { topic: Arc::from(at.topic), partition: at.partition };
+            let place = TopicPartition { topic: Arc::from(at.topic), partition: at.partition };
             self.fetched.entry(place).or_insert((TopicId::ZERO, at.position.0));
         }
     }
 
     /// A record goes no farther, and people may want to know.
-    fn leave_out(&self, Place { topic, partition }: &Place, offset: i64, why: &str, wishes: &mut Wishes) {
+    fn leave_out(
+        &self,
+        TopicPartition { topic, partition }: &TopicPartition,
+        offset: i64,
+        why: &str,
+        wishes: &mut Wishes,
+    ) {
         if self.errors.tells {
             let note = format!("the record at offset {offset} of {topic}/{partition} is left out: {why}");
             wishes.worker.push(FromTask::Note(note));
@@ -535,7 +541,7 @@ fn class_of(failure: &Failure) -> Class {
 }
 
 /// An attempt ends at this record.
-fn stuck(Place { topic, partition }: &Place, offset: i64, what: &str, why: &str) -> End {
+fn stuck(TopicPartition { topic, partition }: &TopicPartition, offset: i64, what: &str, why: &str) -> End {
     let ways = format!(
         "mend what refuses it, leave such records out (errors.tolerance=all, and errors.deadletterqueue.topic.name keeps them), or stop the connector and have it go on behind this one (offset {})",
         offset + 1

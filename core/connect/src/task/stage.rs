@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_spi::contract::{Place, SinkRecord, SourceRecord};
+use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
 use tidelog_transforms::{Failed, Record, Transforms};
 
 use super::{TaskId, TaskSpec};
@@ -81,7 +81,7 @@ impl Stage {
     }
 
     /// A record that stands there in the log, for a connector; nothing if it is filtered out. Takes its headers, unless it fails.
-    pub(super) fn read(&mut self, record: &mut Consumed, place: &Place) -> Result<Option<SinkRecord>, Misfit> {
+    pub(super) fn read(&mut self, record: &mut Consumed, place: &TopicPartition) -> Result<Option<SinkRecord>, Misfit> {
         let key = self.key.read(record.key.as_ref()).map_err(misfit("KEY_CONVERTER"))?;
         let value = self.value.read(record.value.as_ref()).map_err(misfit("VALUE_CONVERTER"))?;
         let (offset, timestamp) = (record.offset.0, record.timestamp.0);

@@ -4,7 +4,7 @@ pub(crate) mod model;
 
 use bytes::Bytes;
 use tidelog_core::disk::DiskCommand;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, GroupId, Index, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, ReplicaId, Term};
 use tidelog_core::journal::{Damage, Done, Entry, HardState, Identity, Journal, Mark, Recovered, Settings};
 
 pub(crate) use super::disk::{MemoryDisk, SECTOR, Written};
@@ -131,7 +131,7 @@ impl Host {
     }
 
     /// Appends one entry of so many bytes in term 1, and runs until nothing is asked for. Gives the last block.
-    pub(crate) fn write(&mut self, group: GroupId, index: u64, len: u64) -> Written {
+    pub(crate) fn write(&mut self, group: RaftGroupId, index: u64, len: u64) -> Written {
         self.journal.append(group, vec![entry(index, 1, len as usize)], None, None);
         self.settle();
         self.last_block()

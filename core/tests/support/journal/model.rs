@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use tidelog_core::id::{GroupId, Index};
+use tidelog_core::id::{Index, RaftGroupId};
 use tidelog_core::journal::{Done, Entry, HardState, Mark, Recovered, RecoveredGroup, Ticket};
 use tidelog_core::rng::Rng;
 
@@ -102,7 +102,7 @@ type History = Vec<(Ticket, Option<Group>)>;
 
 pub(crate) struct World {
     pub(crate) host: Host,
-    histories: BTreeMap<GroupId, History>,
+    histories: BTreeMap<RaftGroupId, History>,
     term: u64,
 }
 
@@ -113,21 +113,21 @@ impl World {
         Self { host, histories: BTreeMap::new(), term: 1 }
     }
 
-    pub(crate) fn now(&self, group: GroupId) -> Option<&Group> {
+    pub(crate) fn now(&self, group: RaftGroupId) -> Option<&Group> {
         self.histories.get(&group)?.last()?.1.as_ref()
     }
 
-    fn push(&mut self, group: GroupId, ticket: Ticket, state: Option<Group>) {
+    fn push(&mut self, group: RaftGroupId, ticket: Ticket, state: Option<Group>) {
         self.histories.entry(group).or_insert_with(|| vec![(Ticket(0), None)]).push((ticket, state));
     }
 
-    fn change(&mut self, group: GroupId, ticket: Ticket, change: impl FnOnce(&mut Group)) {
+    fn change(&mut self, group: RaftGroupId, ticket: Ticket, change: impl FnOnce(&mut Group)) {
         let mut state = self.now(group).cloned().unwrap_or_default();
         change(&mut state);
         self.push(group, ticket, Some(state));
     }
 
-    fn mark(&mut self, group: GroupId, mark: Mark) {
+    fn mark(&mut self, group: RaftGroupId, mark: Mark) {
         let ticket = self.host.journal.mark(group, mark.clone());
         self.change(group, ticket, |state| {
             state.entries.retain(|entry| entry.index > mark.applied);
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// What was copied from elsewhere takes the place of everything.
-    fn install(&mut self, group: GroupId, mark: Mark) {
+    fn install(&mut self, group: RaftGroupId, mark: Mark) {
         let ticket = self.host.journal.install(group, mark.clone());
         self.change(group, ticket, |state| {
             state.entries.clear();
@@ -144,7 +144,7 @@ impl World {
         });
     }
 
-    pub(crate) fn append(&mut self, group: GroupId, count: u64, len: usize, back: u64, with_hard: bool) {
+    pub(crate) fn append(&mut self, group: RaftGroupId, count: u64, len: usize, back: u64, with_hard: bool) {
         let state = self.now(group).cloned().unwrap_or_default();
         self.term += u64::from(back > 0);
         let from = last(&state).saturating_sub(back).max(covered(&state)) + 1;
@@ -162,7 +162,7 @@ impl World {
         });
     }
 
-    pub(crate) fn carry(&mut self, group: GroupId, entries: Vec<Entry>) {
+    pub(crate) fn carry(&mut self, group: RaftGroupId, entries: Vec<Entry>) {
         self.host.journal.rewrite(group, entries);
     }
 
@@ -183,10 +183,10 @@ impl World {
     pub(crate) fn run(&mut self, op: &Op) {
         match op {
             Op::Append { group, count, len, back, hard } => {
-                self.append(GroupId(*group), *count, *len, *back, *hard);
+                self.append(RaftGroupId(*group), *count, *len, *back, *hard);
             }
             Op::Hard { group, lazily } => {
-                let group = GroupId(*group);
+                let group = RaftGroupId(*group);
                 let old = self.now(group).map_or(HardState::default(), |state| state.hard);
                 self.term += u64::from(!lazily);
                 let commit = Index(old.commit.0 + 1);
@@ -196,26 +196,26 @@ impl World {
                 self.change(group, ticket, |state| state.hard = new);
             }
             Op::Mark { group, kept, ahead } => {
-                let group = GroupId(*group);
+                let group = RaftGroupId(*group);
                 let state = self.now(group).cloned().unwrap_or_default();
                 let to = if *ahead > 0 { last(&state) + ahead } else { last(&state).saturating_sub(*kept) };
                 self.mark(group, mark(to.max(covered(&state)), self.term));
             }
             Op::Install { group, kept, ahead } => {
-                let group = GroupId(*group);
+                let group = RaftGroupId(*group);
                 let state = self.now(group).cloned().unwrap_or_default();
                 let to = if *ahead > 0 { last(&state) + ahead } else { last(&state).saturating_sub(*kept) };
                 self.install(group, mark(to.max(covered(&state)), self.term));
             }
             Op::Carry { group, skip, count } => {
-                let group = GroupId(*group);
+                let group = RaftGroupId(*group);
                 let Some(state) = self.now(group).cloned() else { return };
                 let some = state.entries.into_iter().skip(*skip as usize).take(*count as usize);
                 self.carry(group, some.collect());
             }
             Op::Forget { group } => {
-                let ticket = self.host.journal.forget(GroupId(*group));
-                self.push(GroupId(*group), ticket, None);
+                let ticket = self.host.journal.forget(RaftGroupId(*group));
+                self.push(RaftGroupId(*group), ticket, None);
             }
             Op::Relieve { carry } => self.relieve(*carry),
             Op::Collect => self.host.collect(),
@@ -286,7 +286,7 @@ impl World {
         let known: BTreeSet<_> = self.histories.keys().copied().collect();
         assert!(recovered.groups.keys().all(|group| known.contains(group)), "a group was invented");
         self.histories = (0..GROUPS)
-            .map(GroupId)
+            .map(RaftGroupId)
             .map(|group| (group, vec![(Ticket(0), recovered.groups.get(&group).cloned())]))
             .collect();
         recovered

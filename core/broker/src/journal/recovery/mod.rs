@@ -21,7 +21,7 @@ use super::table::Table;
 use super::writer::{InUse, Writer};
 use super::{Cut, Damage, Done, Entry, FORMAT_VERSION, Identity, Recovered, Settings};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
-use crate::id::{FileId, GroupId, Index};
+use crate::id::{FileId, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
 
 /// How much is read at once of a file that could not be read whole.
@@ -157,7 +157,7 @@ struct Reading {
 }
 
 /// An entry in the journal: whose, with which append number, where.
-type Key = (GroupId, u64, Index);
+type Key = (RaftGroupId, u64, Index);
 
 /// A recovery under way.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Head, Recovery};
-use crate::id::{FileId, GroupId, Index};
+use crate::id::{FileId, Index, RaftGroupId};
 use crate::journal::base::Run;
 use crate::journal::base::UsedFile;
 use crate::journal::frame::{Body, Frame, Stamp};
@@ -161,7 +161,7 @@ impl Recovery {
         }
     }
 
-    fn keep(&mut self, group: GroupId, append: u64, entries: Vec<Entry>) {
+    fn keep(&mut self, group: RaftGroupId, append: u64, entries: Vec<Entry>) {
         self.entries.extend(entries.into_iter().map(|entry| ((group, append, entry.index), entry)));
     }
 
@@ -273,7 +273,7 @@ impl Recovery {
     }
 
     /// What stands in files that hold little of these groups.
-    fn movable(&self, groups: &BTreeMap<GroupId, RecoveredGroup>) -> Vec<Movable> {
+    fn movable(&self, groups: &BTreeMap<RaftGroupId, RecoveredGroup>) -> Vec<Movable> {
         let mut bytes_in: BTreeMap<u64, u64> = BTreeMap::new();
         for (run, _, entries) in self.runs_of(groups) {
             *bytes_in.entry(run.sequence).or_default() += rewritten_bytes(entries);
@@ -287,8 +287,8 @@ impl Recovery {
     /// Every run of these groups with its entries.
     fn runs_of<'a>(
         &'a self,
-        groups: &'a BTreeMap<GroupId, RecoveredGroup>,
-    ) -> impl Iterator<Item = (Run, GroupId, &'a [Entry])> {
+        groups: &'a BTreeMap<RaftGroupId, RecoveredGroup>,
+    ) -> impl Iterator<Item = (Run, RaftGroupId, &'a [Entry])> {
         groups.iter().flat_map(|(id, recovered)| {
             let mut left = &recovered.entries[..];
             self.table.get(*id).into_iter().flat_map(Group::runs).map(move |run| {

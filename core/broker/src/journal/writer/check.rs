@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Writer;
 use super::files::SPARES;
-use crate::id::{GroupId, Index};
+use crate::id::{Index, RaftGroupId};
 use crate::journal::HardState;
 use crate::journal::frame::{Body, Draft};
 
 impl Writer {
-    pub(in crate::journal) fn check_settled(&self, owns: impl Fn(GroupId, bool) -> bool) {
+    pub(in crate::journal) fn check_settled(&self, owns: impl Fn(RaftGroupId, bool) -> bool) {
         self.check_queue();
         self.check_files();
         self.check_movable();
@@ -21,7 +21,7 @@ impl Writer {
         }
     }
 
-    pub(in crate::journal) fn check_group(&self, id: GroupId, hard: HardState, last: Index) {
+    pub(in crate::journal) fn check_group(&self, id: RaftGroupId, hard: HardState, last: Index) {
         let Some(group) = self.table.get(id).filter(|_| self.queue.iter().all(|item| item.group != id)) else { return };
         let marked = group.mark.as_ref().map_or(Index(0), |mark| mark.applied);
         assert_eq!(

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::Writer;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
-use crate::id::{FileId, FileIds, FileKind, GroupId, ReplicaId};
+use crate::id::{FileId, FileIds, FileKind, RaftGroupId, ReplicaId};
 use crate::journal::Done;
 use crate::journal::base::{Base, UsedFile};
 use crate::journal::frame::{Body, Draft};
@@ -83,7 +83,7 @@ impl Writer {
         };
         let groups =
             self.table.groups().map(|(id, group)| Draft::new(id, group.append, &Body::Group(group_base(group))));
-        std::iter::once(Draft::new(GroupId(0), 0, &Body::Base(base))).chain(groups).collect()
+        std::iter::once(Draft::new(RaftGroupId(0), 0, &Body::Base(base))).chain(groups).collect()
     }
 
     /// How long the next file is made: the more are filled in a row, the longer; while little is written, as long as the first.

@@ -15,7 +15,7 @@ use super::gather::{Gather, round_up};
 use super::table::Table;
 use super::{Cut, Done, Entry, HardState, Identity, Mark, Settings, Ticket};
 use crate::disk::{DiskCommand, DiskResult};
-use crate::id::{FileIds, GroupId, Index};
+use crate::id::{FileIds, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
 
 use files::Preparing;
@@ -25,7 +25,7 @@ pub(super) use turn::{Movable, little, rewritten_bytes};
 #[derive(Debug)]
 struct Item {
     ticket: Ticket,
-    group: GroupId,
+    group: RaftGroupId,
     body: Body,
     lazy: bool,
     /// The most bytes its frames can take.
@@ -67,7 +67,7 @@ pub(super) struct Writer {
     /// The number of the first item in the queue, counted from the beginning of time.
     queue_start: u64,
     /// Where in the queue a group's last item is a lazy hard state.
-    lazy_at: BTreeMap<GroupId, u64>,
+    lazy_at: BTreeMap<RaftGroupId, u64>,
     /// Items in the queue that are not lazy.
     eager: usize,
     last_ticket: Ticket,
@@ -174,7 +174,7 @@ impl Writer {
         }
     }
 
-    fn gather(&mut self, group: GroupId, body: Body, lazy: bool, payload: u64) -> Ticket {
+    fn gather(&mut self, group: RaftGroupId, body: Body, lazy: bool, payload: u64) -> Ticket {
         self.last_ticket.0 += 1;
         (self.full_retry, self.moved) = (true, true);
         if lazy {
@@ -195,7 +195,7 @@ impl Writer {
 
     pub(super) fn append(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         entries: Vec<Entry>,
         truncate_from: Option<Index>,
         hard: Option<HardState>,
@@ -206,33 +206,33 @@ impl Writer {
         self.gather(group, Body::Append { truncate_from, hard, entries }, false, payload)
     }
 
-    pub(super) fn hard_state(&mut self, group: GroupId, hard: HardState, lazily: bool) -> Ticket {
+    pub(super) fn hard_state(&mut self, group: RaftGroupId, hard: HardState, lazily: bool) -> Ticket {
         self.gather(group, Body::Hard(hard), lazily, 24)
     }
 
-    pub(super) fn mark(&mut self, group: GroupId, mark: Mark) -> Ticket {
+    pub(super) fn mark(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         let payload = MARK_HEADER_BYTES + mark.body.len() as u64;
         self.gather(group, Body::Mark(mark), false, payload)
     }
 
-    pub(super) fn install(&mut self, group: GroupId, mark: Mark) -> Ticket {
+    pub(super) fn install(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         let payload = MARK_HEADER_BYTES + mark.body.len() as u64;
         self.gather(group, Body::Install(mark), false, payload)
     }
 
-    pub(super) fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>) -> Ticket {
+    pub(super) fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
         // Each may need a frame of its own.
         let payload = entries_bytes(&entries, FRAME_HEADER_BYTES + FRAME_ALIGN + 4 + ENTRY_HEADER_BYTES);
         self.gather(group, Body::Rewrite(entries), false, payload)
     }
 
-    pub(super) fn forget(&mut self, group: GroupId) -> Ticket {
+    pub(super) fn forget(&mut self, group: RaftGroupId) -> Ticket {
         self.gather(group, Body::Forget, false, 0)
     }
 
-    pub(super) fn lift_suspension(&mut self, suspended: Vec<GroupId>) -> Ticket {
+    pub(super) fn lift_suspension(&mut self, suspended: Vec<RaftGroupId>) -> Ticket {
         let bytes = 8 * suspended.len() as u64;
-        self.gather(GroupId(0), Body::LiftSuspension(suspended), false, bytes)
+        self.gather(RaftGroupId(0), Body::LiftSuspension(suspended), false, bytes)
     }
 
     pub(super) fn seal(&mut self) {
@@ -279,14 +279,14 @@ impl Writer {
         self.refused
     }
 
-    pub(super) fn groups_pinning_oldest(&self) -> Vec<GroupId> {
+    pub(super) fn groups_pinning_oldest(&self) -> Vec<RaftGroupId> {
         let too_many = self.too_many();
         if too_many == 0 {
             return Vec::new();
         }
         let old = self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
         // A suspended group has no runs.
-        let groups: BTreeSet<GroupId> =
+        let groups: BTreeSet<RaftGroupId> =
             old.take(too_many).flat_map(|sequence| self.table.groups_in(sequence)).collect();
         groups.into_iter().collect()
     }
@@ -365,7 +365,7 @@ impl Writer {
         drafts
     }
 
-    fn seal_item(&mut self, group: GroupId, body: Body, sequence: u64, drafts: &mut Vec<Draft>) {
+    fn seal_item(&mut self, group: RaftGroupId, body: Body, sequence: u64, drafts: &mut Vec<Draft>) {
         let suspended = self.table.get(group).is_some_and(|group| group.suspended);
         let append = self.table.next_append(group);
         let fits = match &body {
@@ -400,7 +400,7 @@ impl Writer {
     }
 
     /// Carried entries keep the number they came with: neighbours of one append make one frame.
-    fn seal_carry(&mut self, group: GroupId, entries: &[Entry], sequence: u64, drafts: &mut Vec<Draft>) {
+    fn seal_carry(&mut self, group: RaftGroupId, entries: &[Entry], sequence: u64, drafts: &mut Vec<Draft>) {
         let live = |entry: &Entry| Some(self.table.get(group)?.run_of(entry.index)?.append);
         let mut frames: Vec<(u64, Vec<Entry>)> = Vec::new();
         for entry in entries {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::files::{InUse, SPARES, Slot};
 use super::{Item, Writer, entries_bytes};
 use crate::disk::DiskCommand;
-use crate::id::{FileIds, FileKind, GroupId};
+use crate::id::{FileIds, FileKind, RaftGroupId};
 use crate::journal::Entry;
 use crate::journal::block::block_bytes_bound;
 use crate::journal::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES};
@@ -36,7 +36,7 @@ const GROUP_MOVES_MIN: u64 = 1024;
 /// Live entries that came with one append, and may move to another file.
 #[derive(Clone, Debug)]
 pub(in crate::journal) struct Movable {
-    pub(in crate::journal) group: GroupId,
+    pub(in crate::journal) group: RaftGroupId,
     pub(in crate::journal) append: u64,
     pub(in crate::journal) entries: Vec<Entry>,
 }
@@ -303,7 +303,7 @@ impl Writer {
     }
 
     /// What is written to a spare, or to what may be one, is kept in mind: it moves on to the next file.
-    pub(super) fn keep_movable(&mut self, group: GroupId, append: u64, entries: &[Entry]) {
+    pub(super) fn keep_movable(&mut self, group: RaftGroupId, append: u64, entries: &[Entry]) {
         if entries.is_empty() || !self.movable_whole {
             return;
         }

@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
 
-use super::Group;
+use super::RaftGroup;
 use crate::id::Index;
 use crate::raft::terms::{Output, Token};
 
-impl Group {
+impl RaftGroup {
     /// Offers an entry for the log. Answered by [`Output`]: committed with this token, or lost. Only while serving.
     pub fn propose(&mut self, token: Token, context: Bytes, data: Bytes) {
         assert!(self.serving(), "only a serving leader proposes");

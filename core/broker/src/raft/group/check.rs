@@ -2,12 +2,12 @@
 
 use raft::StateRole;
 
-use super::Group;
+use super::RaftGroup;
 use crate::id::{Index, ReplicaId, Term};
 use crate::journal::{HardState, Journal, Ticket};
 use crate::raft::terms::Role;
 
-impl Group {
+impl RaftGroup {
     /// Panics with what does not hold. Its owner has `marked` a checkpoint, was `given` entries up to there, and may have `lost` its state
     /// or be one that `installs` another log.
     pub(crate) fn check_settled(&self, journal: &Journal, marked: Index, given: Index, lost: bool, installs: bool) {

@@ -5,7 +5,7 @@
 
 use raft::eraftpb::{Entry, Message};
 
-use super::Group;
+use super::RaftGroup;
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, ReplicaId, Term};
@@ -25,7 +25,7 @@ pub(super) struct Write {
     pub(super) messages: Vec<Message>,
 }
 
-impl Group {
+impl RaftGroup {
     /// What of its log is durable.
     pub fn persisted(&self) -> Index {
         self.persisted

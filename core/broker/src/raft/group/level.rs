@@ -5,7 +5,7 @@
 //! replica that is level in a term holds all that was committed when the leader of that term was first heard of. Does not know
 //! how far the leader is by now.
 
-use super::Group;
+use super::RaftGroup;
 use crate::id::{Index, Term};
 use crate::mutants::Mutant;
 use crate::peer::MessageKind;
@@ -19,7 +19,7 @@ pub(super) struct CatchUp {
     reached: Term,
 }
 
-impl Group {
+impl RaftGroup {
     /// Whether it has come as far as the leader of its term was when it was heard of first.
     pub fn level(&self) -> bool {
         self.level.reached == self.term() && self.term() > Term(0)
@@ -49,7 +49,7 @@ impl Group {
     }
 }
 
-impl Group {
+impl RaftGroup {
     pub(super) fn check_level(&self) {
         let CatchUp { goal, reached } = self.level;
         assert!(reached <= self.term(), "no goal is reached before its term");

@@ -6,7 +6,7 @@
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Progress, StateRole};
 
-use super::Group;
+use super::RaftGroup;
 use crate::effect::Effects;
 use crate::id::{Index, NodeId, ReplicaId};
 use crate::raft::change::{Change, Member};
@@ -15,7 +15,7 @@ use crate::raft::conf::Conf;
 /// A member that lacks no more entries than this of what is committed may vote, or lead.
 const CAUGHT_UP_WITHIN: u64 = 64;
 
-impl Group {
+impl RaftGroup {
     /// The configuration it uses.
     pub fn conf(&self) -> &Conf {
         &self.conf
@@ -96,7 +96,7 @@ impl Group {
         self.serving() && voters && replica != self.setup.replica && progress.is_some_and(able)
     }
 
-    /// Asks a member that could lead to take over, as [`Group::hand_over`] does. False if it is not asked.
+    /// Asks a member that could lead to take over, as [`RaftGroup::hand_over`] does. False if it is not asked.
     pub fn hand_over_to(&mut self, replica: ReplicaId) -> bool {
         // A member that is asked during a configuration change may have left when it is elected.
         if !self.could_lead(replica) || self.hands_over() || self.raw.raft.has_pending_conf() {

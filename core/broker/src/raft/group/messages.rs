@@ -6,14 +6,14 @@
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
-use crate::id::{GroupId, NodeId, ReplicaId};
+use super::RaftGroup;
+use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::mutants::Mutant;
 use crate::peer::{GroupMessage, MessageKind, RaftMessage};
 use crate::raft::fence::{self, Refused};
 use crate::raft::terms::{Output, Setup};
 
-impl Group {
+impl RaftGroup {
     /// A message from a member at `node`.
     pub fn receive(&mut self, node: NodeId, message: GroupMessage) -> Result<(), Refused> {
         let GroupMessage { group, from, to, raft } = message;
@@ -75,7 +75,13 @@ impl Group {
     ///
     /// # Errors
     /// If it does not.
-    pub fn validate_sender(&self, node: NodeId, group: GroupId, from: ReplicaId, to: ReplicaId) -> Result<(), Refused> {
+    pub fn validate_sender(
+        &self,
+        node: NodeId,
+        group: RaftGroupId,
+        from: ReplicaId,
+        to: ReplicaId,
+    ) -> Result<(), Refused> {
         // A replica that is not a member yet may not know the members, though they know it: it accepts unknown senders.
         let new = !self.conf.contains(self.setup.replica);
         let member = self.places.get(&from).map_or(new, |place| *place == node);
@@ -152,7 +158,7 @@ mod tests {
 
     #[test]
     fn who_claims_to_be_many_is_one() {
-        let (group, replica) = (GroupId(3), ReplicaId(9));
+        let (group, replica) = (RaftGroupId(3), ReplicaId(9));
         let members = (1..=3).map(|node| (NodeId(node), ReplicaId(node.into()), true)).collect();
         let setup = Setup {
             group,
@@ -166,7 +172,7 @@ mod tests {
             mutants: Mutants::default(),
         };
         // It shall be a member, and knows only those that were members once.
-        let mut newcomer = Group::new(setup, Recovered::default());
+        let mut newcomer = RaftGroup::new(setup, Recovered::default());
         for from in (4..1_000).filter(|id| *id != replica.0) {
             let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(from), ..RaftMessage::default() };
             let message = GroupMessage { group, from: ReplicaId(from), to: replica, raft };

@@ -1,12 +1,12 @@
 //! Checkpoints that travel as files: what a leader offers, and what a follower makes of it.
 //!
 //! Promises: what is installed is never behind what the replica has committed, and between its mark's way to the disk and
-//! [`Group::install`] nothing of the group moves. Does not know which files they are, or how they are copied.
+//! [`RaftGroup::install`] nothing of the group moves. Does not know which files they are, or how they are copied.
 
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
+use super::RaftGroup;
 use crate::id::{Index, NodeId, ReplicaId, Term};
 use crate::journal::{self, Journal};
 use crate::mutants::Mutant;
@@ -15,7 +15,7 @@ use crate::raft::fence::{Offered, Refused};
 use crate::raft::terms::{Admission, Output};
 use crate::raft::window;
 
-impl Group {
+impl RaftGroup {
     /// A leader at `node` offers the files of a checkpoint.
     ///
     /// # Errors
@@ -69,7 +69,7 @@ impl Group {
         !self.frozen && settled && follows && (self.needs(index, term) || regress)
     }
 
-    /// The mark of a snapshot is on its way to the disk: nothing of the group moves until [`Group::install`].
+    /// The mark of a snapshot is on its way to the disk: nothing of the group moves until [`RaftGroup::install`].
     pub fn freeze(&mut self) {
         assert!(!self.frozen && !self.leading(), "only a follower installs, one snapshot at a time");
         self.frozen = true;

@@ -18,12 +18,12 @@ use super::{Cx, Replica, Replicas};
 use crate::config::Config;
 use crate::disk::DiskCommand;
 use crate::event::Event;
-use crate::id::{FileId, FileIds, GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{FileId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Ticket;
 use crate::limits::PINNED_WINDOW_BUDGETS;
 use crate::log::Progress;
 use crate::peer::{CopyBody, CopyMessage};
-use crate::raft::Group;
+use crate::raft::RaftGroup;
 pub(crate) use receive::Installed;
 use receive::{Download, Installing};
 pub(crate) use send::Pulls;
@@ -111,7 +111,7 @@ impl Transfer {
 
     /// For checks: how many leases ought to have ended: this replica does not lead, the member has all that the files cover, or it was
     /// silent for twice as many ticks as it may be. Only for a moment.
-    pub(crate) fn overdue(&self, raft: &Group, limit: u32) -> u64 {
+    pub(crate) fn overdue(&self, raft: &RaftGroup, limit: u32) -> u64 {
         let over = |(to, lease): &(&ReplicaId, &Lease)| {
             let has_all = !lease.repairs_files && raft.has_matched(**to, lease.index);
             !raft.leading() || has_all || lease.silent > limit.saturating_mul(2)
@@ -180,7 +180,7 @@ impl Replicas {
         }
     }
 
-    fn misfit(&mut self, group: GroupId, node: NodeId, cx: &mut Cx<'_>) {
+    fn misfit(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
         self.pulls.refused += 1;
         cx.out.event(Event::Note(format!("a message about files of group {group} from {node} does not fit")));
     }
@@ -189,7 +189,7 @@ impl Replicas {
     pub(crate) fn copy_tick(&mut self, cx: &mut Cx<'_>) {
         let busy = |replica: &&Replica| replica.transfer.has_leases() || replica.transfer.download.is_some();
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
-        let groups: Vec<GroupId> = ticking.filter(busy).map(|replica| replica.raft.id()).collect();
+        let groups: Vec<RaftGroupId> = ticking.filter(busy).map(|replica| replica.raft.id()).collect();
         for group in groups {
             self.tick_leases(group, cx);
             self.tick_download(group, cx);
@@ -215,7 +215,8 @@ impl Replicas {
             }
             left -= size;
         }
-        let feeds = |(_, replica): &(GroupId, &Replica)| replica.transfer.has_leases() || replica.raft.feeds_copiers();
+        let feeds =
+            |(_, replica): &(RaftGroupId, &Replica)| replica.transfer.has_leases() || replica.raft.feeds_copiers();
         let feeding = self.iter().filter(feeds).count() as u64;
         let pinned_bytes = (budget.saturating_mul(PINNED_WINDOW_BUDGETS) / feeding.max(1)).max(cap);
         self.window_bytes = 0;

@@ -9,7 +9,7 @@ use crate::coverage;
 use crate::disk::{DiskError, DiskResult};
 use crate::event::Event;
 use crate::halt::Unreadable;
-use crate::id::{GroupId, Index, NodeId, ReplicaId};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::journal::{Mark, Ticket};
 use crate::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{Manifest, Progress, Received, SnapshotReceiver};
@@ -49,7 +49,7 @@ pub(crate) struct Installing {
 impl Replicas {
     pub(crate) fn offered(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         (node, from, to): (NodeId, ReplicaId, ReplicaId),
         index: Index,
         offer: &Offer,
@@ -58,9 +58,9 @@ impl Replicas {
         // A copy whose leader is silent for long does not hold up the others: that leader may be gone for good.
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let running = &self.running;
-        let download = |group: &GroupId| running.get(group).and_then(|replica| replica.transfer.download.as_ref());
+        let download = |group: &RaftGroupId| running.get(group).and_then(|replica| replica.transfer.download.as_ref());
         self.downloading.retain(|group| download(group).is_some());
-        let moves = |group: &&GroupId| download(group).is_some_and(|download| download.quiet < limit);
+        let moves = |group: &&RaftGroupId| download(group).is_some_and(|download| download.quiet < limit);
         let arriving = self.downloading.iter().filter(moves).count();
         let name = self.name_of(group);
         let piece_bytes = cx.config.settings.copy_piece_bytes.min(COPY_PIECE_BYTES_MAX);
@@ -112,7 +112,7 @@ impl Replicas {
 
     pub(crate) fn piece(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         from: ReplicaId,
         index: Index,
         (file, at, bytes): (u64, u64, Bytes),
@@ -139,7 +139,7 @@ impl Replicas {
     /// If the disk failed.
     pub(crate) fn download_done(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         tag: u64,
         result: DiskResult,
         cx: &mut Cx<'_>,
@@ -153,7 +153,7 @@ impl Replicas {
     }
 
     /// Something of a download moved: what is to be asked for, told, installed?
-    fn download_moved(&mut self, group: GroupId, cx: &mut Cx<'_>) {
+    fn download_moved(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         self.disk_pending.insert(group);
         let (node_here, name) = (cx.config.node, self.name_of(group));
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -194,7 +194,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn tick_download(&mut self, group: GroupId, cx: &mut Cx<'_>) {
+    pub(crate) fn tick_download(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let regress = cx.config.mutants.planted(Mutant::SnapshotRegress);
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -220,7 +220,7 @@ impl Replicas {
     }
 
     /// Everything that was copied is durable: one mark makes it the replica.
-    fn install_begins(&mut self, group: GroupId, cx: &mut Cx<'_>) {
+    fn install_begins(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let Some(replica) = self.running.get_mut(&group) else { return };
         // A repair does not freeze the group: a snapshot may be copied while its mark is on the way. The tick comes back to it.
         let Some(download) = replica.transfer.download.as_ref().filter(|_| !replica.transfer.is_installing()) else {
@@ -271,7 +271,7 @@ impl Replicas {
     }
 
     /// The mark is durable: the replica is what was copied. Reads of what it was before have been given up.
-    pub(crate) fn install(&mut self, group: GroupId, cx: &mut Cx<'_>) -> Option<Installed> {
+    pub(crate) fn install(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) -> Option<Installed> {
         let replica = self.running.get_mut(&group)?;
         let Installing { node, from, repairs_files, offered, received, loaded, copied, .. } =
             *replica.transfer.installing.take()?;

@@ -8,7 +8,7 @@ use super::super::{Cx, Replicas};
 use super::message;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{FileId, GroupId, Index, NodeId, ReplicaId, Term};
+use crate::id::{FileId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{CopyId, PinnedSnapshot};
 use crate::mutants::Mutant;
@@ -33,7 +33,7 @@ pub(crate) struct Lease {
 /// A piece that a member asked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Pull {
-    pub(crate) group: GroupId,
+    pub(crate) group: RaftGroupId,
     pub(crate) to: ReplicaId,
     pub(crate) index: Index,
     pub(crate) file: FileId,
@@ -58,7 +58,7 @@ impl Pulls {
     }
 
     /// The group is gone: nothing of it is read any more.
-    pub(crate) fn forget(&mut self, group: GroupId) {
+    pub(crate) fn forget(&mut self, group: RaftGroupId) {
         self.waiting.retain(|pull| pull.group != group);
         self.reading.retain(|_, pull| pull.group != group);
     }
@@ -68,7 +68,7 @@ impl Replicas {
     /// A member needs more than is in memory: it is offered the files of the last checkpoint.
     pub(crate) fn offer_files(
         &mut self,
-        group: GroupId,
+        group: RaftGroupId,
         node: NodeId,
         to: ReplicaId,
         repairs_files: bool,
@@ -91,7 +91,7 @@ impl Replicas {
         self.offer(group, to);
     }
 
-    pub(crate) fn offer(&mut self, group: GroupId, to: ReplicaId) {
+    pub(crate) fn offer(&mut self, group: RaftGroupId, to: ReplicaId) {
         let Some(replica) = self.running.get(&group) else { return };
         let Some(lease) = replica.transfer.leases.get(&to) else { return };
         let offer = Offer {
@@ -105,7 +105,7 @@ impl Replicas {
     }
 
     /// The files pinned for a member are needed no more.
-    pub(crate) fn end_lease(&mut self, group: GroupId, to: ReplicaId) {
+    pub(crate) fn end_lease(&mut self, group: RaftGroupId, to: ReplicaId) {
         self.pulls.waiting.retain(|pull| (pull.group, pull.to) != (group, to));
         let Some(replica) = self.running.get_mut(&group) else { return };
         if let Some(lease) = replica.transfer.leases.remove(&to) {
@@ -115,7 +115,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn report(&mut self, group: GroupId, to: ReplicaId, installed: bool) {
+    pub(crate) fn report(&mut self, group: RaftGroupId, to: ReplicaId, installed: bool) {
         let repairs_files =
             self.running.get(&group).and_then(|replica| replica.transfer.lease_of(to)).is_some_and(|lease| lease.0);
         self.end_lease(group, to);
@@ -126,7 +126,7 @@ impl Replicas {
     }
 
     /// A tick of every lease: members that have what they need, or are silent, need the files no more.
-    pub(crate) fn tick_leases(&mut self, group: GroupId, cx: &mut Cx<'_>) {
+    pub(crate) fn tick_leases(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let Some(replica) = self.running.get_mut(&group) else { return };
         let leading = replica.raft.leading();

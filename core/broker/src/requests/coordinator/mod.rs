@@ -7,11 +7,11 @@ pub(super) mod flight;
 use super::view::View;
 use crate::controller::command::TopicKind;
 use crate::coordinator;
-use crate::id::GroupId;
+use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
 
 /// The partition that coordinates what has this key, if there is the topic.
-pub(super) fn partition_of(view: &dyn View, kind: TopicKind, key: &str) -> Option<GroupId> {
+pub(super) fn partition_of(view: &dyn View, kind: TopicKind, key: &str) -> Option<RaftGroupId> {
     let topic = view.image()?.topic_named(coordinator::topic(kind)?).filter(|topic| topic.kind == kind)?;
     topic.partitions.get(coordinator::partition_of(key, topic.partitions.len())).map(|partition| partition.group)
 }
@@ -21,7 +21,7 @@ pub(super) fn partition_of(view: &dyn View, kind: TopicKind, key: &str) -> Optio
 /// # Errors
 ///
 /// What clients are told otherwise: to ask again soon, or to look for another broker.
-pub(super) fn served(view: &dyn View, kind: TopicKind, key: &str) -> Result<GroupId, ErrorCode> {
+pub(super) fn served(view: &dyn View, kind: TopicKind, key: &str) -> Result<RaftGroupId, ErrorCode> {
     let partition = partition_of(view, kind, key).ok_or(ErrorCode::NotCoordinator)?;
     match view.partition(partition) {
         Ok(here) if here.serves_in.is_ok() => Ok(partition),

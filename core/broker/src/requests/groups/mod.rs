@@ -22,7 +22,7 @@ use crate::coordinator::groups::classic::{self, Group, Output, Reply, Rules, Syn
 use crate::coordinator::groups::part::{Guard, Identity, Part};
 use crate::coordinator::groups::records::Record;
 use crate::event::Event;
-use crate::id::{ConnId, GroupId};
+use crate::id::{ConnId, RaftGroupId};
 use crate::kafka::messages::{HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest};
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
@@ -44,7 +44,7 @@ const DELAY: Duration = Duration::from_millis(500);
 struct Parked {
     caller: Caller,
     question: Question,
-    partition: GroupId,
+    partition: RaftGroupId,
     group: String,
 }
 
@@ -84,7 +84,7 @@ struct GroupsLeader {
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    leaders: BTreeMap<GroupId, GroupsLeader>,
+    leaders: BTreeMap<RaftGroupId, GroupsLeader>,
     parked: BTreeMap<Ticket, Parked>,
     held: Vec<Held>,
     commits: BTreeMap<Key, offsets::Commit>,
@@ -174,7 +174,7 @@ impl Groups {
     }
 
     /// Something happens to a group.
-    fn happen(&mut self, cx: &mut Cx<'_>, partition: GroupId, group: &str, event: classic::Event) {
+    fn happen(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, group: &str, event: classic::Event) {
         let now = cx.now.mono;
         self.with_group(cx, partition, group, |group, wall, out| group.handle(now, wall, event, out));
     }
@@ -183,7 +183,7 @@ impl Groups {
     fn with_group<T>(
         &mut self,
         cx: &mut Cx<'_>,
-        partition: GroupId,
+        partition: RaftGroupId,
         name: &str,
         work: impl FnOnce(&mut Group, Timestamp, &mut Output) -> T,
     ) -> Option<T> {
@@ -226,7 +226,7 @@ impl Groups {
     }
 
     /// What has gathered goes, unless an entry is on its way.
-    fn depart(&mut self, cx: &mut Cx<'_>, partition: GroupId) {
+    fn depart(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId) {
         let Some(leader) = self.leaders.get_mut(&partition) else { return };
         let mut room = GROUPS_ENTRY_BYTES_MAX;
         let fits = |part: &Part| {
@@ -242,7 +242,7 @@ impl Groups {
 
     /// Takes what came of an entry.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        let partition = GroupId(waiter.key.0);
+        let partition = RaftGroupId(waiter.key.0);
         let Some(leader) = self.leaders.get_mut(&partition) else { return };
         if leader.waiter(partition) != waiter {
             // Of an earlier term.
@@ -266,7 +266,7 @@ impl Groups {
     }
 
     /// A part was applied, or refused.
-    fn landed(&mut self, cx: &mut Cx<'_>, partition: GroupId, hears: Hears, result: Result<(), ErrorCode>) {
+    fn landed(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, hears: Hears, result: Result<(), ErrorCode>) {
         match (hears, result) {
             (Hears::Group(group), Ok(())) => {
                 let now = cx.now.mono;
@@ -295,7 +295,7 @@ impl Groups {
     }
 
     /// This broker leads a partition no longer: whoever waits is told.
-    fn depose(&mut self, cx: &mut Cx<'_>, partition: GroupId) {
+    fn depose(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId) {
         let Some(leader) = self.leaders.remove(&partition) else { return };
         for (_, mut group) in leader.groups {
             let mut output = Output::default();
@@ -359,7 +359,7 @@ impl Groups {
     /// Begins to coordinate what this broker leads now, from the fold, and ends what it does not.
     fn take_office(&mut self, cx: &mut Cx<'_>) {
         let over = self.leaders.iter().filter(|(partition, leader)| !leader.serves(cx.view, **partition));
-        let over: Vec<GroupId> = over.map(|(partition, _)| *partition).collect();
+        let over: Vec<RaftGroupId> = over.map(|(partition, _)| *partition).collect();
         over.into_iter().for_each(|partition| self.depose(cx, partition));
         for partition in partitions(cx.view) {
             if self.leaders.contains_key(&partition) {
@@ -418,12 +418,12 @@ impl GroupsLeader {
     }
 
     /// Under which the entries of this term are heard of.
-    fn waiter(&self, partition: GroupId) -> Waiter {
+    fn waiter(&self, partition: RaftGroupId) -> Waiter {
         Waiter { kind: Kind::Groups, key: Key(partition.0), slot: self.flight.term.0 as u32 }
     }
 
     /// Whether this broker leads the partition in the same term still.
-    fn serves(&self, view: &dyn View, partition: GroupId) -> bool {
+    fn serves(&self, view: &dyn View, partition: RaftGroupId) -> bool {
         view.partition(partition).is_ok_and(|here| here.serves_in == Ok(self.flight.term))
     }
 
@@ -457,7 +457,7 @@ fn rules(cx: &Cx<'_>) -> Rules {
 }
 
 /// The partitions that coordinate groups.
-fn partitions(view: &dyn View) -> Vec<GroupId> {
+fn partitions(view: &dyn View) -> Vec<RaftGroupId> {
     let name = crate::coordinator::topic(TopicKind::Offsets);
     let topic = view.image().zip(name).and_then(|(image, name)| image.topic_named(name));
     let topic = topic.filter(|topic| topic.kind == TopicKind::Offsets);

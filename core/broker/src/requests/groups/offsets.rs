@@ -7,7 +7,7 @@ use crate::coordinator::groups::classic;
 use crate::coordinator::groups::part::{Guard, Identity, Part};
 use crate::coordinator::groups::records::{CommittedOffset, Record};
 use crate::coordinator::groups::table;
-use crate::id::{ConnId, GroupId, TopicId};
+use crate::id::{ConnId, RaftGroupId, TopicId};
 use crate::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
@@ -160,7 +160,7 @@ impl Groups {
         &mut self,
         cx: &Cx<'_>,
         caller: &Caller,
-        partition: GroupId,
+        partition: RaftGroupId,
         group: &str,
         who: &Identity,
         generation: i32,
@@ -183,12 +183,18 @@ impl Groups {
     pub(super) fn give_up_commits(&mut self, cx: &mut Cx<'_>) {
         let late = self.commits.iter().filter(|(_, commit)| commit.until <= cx.now.mono).map(|(key, _)| *key);
         for key in late.collect::<Vec<_>>() {
-            self.committed(cx, GroupId::CONTROLLER, key, Err(ErrorCode::CoordinatorNotAvailable));
+            self.committed(cx, RaftGroupId::CONTROLLER, key, Err(ErrorCode::CoordinatorNotAvailable));
         }
     }
 
     /// What came of a commit.
-    pub(super) fn committed(&mut self, cx: &mut Cx<'_>, partition: GroupId, key: Key, result: Result<(), ErrorCode>) {
+    pub(super) fn committed(
+        &mut self,
+        cx: &mut Cx<'_>,
+        partition: RaftGroupId,
+        key: Key,
+        result: Result<(), ErrorCode>,
+    ) {
         let Some(Commit { caller, group, member, mut response, until: _ }) = self.commits.remove(&key) else { return };
         let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let proposed = partitions.filter(|one| one.error_code == 0);

@@ -7,7 +7,7 @@ use crate::controller::image::Image;
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::records::CommittedOffset;
 use crate::coordinator::groups::table;
-use crate::id::{GroupId, TopicId};
+use crate::id::{RaftGroupId, TopicId};
 use crate::kafka::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember, ListGroupsRequest,
     ListGroupsResponse, ListedGroup, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponseGroup,
@@ -36,7 +36,7 @@ pub(in crate::requests) struct Query {
     caller: Caller,
     body: RequestBody,
     /// The partitions that know the answer, and whether this broker leads them, once that is known.
-    leads: Vec<(GroupId, Option<bool>)>,
+    leads: Vec<(RaftGroupId, Option<bool>)>,
 }
 
 /// The questions under way.
@@ -53,7 +53,7 @@ impl Query {
     }
 
     /// The groups of a partition, if this broker is sure to lead it.
-    fn groups<'a>(&self, cx: &Cx<'a>, partition: Option<GroupId>) -> Result<&'a table::Groups, ErrorCode> {
+    fn groups<'a>(&self, cx: &Cx<'a>, partition: Option<RaftGroupId>) -> Result<&'a table::Groups, ErrorCode> {
         let leads = self.leads.iter().any(|(of, leads)| Some(*of) == partition && *leads == Some(true));
         partition.filter(|_| leads).and_then(|partition| cx.view.groups(partition)).ok_or(ErrorCode::NotCoordinator)
     }
@@ -63,7 +63,7 @@ impl Groups {
     /// Answers a question, when this broker is sure that it can.
     pub(super) fn ask(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
         let of = |group: &String| partition_of(cx.view, TopicKind::Offsets, group);
-        let mut asked: Vec<GroupId> = match &body {
+        let mut asked: Vec<RaftGroupId> = match &body {
             RequestBody::OffsetFetch(request) if caller.header.api_version < SEVERAL_GROUPS => {
                 of(&request.group_id).into_iter().collect()
             }
@@ -128,13 +128,13 @@ impl Groups {
     }
 
     /// The groups of a partition that have members, or will have some.
-    fn running(&self, partition: GroupId) -> impl Iterator<Item = &String> {
+    fn running(&self, partition: RaftGroupId) -> impl Iterator<Item = &String> {
         let groups = self.leaders.get(&partition).into_iter().flat_map(|leader| &leader.groups);
         groups.filter(|(_, group)| !group.is_empty()).map(|(name, _)| name)
     }
 
     /// Looks at a group as its leader runs it, or would.
-    fn peek<T>(&self, cx: &Cx<'_>, partition: GroupId, name: &str, look: impl FnOnce(&Group) -> T) -> T {
+    fn peek<T>(&self, cx: &Cx<'_>, partition: RaftGroupId, name: &str, look: impl FnOnce(&Group) -> T) -> T {
         let running = self.leaders.get(&partition).and_then(|leader| leader.groups.get(name));
         match running {
             Some(group) => look(group),

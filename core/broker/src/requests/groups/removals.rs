@@ -11,7 +11,7 @@ use crate::coordinator::groups::part::{Guard, Part};
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::subscription::{is_of_consumers, subscribed_by};
 use crate::coordinator::groups::table;
-use crate::id::GroupId;
+use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
@@ -83,7 +83,12 @@ impl Groups {
     }
 
     /// What is to be proposed for one group, and whether that is all; nothing if nothing of it is there.
-    fn removes(&mut self, cx: &Cx<'_>, key: Key, group: &str) -> Result<(GroupId, Option<(Part, bool)>), ErrorCode> {
+    fn removes(
+        &mut self,
+        cx: &Cx<'_>,
+        key: Key,
+        group: &str,
+    ) -> Result<(RaftGroupId, Option<(Part, bool)>), ErrorCode> {
         let removal = self.removals.get_mut(&key).ok_or(ErrorCode::UnknownServerError)?;
         if group.is_empty() && matches!(removal.what, What::Offsets(_)) {
             return Err(ErrorCode::InvalidGroupId);
@@ -164,7 +169,7 @@ impl Groups {
     pub(super) fn forget_what_is_over(&mut self, cx: &mut Cx<'_>) {
         let (now, settings) = (cx.now.mono, &cx.config.settings.groups);
         let due = self.leaders.iter().filter(|(_, leader)| leader.next_look <= now);
-        let due: Vec<GroupId> = due.map(|(partition, _)| *partition).collect();
+        let due: Vec<RaftGroupId> = due.map(|(partition, _)| *partition).collect();
         if due.is_empty() {
             return;
         }

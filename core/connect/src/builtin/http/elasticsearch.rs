@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use tidelog_spi::contract::{Place, SinkRecord};
+use tidelog_spi::contract::{SinkRecord, TopicPartition};
 use tidelog_spi::data::{Datum, Value};
 use tidelog_spi::decimal;
 use tidelog_spi::definition::{Importance, Key, Type};
@@ -222,7 +222,7 @@ impl Elasticsearch {
             Bad::Deletes => {}
         }
         let keyless = self.keyless.as_ref().is_none_or(|topics| topics.iter().any(|it| **it == *record.topic));
-        let Place { topic, partition } = &record.place;
+        let TopicPartition { topic, partition } = &record.place;
         let id = if keyless { format!("{topic}+{partition}+{}", record.offset) } else { id(record)? };
         let mut about = json!({ "_index": index(&record.topic), "_id": id });
         // Updates count versions by themselves.
