@@ -6,52 +6,30 @@
 // Decisions are integers: the same on every machine.
 #![warn(clippy::float_arithmetic)]
 
-mod ablation;
-mod board;
-mod clock;
-mod digest;
-pub mod disk;
-mod drill;
-pub mod failure;
-mod finding;
-mod forger;
-mod formats;
-mod garbler;
-mod host;
-mod lives;
-mod net;
+mod machine;
+mod network;
 mod oracle;
-mod plan;
-mod program;
-mod queue;
-mod record;
+mod random;
+mod report;
+mod robustness;
+mod saved;
 mod scenario;
-pub mod shrink;
-mod skips;
-mod space;
-mod story;
-mod streams;
-mod table;
-mod tally;
-mod trace;
-mod verdict;
-mod wire;
-mod words;
 mod workload;
 mod world;
-mod writes;
 
-pub use ablation::Without;
-pub use digest::Digest;
-pub use finding::Finding;
-pub use net::Weather;
-pub use plan::{Fault, Plan, Timed, Way};
+pub use machine::disk;
+pub use network::Weather;
+pub use report::digest::Digest;
+pub use report::finding::Finding;
+pub use report::story::{Moment, Story};
+pub use report::tally::Tally;
+pub use report::trace::{Line, Sink};
+pub use report::verdict::{Outcome, Verdict};
+pub use saved::{failure, shrink};
+pub use scenario::ablation::Without;
+pub use scenario::plan::{Fault, Plan, Timed, Way};
 pub use scenario::{
     Act, ChangeSpec, ConnectSpec, ConsumerSpec, GroupSpec, Patience, ProducerSpec, Rates, RawSpec, SECOND, Scenario,
     Sizes, TableSpec, Target, TopicSpec, Turn,
 };
-pub use story::{Moment, Story};
-pub use tally::Tally;
-pub use trace::{Line, Sink};
-pub use verdict::{Outcome, Verdict};
 pub use world::{Options, World};

@@ -2,7 +2,6 @@
 
 use super::api::{Outcome, PartitionSize};
 use super::replies::{AdminReply, silent, verdict};
-use crate::level::{FeatureLevel, UPGRADE_HINT};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -10,6 +9,7 @@ use tidelog_protocol::kafka::messages::{
     IncrementalAlterableConfig,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::level::{FeatureLevel, UPGRADE_HINT};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;

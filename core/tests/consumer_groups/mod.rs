@@ -2,6 +2,7 @@
 
 mod are_described;
 mod are_forgotten;
+mod commit_size_limits;
 mod find_their_coordinator;
 mod members_join_and_leave;
 mod requests_wait;

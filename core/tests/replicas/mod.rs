@@ -3,7 +3,9 @@
 mod end_segments;
 mod free_the_journal;
 mod heal;
+mod invalid_snapshot_messages;
 mod lend_files;
 mod rest;
+mod snapshot_transfer;
 mod support;
 mod take_files;

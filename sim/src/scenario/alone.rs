@@ -3,7 +3,7 @@
 use tidelog_core::rng::Rng;
 
 use super::Scenario;
-use crate::streams;
+use crate::random::streams;
 
 /// So many runs in a thousand are of one broker.
 const ALONE: u64 = 50;

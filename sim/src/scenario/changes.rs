@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
 use super::{SECOND, Scenario};
-use crate::streams;
+use crate::random::streams;
 
 /// So many runs in a thousand have somebody who changes topics.
 const CHANGES: u64 = 400;

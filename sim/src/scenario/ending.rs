@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
 use super::{SECOND, Scenario};
-use crate::streams;
+use crate::random::streams;
 
 /// The broker that a fault strikes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use tidelog_core::client::Assignor;
 use tidelog_core::rng::Rng;
 
 use super::{SECOND, Scenario};
-use crate::streams;
+use crate::random::streams;
 
 /// So many runs in a thousand have a group.
 const GROUPS: u64 = 450;

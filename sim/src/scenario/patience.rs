@@ -9,7 +9,7 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
 use super::SECOND;
-use crate::streams;
+use crate::random::streams;
 
 /// How long an answer may take before a patient client gives up the connection: longer than what is left of any run.
 const REQUEST_TIMEOUT: u64 = 90 * SECOND;

@@ -6,7 +6,7 @@ use tidelog_core::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use tidelog_core::rng::Rng;
 
 use super::{SECOND, Scenario};
-use crate::streams;
+use crate::random::streams;
 
 /// So many runs in a thousand are of partitions that soon forget.
 const FORGETFUL: u64 = 150;

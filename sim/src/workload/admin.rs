@@ -10,9 +10,9 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, Op, OpId};
 
-use crate::lives::label;
-use crate::program::{Calls, Program, WorkloadContext};
 use crate::scenario::{SECOND, Scenario, TopicSpec};
+use crate::workload::incarnations::label;
+use crate::workload::program::{Calls, Program, WorkloadContext};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 300_000;

@@ -9,8 +9,8 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Timestamp};
 use tidelog_properties::history::{self, OpId, Which};
 
-use crate::program::{Program, Underway, WorkloadContext, another_life};
 use crate::scenario::ConsumerSpec;
+use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 150_000;

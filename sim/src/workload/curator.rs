@@ -6,8 +6,8 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, Op, OpId, Which};
 
-use crate::program::{Program, Underway, WorkloadContext, another_life};
 use crate::scenario::{ChangeSpec, Scenario, TopicSpec};
+use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
 
 /// The most partitions that it makes of a topic.
 const PARTITIONS_MAX: i32 = 6;

@@ -12,9 +12,9 @@ use tidelog_properties::model::{Cluster, Exchange, Model};
 
 use self::draw::{Question, Syllabus};
 use super::lines::Lines;
-use crate::board::{EXAMINER, Grade};
-use crate::program::{Program, WorkloadContext};
 use crate::scenario::{SECOND, Scenario};
+use crate::workload::board::{EXAMINER, Grade};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// Microseconds until it looks again whether the cluster is at rest.
 const LOOK_AGAIN: u64 = 5_000;

@@ -16,7 +16,7 @@ use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
 use tidelog_core::rng::Rng;
 
 use super::lines::Lines;
-use crate::program::{Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// What has a configuration.
 const TOPIC: i8 = 2;

@@ -8,7 +8,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::OpId;
 
-use crate::program::{Program, Underway, WorkloadContext};
+use crate::workload::program::{Program, Underway, WorkloadContext};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 100_000;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
 
-use crate::program::{Calls, Program, WorkloadContext};
+use crate::workload::program::{Calls, Program, WorkloadContext};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 100_000;

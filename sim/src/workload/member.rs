@@ -10,9 +10,9 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use crate::lives::number;
-use crate::program::{Program, Underway, WorkloadContext, another_life};
 use crate::scenario::GroupSpec;
+use crate::workload::incarnations::number;
+use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
 
 /// Microseconds until it tries again what failed.
 const AGAIN: u64 = 100_000;

@@ -8,8 +8,8 @@ use tidelog_core::rng::Rng;
 
 use super::by_hand::{COMMIT_VERSION, Consumer, JOIN_UNTOLD_VERSION, JOIN_VERSION, coordinator, find_coordinator};
 use super::lines::Lines;
-use crate::program::{Program, WorkloadContext};
 use crate::scenario::SECOND;
+use crate::workload::program::{Program, WorkloadContext};
 
 /// How long the others wait for one that does not join again, or never asks for its part, in milliseconds.
 const REBALANCE_MS: i32 = 2_000;

@@ -8,7 +8,7 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::fields::mistakes;
 
 use super::lines::Lines;
-use crate::program::{Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// Microseconds until it asks another broker, if one is not there.
 const AGAIN: u64 = 100_000;

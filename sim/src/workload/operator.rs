@@ -7,8 +7,8 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use crate::program::{Calls, Program, WorkloadContext, another_life};
 use crate::scenario::SECOND;
+use crate::workload::program::{Calls, Program, WorkloadContext, another_life};
 
 /// See the module.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::history::OpId;
 
 use super::producer;
-use crate::program::{Calls, Program, WorkloadContext};
-use crate::record::Sending;
+use crate::workload::history::Sending;
+use crate::workload::program::{Calls, Program, WorkloadContext};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 300_000;

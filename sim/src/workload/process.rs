@@ -5,7 +5,7 @@ use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Outco
 use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Instant;
 
-use crate::program::{Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// A Kafka client, and who uses it.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Timestamp};
 use tidelog_properties::history::OpId;
 
-use crate::program::{Calls, Program, WorkloadContext, another_life};
-use crate::record::Sending;
+use crate::random::streams;
 use crate::scenario::{ProducerSpec, Scenario};
-use crate::streams;
+use crate::workload::history::Sending;
+use crate::workload::program::{Calls, Program, WorkloadContext, another_life};
 
 /// Records that may wait for their answer; beyond it the producer holds its breath.
 const WAITING_MAX: usize = 200;

@@ -16,9 +16,9 @@ use tidelog_core::kafka::messages::{
 use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use crate::program::{Program, WorkloadContext};
 use crate::scenario::RawSpec;
 use crate::workload::lines::Lines;
+use crate::workload::program::{Program, WorkloadContext};
 use writer::{Books, Key, Place, Writer};
 
 /// The version of Metadata requests, and of those for producer ids, which let a producer say what it has (KIP-360).

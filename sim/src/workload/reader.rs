@@ -7,7 +7,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, OpId, Which};
 
-use crate::program::{Program, Underway, WorkloadContext};
+use crate::workload::program::{Program, Underway, WorkloadContext};
 
 /// Microseconds between a failure and the next attempt.
 const AGAIN: u64 = 200_000;

@@ -9,8 +9,8 @@ use tidelog_core::rng::Rng;
 
 use super::by_hand::{COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions};
 use super::lines::Lines;
-use crate::program::{Program, WorkloadContext};
 use crate::scenario::GroupSpec;
+use crate::workload::program::{Program, WorkloadContext};
 
 const FIND_VERSION: i16 = 6;
 /// So many share each name.

@@ -10,8 +10,8 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use crate::program::{Program, Underway, WorkloadContext, another_life};
 use crate::scenario::{Scenario, TableSpec};
+use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
 
 /// The topic. Others do not know of it.
 const TOPIC: &str = "table";

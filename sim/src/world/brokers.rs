@@ -16,11 +16,11 @@ use super::concern::{Cause, Work};
 use super::door::Asked;
 use super::hoard::Kind;
 use super::{CHECK_EVERY, SimEvent, World};
+use crate::oracle::space;
+use crate::random::distribution;
+use crate::report::invariants;
+use crate::report::trace;
 use crate::scenario::SECOND;
-use crate::space;
-use crate::table;
-use crate::trace;
-use crate::words;
 
 /// How long a computation takes elsewhere, in microseconds.
 const COMPUTE_MICROS: u64 = 80;
@@ -132,7 +132,7 @@ impl World {
         self.line(Some(place), || trace::show_input(&input));
         self.keep_course();
         let host = &mut self.hosts[place as usize];
-        let cost = table::STEP_COST.draw(&mut host.step_rng);
+        let cost = distribution::STEP_COST.draw(&mut host.step_rng);
         host.steps += 1;
         host.excused_until = host.excused_until.max(host.paused_until).max(host.stalled_until);
         let Some(process) = host.alive(life) else {
@@ -229,7 +229,7 @@ impl World {
                 self.ending_deposed(place, *group);
                 self.tell(
                     Some(place),
-                    format!("broker {node} no longer leads {} (term {})", words::group_name(*group), term.0),
+                    format!("broker {node} no longer leads {} (term {})", invariants::group_name(*group), term.0),
                 );
             }
             Event::Chartered { cluster, replica, members, level, .. } => {
@@ -299,7 +299,7 @@ impl World {
         self.slow_start();
         self.tell(
             Some(place),
-            format!("broker {node} is elected leader of {} in term {}", words::group_name(group), term.0),
+            format!("broker {node} is elected leader of {} in term {}", invariants::group_name(group), term.0),
         );
     }
 
@@ -424,9 +424,9 @@ impl World {
             | DiskCommand::Remove { .. } => true,
         };
         let rng = &mut host.disk_rng;
-        let mut takes = if syncs { table::DISK_SYNC } else { table::DISK_QUICK }.draw(rng);
+        let mut takes = if syncs { distribution::DISK_SYNC } else { distribution::DISK_QUICK }.draw(rng);
         if at < host.stalled_until {
-            takes += table::DISK_STALL.draw(rng);
+            takes += distribution::DISK_STALL.draw(rng);
         }
         let of_journal =
             matches!(&command, DiskCommand::Write { file, durable: true, .. } if file.kind() == FileKind::Journal);
@@ -579,7 +579,7 @@ impl World {
         // A system that outlives its process closes its connections; a machine without power says nothing.
         if !power {
             for other in (0..self.scenario.brokers).filter(|other| *other != place) {
-                let delay = table::PEER_LATENCY.draw(&mut self.lost_rng);
+                let delay = distribution::PEER_LATENCY.draw(&mut self.lost_rng);
                 self.queue.push(self.now + delay, SimEvent::Lost { from: place, to: other });
             }
         }

@@ -10,14 +10,14 @@ use tidelog_core::rng::Rng;
 use super::brokers::joined;
 use super::concern::Work;
 use super::{Phase, SimEvent, World};
-use crate::clock::{Alarm, Clock};
-use crate::net::CLIENTS;
-use crate::program::{Program, WorkloadContext};
+use crate::machine::clock::{Alarm, Clock};
+use crate::network::CLIENTS;
+use crate::network::connection::{Stream, Way, Wire};
+use crate::random::distribution;
+use crate::random::streams;
+use crate::report::trace::clipped;
 use crate::scenario::Turn;
-use crate::streams;
-use crate::table;
-use crate::trace::clipped;
-use crate::wire::{Stream, Way, Wire};
+use crate::workload::program::{Program, WorkloadContext};
 
 /// How long a client tries to connect to a broker that it cannot reach, in microseconds.
 const CONNECT_TIMEOUT: u64 = 1_500_000;
@@ -166,7 +166,7 @@ impl World {
         let Some(place) = place.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1) else {
             panic!("a client was told to connect to `{host}`, which nobody is");
         };
-        let latency = table::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let latency = distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
         let cut = self.net.is_cut(CLIENTS + client, place) || self.net.is_cut(place, CLIENTS + client);
         let at = self.now + latency;
         match self.hosts[place as usize].process {
@@ -246,7 +246,7 @@ impl World {
             return;
         };
         let (place, life, client) = (wire.place, wire.life, wire.client);
-        let at = self.now + table::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let at = self.now + distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
         let Some(process) = self.hosts[place as usize].alive(life) else {
             self.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;
@@ -300,7 +300,7 @@ impl World {
             return;
         }
         if self.net.is_cut(from, to) {
-            let again = self.now + table::RETRANSMIT.draw(&mut self.clients[wire.client as usize].rng);
+            let again = self.now + distribution::RETRANSMIT.draw(&mut self.clients[wire.client as usize].rng);
             stream.scheduled = true;
             self.queue.push(again, SimEvent::Stream { wire: id, way });
             return;
@@ -388,7 +388,7 @@ impl World {
         if let Some(id) = self.wire_of(place, life, conn)
             && let Some(wire) = self.wires.get(&id)
         {
-            let late = table::WIRE_LATENCY.draw(&mut self.clients[wire.client as usize].rng);
+            let late = distribution::WIRE_LATENCY.draw(&mut self.clients[wire.client as usize].rng);
             self.queue.push(wire.down.drained().max(at) + late, SimEvent::Flushed { wire: id });
         }
     }
@@ -484,7 +484,7 @@ impl World {
             wire.down.sever();
         }
         let rng = &mut self.clients[wire.client as usize].rng;
-        let soon = self.now + table::WIRE_LATENCY.draw(rng);
+        let soon = self.now + distribution::WIRE_LATENCY.draw(rng);
         let up = soon.max(wire.up.drained() + 1);
         let down = soon.max(wire.down.drained() + 1);
         self.queue.push(if delivered { up } else { soon }, SimEvent::BrokerHangsUp { wire: id });

@@ -6,8 +6,8 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 
 use super::World;
-use crate::finding::Finding;
-use crate::words;
+use crate::report::finding::Finding;
+use crate::report::invariants;
 
 /// The broker or client that takes a step now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,19 +69,19 @@ impl World {
         let mut about = finding.about.clone();
         let told = finding.evidence.first().into_iter().chain([&finding.sentence]);
         for text in told {
-            about.extend(words::brokers_in(text));
-            about.extend(words::groups_in(text));
-            about.extend(words::clients_in(text));
+            about.extend(invariants::brokers_in(text));
+            about.extend(invariants::groups_in(text));
+            about.extend(invariants::clients_in(text));
             for spec in &self.scenario.topics {
-                for partition in words::partitions_in(text, &spec.name) {
-                    about.extend(self.group_of(&spec.name, partition).map(words::group_name));
+                for partition in invariants::partitions_in(text, &spec.name) {
+                    about.extend(self.group_of(&spec.name, partition).map(invariants::group_name));
                 }
             }
         }
         if finding.property == "stuck" && about.iter().all(|word| word.starts_with("client ")) {
-            about.push(words::group_name(RaftGroupId::CONTROLLER));
+            about.push(invariants::group_name(RaftGroupId::CONTROLLER));
         }
-        let named = self.oracle.groups().into_iter().filter(|group| about.contains(&words::group_name(*group)));
+        let named = self.oracle.groups().into_iter().filter(|group| about.contains(&invariants::group_name(*group)));
         let leaders: Vec<String> =
             named.filter_map(|group| self.oracle.leader(group)).map(|node| format!("broker {node}")).collect();
         about.extend(leaders);
@@ -106,9 +106,9 @@ mod tests {
 
     use super::super::{Options, Phase};
     use super::*;
-    use crate::plan::Plan;
+    use crate::report::verdict::Verdict;
+    use crate::scenario::plan::Plan;
     use crate::scenario::{SECOND, Scenario};
-    use crate::verdict::Verdict;
 
     /// A run without faults, up to the first read of the final reader.
     fn reading() -> World {
@@ -196,6 +196,6 @@ mod tests {
         );
         let named = format!("broker {}", place + 1);
         assert!(world.concerned(&outcome.findings[0]).contains(&named));
-        assert!(outcome.chain.iter().any(|moment| words::speaks_of(&moment.text, &named)), "{:?}", outcome.chain);
+        assert!(outcome.chain.iter().any(|moment| invariants::speaks_of(&moment.text, &named)), "{:?}", outcome.chain);
     }
 }

@@ -15,10 +15,10 @@ use tidelog_properties::fields::Topic;
 use tidelog_properties::producers::Offer;
 
 use super::{Phase, World};
-use crate::lives;
 use crate::oracle::Oracle;
-use crate::record::Recorder;
 use crate::scenario::{SECOND, Scenario, TopicSpec};
+use crate::workload::history::Recorder;
+use crate::workload::incarnations;
 
 /// After so long, in microseconds, every broker of a healed cluster has heard which broker leads.
 const HEARD: u64 = 5 * SECOND;
@@ -174,7 +174,8 @@ fn bounded(specs: &[TopicSpec], now: Timestamp, request: &Request) -> Vec<Bounde
         let spec = specs.iter().find(|spec| spec.name == *topic && spec.bounds_times())?;
         let views = views(batch.as_ref().ok()?.bytes(), Check::Header).flatten();
         let records = views.filter_map(|view| view.records().ok()).flatten();
-        let numbered = |record: batch::Record| Some((lives::number(record.value.as_deref())?, record.timestamp.0));
+        let numbered =
+            |record: batch::Record| Some((incarnations::number(record.value.as_deref())?, record.timestamp.0));
         Some((range(spec), records.filter_map(numbered).collect()))
     };
     topics.zip(&request.batches).filter_map(of_batch).collect()

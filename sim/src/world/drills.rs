@@ -1,13 +1,15 @@
-//! When all else is judged, one broker goes through what no run could go on after: [`crate::drill`], [`crate::formats`] and [`crate::forger`].
+//! When all else is judged, one broker goes through what no run could go on after: [`crate::robustness::recovery`], [`crate::robustness::formats`] and [`crate::robustness::forged_envelopes`].
 
 use tidelog_core::broker::Status;
 use tidelog_core::rng::Rng;
 
 use super::World;
 use super::concern::{Cause, Work};
-use crate::finding::Finding;
+use crate::random::streams;
+use crate::report::finding::Finding;
+use crate::robustness::forged_envelopes;
+use crate::robustness::recovery;
 use crate::scenario::SECOND;
-use crate::{drill, forger, streams};
 
 impl World {
     pub(super) fn drills(&mut self) -> Vec<Finding> {
@@ -27,7 +29,7 @@ impl World {
         if self.now > host.journal_at + SECOND {
             self.tally.mark("disk_drilled");
             let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
-            broken.push(("misrecovered", drill::drill(host, foreign, self.level, &mut rng, &mut self.tally)));
+            broken.push(("misrecovered", recovery::drill(host, foreign, self.level, &mut rng, &mut self.tally)));
         }
         if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
             && let Some(image) = inspection.image()
@@ -42,7 +44,10 @@ impl World {
         if let (Some(process), Some(other)) = (&mut self.hosts[place as usize].process, other) {
             self.tally.mark("messages_forged");
             let now = process.clock.read(self.now);
-            broken.push(("forgery-believed", forger::forge(&mut process.broker, now, other, self.level, &mut rng)));
+            broken.push((
+                "forgery-believed",
+                forged_envelopes::forge(&mut process.broker, now, other, self.level, &mut rng),
+            ));
         }
         self.work = None;
         let finding = |(rule, held): (&str, Result<(), String>)| {

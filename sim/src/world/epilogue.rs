@@ -11,9 +11,9 @@ use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::fields::mistakes;
 
 use super::{Phase, SimEvent, World};
+use crate::report::invariants;
 use crate::scenario::Target;
 use crate::scenario::{Act, SECOND};
-use crate::words;
 use crate::workload;
 
 /// So many longest election times a leader may stay where it does not belong: one partition after the other is handed back, each
@@ -470,7 +470,8 @@ impl World {
         let gap = |handed: &Handed| handed.without.map(|from| handed.served.unwrap_or(self.now).saturating_sub(from));
         let slow = handed.iter().find(|(_, handed)| gap(handed).is_some_and(|gap| gap > limit));
         let Some((group, _)) = slow else { return false };
-        let what = format!("{} has no leader that serves after broker {} {why}", words::group_name(*group), place + 1);
+        let what =
+            format!("{} has no leader that serves after broker {} {why}", invariants::group_name(*group), place + 1);
         self.late("leaderless", &what, limit, &[place]);
         true
     }
@@ -493,7 +494,7 @@ impl World {
                 group.votes && committed.get(&group.group).is_some_and(|commit| group.persisted < *commit)
             };
             if let Some(group) = status.groups.iter().find(|group| lacks(group)) {
-                return Some(format!("broker {node} lacks entries of {}", words::group_name(group.group)));
+                return Some(format!("broker {node} lacks entries of {}", invariants::group_name(group.group)));
             }
         }
         None
@@ -507,7 +508,7 @@ impl World {
                 let home = broker.inspect().preferred_leader(group.group).filter(|home| home.0 != node);
                 let able = home.filter(|home| self.hosts.get(home.0 as usize - 1).is_some_and(|host| !host.lost));
                 if let Some(home) = able {
-                    let name = words::group_name(group.group);
+                    let name = invariants::group_name(group.group);
                     return Some(format!("{name} is led by broker {node}, and its first replica is on broker {home}"));
                 }
             }
@@ -579,7 +580,7 @@ impl World {
     }
 
     fn rests(&self) -> Vec<Rest> {
-        let rest = |host: &crate::host::Host| {
+        let rest = |host: &crate::machine::host::Host| {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
             let leaders = groups.iter().map(|group| (group.group, group.term, group.leader)).collect();
             let compacts = host.process.as_ref().is_some_and(|process| process.broker.inspect().is_behind_goal());
@@ -626,7 +627,7 @@ impl World {
             let what = format!(
                 "broker {} ended while it led {}, although others could have taken over",
                 at + 1,
-                words::group_name(group)
+                invariants::group_name(group)
             );
             return self.late("not-handed-over", &what, self.now - self.ending.since, &[at]);
         }

@@ -8,8 +8,8 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_properties::model::{Cluster, OFFSETS_TOPIC, PREFIX, Placed};
 
 use super::World;
-use crate::board::Grade;
 use crate::scenario::SECOND;
+use crate::workload::board::Grade;
 
 impl World {
     /// Whether there can be an exam: no broker is gone for good, no clock is yet to be years ahead, and the names of the model are free.

@@ -11,12 +11,12 @@ use tidelog_properties::history::{self, Op, name_of};
 
 use super::concern::{Cause, Work};
 use super::{Phase, SimEvent, World};
-use crate::finding::Finding;
-use crate::host::{Host, Process};
+use crate::machine::host::{Host, Process};
+use crate::oracle::space;
+use crate::report::finding::Finding;
+use crate::report::invariants;
+use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::{SECOND, TopicSpec};
-use crate::space;
-use crate::verdict::{Outcome, Verdict};
-use crate::words;
 use crate::workload;
 
 /// How often progress is looked at, in microseconds.
@@ -177,7 +177,7 @@ impl World {
             return Some(format!("broker {} knows less of the topics than broker {}", least.1, most.1));
         }
         let leaderless = led.into_iter().find(|(_, served)| !served)?;
-        Some(format!("{} has no leader that serves", words::group_name(leaderless.0)))
+        Some(format!("{} has no leader that serves", invariants::group_name(leaderless.0)))
     }
 
     fn stuck_clients(&self, quiet_from: u64) -> Option<String> {
@@ -302,7 +302,7 @@ impl World {
         // A damaged file was closed early, and up to feature level 1 each replica closed its own; after a change of its age, many are small.
         let alike = !self.scenario.older && self.hosts.iter().all(|host| !host.rotten);
         let timed = self.scenario.changes.is_some() || self.scenario.table.is_some();
-        let limit = crate::host::segment_bytes(&self.scenario, 1);
+        let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };
             let node = NodeId(host.place + 1);
@@ -317,7 +317,7 @@ impl World {
             if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
                 self.oracle.small_segments(host.place + 1, group);
             }
-            let largest = crate::host::segment_bytes(&self.scenario, 0);
+            let largest = crate::machine::host::segment_bytes(&self.scenario, 0);
             if let Some((file, bytes)) = overfull(host, process, largest) {
                 self.oracle.large_segment(host.place + 1, file, bytes, largest);
             }

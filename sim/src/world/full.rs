@@ -3,7 +3,7 @@
 use tidelog_core::id::{NodeId, RaftGroupId};
 
 use super::{Phase, SimEvent, World};
-use crate::words;
+use crate::report::invariants;
 
 /// So many of the longest election times a broker has to serve again what needs no room.
 const ELECTIONS: u64 = 12;
@@ -83,7 +83,7 @@ impl World {
         // A broker that is alone needs no other to serve what it has.
         let silent = status.groups.iter().find(|group| !group.serving && self.scenario.brokers == 1);
         if let Some(group) = silent {
-            let what = format!("{} has no leader that serves", words::group_name(group.group));
+            let what = format!("{} has no leader that serves", invariants::group_name(group.group));
             self.oracle.waits_for_room(place + 1, &what, millis);
         }
     }

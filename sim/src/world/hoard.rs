@@ -12,10 +12,10 @@ use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 
 use super::{Phase, SimEvent, World};
-use crate::net::How;
+use crate::network::How;
+use crate::random::distribution;
+use crate::random::streams;
 use crate::scenario::SECOND;
-use crate::streams;
-use crate::table;
 
 /// What a kept message is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -157,7 +157,7 @@ impl World {
             Kind::Copy(_) => 600,
         };
         let fits = |kept: &Kept| kept.kind == kind && !kept.is_last_command() && to.is_none_or(|to| kept.to == to);
-        self.deliver_kept(odds, fits, |rng| table::TARGETED_CRASH.draw(rng));
+        self.deliver_kept(odds, fits, |rng| distribution::TARGETED_CRASH.draw(rng));
     }
 
     /// The controller has ruled on a command of a broker. If it listens to that one, what a former disk of it asked for comes again.
@@ -168,7 +168,7 @@ impl World {
                 // Who catches up applies the commands of former disks once more.
                 let nth = origin.sequence.wrapping_sub(Origin::beginning(self.hosts[place as usize].config.directory));
                 let fits = |kept: &Kept| kept.is_last_command() && kept.from == place && nth < u32::MAX.into();
-                self.deliver_kept(500, fits, |rng| table::TARGETED_CRASH.draw(rng));
+                self.deliver_kept(500, fits, |rng| distribution::TARGETED_CRASH.draw(rng));
             }
             Ruling::OtherDisk => self.tally.mark("command_of_former_disk"),
             Ruling::Stands | Ruling::Repeated | Ruling::OtherBoot => {}
@@ -211,7 +211,7 @@ impl World {
         }
         self.hoard.left -= 1;
         self.tally.fault("unsettled_mark");
-        let at = self.now + table::TARGETED_CRASH.draw(&mut self.hoard.rng);
+        let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.hoard.rng);
         let life = self.hosts[place as usize].life;
         self.queue.push(at, SimEvent::Ambush { place, life });
     }

@@ -10,8 +10,9 @@ use tidelog_core::peer::{BadEnvelope, CopyBody, Envelope, GroupMessage, MessageK
 
 use super::brokers::joined;
 use super::{Phase, SimEvent, World};
-use crate::net::How;
-use crate::{trace, words};
+use crate::network::How;
+use crate::report::invariants;
+use crate::report::trace;
 
 /// One in so many routine envelopes travels as bytes.
 const SAMPLE: u64 = 32;
@@ -99,7 +100,7 @@ impl World {
                 damaged[self.piece_rng.below(bytes.len() as u64) as usize] ^= 1 << self.piece_rng.below(8);
                 *bytes = damaged.into();
                 self.tally.fault("bad_piece");
-                let group = words::group_name(copy.group);
+                let group = invariants::group_name(copy.group);
                 self.tell(
                     Some(to),
                     format!("fault: a bit flips in a piece of {group} on its way to broker {}", to + 1),

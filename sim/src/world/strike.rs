@@ -6,11 +6,11 @@ use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 
 use super::{Phase, SimEvent, World};
-use crate::net::{CLIENTS, Places, only};
-use crate::plan::{Fault, Rotten, Way};
+use crate::network::{CLIENTS, Places, only};
+use crate::random::distribution;
 use crate::scenario::Target;
+use crate::scenario::plan::{Fault, Rotten, Way};
 use crate::scenario::{SECOND, TopicSpec};
-use crate::table;
 use crate::workload;
 
 /// The most a wall clock is off, in milliseconds, drift not counted.
@@ -425,7 +425,7 @@ impl World {
         }
         if self.crash_rng.per_mille(odds) {
             self.targeted_crashes_left -= 1;
-            let at = self.now + table::TARGETED_CRASH.draw(&mut self.crash_rng);
+            let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.crash_rng);
             let life = self.hosts[place as usize].life;
             self.queue.push(at, SimEvent::Ambush { place, life });
         }
@@ -437,7 +437,7 @@ impl World {
             return;
         }
         self.targeted_crashes_left -= 1;
-        let at = self.now + table::TARGETED_CRASH.draw(&mut self.word_rng);
+        let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.word_rng);
         let life = self.hosts[place as usize].life;
         self.queue.push(at, SimEvent::Ambush { place, life });
     }

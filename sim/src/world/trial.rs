@@ -6,8 +6,8 @@
 use tidelog_core::rng::Rng;
 
 use super::{Phase, SimEvent, World};
+use crate::random::streams;
 use crate::scenario::SECOND;
-use crate::streams;
 
 /// How often it is looked whether a damaged broker has healed, in microseconds.
 const LOOK_EVERY: u64 = SECOND;

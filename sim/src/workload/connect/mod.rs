@@ -19,8 +19,8 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_spi::contract::ToConnector;
 
-use crate::program::{Program, WorkloadContext, another_life};
 use crate::scenario::ConnectSpec;
+use crate::workload::program::{Program, WorkloadContext, another_life};
 use disk::Disk;
 use server::Server;
 use upstream::{Lines, System};

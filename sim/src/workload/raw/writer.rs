@@ -9,9 +9,9 @@ use tidelog_core::kafka::batch::Builder;
 use tidelog_core::rng::Rng;
 use tidelog_properties::history::OpId;
 
-use crate::program::WorkloadContext;
-use crate::record::Sending;
+use crate::workload::history::Sending;
 use crate::workload::producer;
+use crate::workload::program::WorkloadContext;
 
 /// A partition.
 pub(super) type Place = (String, i32);

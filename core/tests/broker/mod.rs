@@ -1,0 +1,8 @@
+//! A broker as its clients and operators see it.
+
+mod accepts_clients;
+mod backpressure;
+mod operator_messages;
+mod pending_requests;
+mod regressions;
+mod serves_clients;

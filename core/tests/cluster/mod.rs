@@ -1,0 +1,13 @@
+//! Cluster formation, membership and leadership.
+
+mod admission;
+mod controlled_shutdown;
+mod disconnected_brokers;
+mod feature_levels;
+mod foreign_peers;
+mod formation;
+mod formation_messages;
+mod formation_never_splits;
+mod leader_metadata;
+mod preferred_leaders;
+mod quiescence;

@@ -1,0 +1,7 @@
+//! The controller and its metadata image.
+
+mod brokers;
+mod formats;
+mod request_validation;
+mod snapshots;
+mod topics;

@@ -1,0 +1,6 @@
+//! Idempotent producers and record validation.
+
+mod in_flight_batches;
+mod producer_state;
+pub(crate) mod recreated_topics;
+mod timestamps;

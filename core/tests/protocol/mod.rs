@@ -1,0 +1,11 @@
+//! The wire protocol and record batches.
+
+mod agrees_with_kafka_protocol_crate;
+mod api_versions;
+mod batch_compression;
+mod batch_round_trips;
+mod batch_validation;
+mod generated_code_is_current;
+mod malformed_input;
+mod reads_kafka_messages;
+mod round_trips;

@@ -1,0 +1,225 @@
+//! What entries do to a partition at the edges of its configs, what a checkpoint keeps of that, and what a replica makes of entries that
+//! it cannot follow.
+
+use bytes::Bytes;
+use tidelog_core::broker::GroupAudit;
+use tidelog_core::coverage;
+use tidelog_core::halt::Halt;
+use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
+use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::peer::{Envelope, RaftEntry};
+use tidelog_core::time::Duration;
+
+use crate::producers::recreated_topics::delete;
+use crate::support::disk::MemoryDisk;
+use crate::support::house::House;
+use crate::support::requests::batch;
+use crate::topics::changes_under_load::{cluster, delete_records, keyed, read};
+
+const ONE: NodeId = NodeId(1);
+
+/// The entries of partitions in an envelope.
+fn entries(envelope: &mut Envelope) -> impl Iterator<Item = &mut RaftEntry> {
+    let of_partitions = envelope.messages.iter_mut().filter(|message| message.group != RaftGroupId::CONTROLLER);
+    of_partitions.flat_map(|message| &mut message.raft.entries)
+}
+
+/// Commits a few large positions in `t` at the broker that coordinates their group.
+fn commit(house: &mut House) {
+    let conn = house.open(ONE, 100);
+    let find = || FindCoordinatorRequest { key: "g".into(), ..FindCoordinatorRequest::default() };
+    house.ask(ONE, conn, 3, find());
+    house.pass(Duration::from_millis(500));
+    let ResponseBody::FindCoordinator(found) = house.ask(ONE, conn, 3, find()) else { panic!("another answer") };
+    let node = NodeId(found.node_id as u32);
+    let conn = house.open(node, 101);
+    for committed_offset in 0..8 {
+        let committed_metadata = Some("x".repeat(900));
+        let partition = OffsetCommitRequestPartition { committed_offset, committed_metadata, ..Default::default() };
+        let topics =
+            vec![OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() }];
+        let request = OffsetCommitRequest { group_id: "g".into(), generation_id: -1, topics, ..Default::default() };
+        let ResponseBody::OffsetCommit(answer) = house.ask(node, conn, 8, request) else { panic!("another answer") };
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    }
+    house.pass(Duration::from_secs(1));
+}
+
+/// How each partition stands at a broker.
+fn audits(house: &House, node: NodeId) -> Vec<GroupAudit> {
+    house.homes[&node].broker.inspect().audit(|_| None).groups.split_off(1)
+}
+
+#[test]
+fn zero_is_a_retention_and_a_time_like_any_other() {
+    for (retention, of_1970) in [("0", false), ("60000", true)] {
+        let mut house = cluster(1, 4_000);
+        let conn = house.open(ONE, 1);
+        assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[("retention.ms", retention)]), 0);
+        let time = if of_1970 { 0 } else { house.now.wall.0 };
+        assert_eq!(house.produce(ONE, conn, "t", batch(None, &["x"], time)).error_code, 0);
+        house.pass(Duration::from_secs(5));
+        assert_eq!(house.partition(ONE).log_start.0, 1, "{retention}");
+    }
+}
+
+/// As in Kafka, more than the ratio must be new: with a ratio of one, only `max.compaction.lag.ms` begins a compaction.
+#[test]
+fn a_log_that_is_just_as_dirty_as_allowed_is_not_compacted() {
+    for (ratio, kept) in [("1", 4), ("0.99", 2)] {
+        let mut house = cluster(1, 1_000);
+        let conn = house.open(ONE, 1);
+        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", ratio)];
+        assert_eq!(house.create(ONE, conn, ("t", 1, 1), &configs), 0);
+        for _ in 0..4 {
+            let records = keyed((-1, -1, -1), &[("key", Some(&"x".repeat(800)))], house.now.wall.0);
+            assert_eq!(house.produce(ONE, conn, "t", records).error_code, 0);
+        }
+        house.pass(Duration::from_secs(5));
+        assert_eq!(read(&mut house, ONE, conn, 4).len(), kept, "{ratio}");
+    }
+}
+
+/// The last segment is never compacted: if it did not end, the topic would grow for ever.
+#[test]
+fn segments_of_committed_positions_end_like_any_others() {
+    let mut house = cluster(1, 2_000);
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    commit(&mut house);
+    let segments = house.homes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Segment);
+    assert!(segments.count() > 1);
+}
+
+/// To pass over it would make this replica another than those that know what it says.
+#[test]
+fn a_version_without_consumer_groups_stops_at_an_entry_of_theirs() {
+    let mut house = House::empty(2);
+    for node in [ONE, NodeId(2)] {
+        house.newest.insert(node, FeatureLevel(2));
+        house.start(node, MemoryDisk::default(), 1);
+    }
+    house.settle();
+    house.ready();
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 2), &[]), 0);
+    house.pass(Duration::from_secs(1));
+    house.spoils = |envelope| {
+        for entry in entries(envelope) {
+            // Its kind is that of changes of groups; there are none, in their first version.
+            (entry.context, entry.data) = (Bytes::from_static(&[8, 3]), Bytes::from_static(&[8, 1]));
+        }
+    };
+    let leader = house.leader();
+    let conn = house.open(leader, 2);
+    house.produce(leader, conn, "t", batch(None, &["x"], 1));
+    house.pass(Duration::from_secs(1));
+    let halted = &house.homes[&NodeId(3 - leader.0)].halted;
+    assert!(matches!(halted, Some(Halt::Newer(_))), "{halted:?}");
+}
+
+/// A leader may propose again before its last word is applied, and knows less then than who applies it.
+#[test]
+fn how_far_a_log_is_to_be_compacted_only_grows_and_never_beyond_its_end() {
+    // The log has two records, in a segment that has not ended: a goal that was taken is not reached.
+    let cases: [(&[&str], bool); 3] = [(&["\x03"], false), (&["\x02"], true), (&["\x01", "\x00"], true)];
+    for (goals, behind) in cases {
+        let mut house = cluster(2, 1_000);
+        let conn = house.open(ONE, 1);
+        assert_eq!(house.create(ONE, conn, ("t", 1, 2), &[]), 0);
+        house.pass(Duration::from_secs(1));
+        let leader = house.leader();
+        let conn = house.open(leader, 2);
+        assert_eq!(house.produce(leader, conn, "t", batch(None, &["a", "b"], house.now.wall.0)).error_code, 0);
+        // On their way batches become entries that say how far to compact: as far as the byte that their record ends with.
+        house.spoils = |envelope| {
+            for entry in entries(envelope) {
+                let to = entry.data[entry.data.len() - 2];
+                let head = if to > 0 { vec![8, 5, 42, 2, 8, to] } else { vec![8, 5, 42, 0] };
+                (entry.context, entry.data) = (head.into(), Bytes::new());
+            }
+        };
+        for goal in goals {
+            assert_eq!(house.produce(leader, conn, "t", batch(None, &[goal], house.now.wall.0)).error_code, 0);
+        }
+        house.pass(Duration::from_millis(500));
+        let follower = &house.homes[&NodeId(3 - leader.0)];
+        assert_eq!((&follower.halted, follower.broker.inspect().is_behind_goal()), (&None, behind), "{goals:?}");
+        let digests = [1, 2].map(|node| house.partition(NodeId(node)).digest);
+        assert_ne!(digests[0], digests[1], "replicas that applied other entries can be told apart");
+    }
+}
+
+/// Heirs of a former topic, how far to compact, consumer groups: none of that is in the records.
+#[test]
+fn a_replica_that_comes_back_from_a_checkpoint_is_like_one_that_stayed() {
+    let mut house = House::empty(2);
+    (house.settings.checkpoint_bytes, house.settings.segment_bytes_max) = (1, 1_000);
+    [ONE, NodeId(2)].into_iter().for_each(|node| house.start(node, MemoryDisk::default(), 1));
+    house.settle();
+    house.ready();
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    delete(&mut house);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 2), &[("cleanup.policy", "compact")]), 0);
+    house.pass(Duration::from_millis(500));
+    let leader = house.leader();
+    let (conn, follower) = (house.open(leader, 2), NodeId(3 - leader.0));
+    for _ in 0..3 {
+        let records = keyed((-1, -1, -1), &[("key", Some(&"x".repeat(800)))], house.now.wall.0);
+        assert_eq!(house.produce(leader, conn, "t", records).error_code, 0);
+    }
+    commit(&mut house);
+    assert!(audits(&house, follower)[0].compacted_to.0 > 0);
+    house.restart(follower);
+    house.ready();
+    house.pass(Duration::from_millis(300));
+    let states = |node| audits(&house, node).iter().map(|audit| (audit.applied, audit.state)).collect::<Vec<_>>();
+    assert_eq!(states(follower), states(leader));
+}
+
+#[test]
+fn a_partition_forgets_the_producers_that_are_too_many_or_too_silent() {
+    let mut house = House::empty(1);
+    (house.settings.producers_max, house.settings.producer_expires_after) = (2, Duration::from_secs(1));
+    house.start(ONE, MemoryDisk::default(), 1);
+    house.settle();
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    let send = |house: &mut House, id, sequence| {
+        let answer = house.produce(ONE, conn, "t", batch(Some((id, 0, sequence)), &["x"], 1));
+        (answer.error_code, answer.base_offset)
+    };
+    assert_eq!(send(&mut house, 0, 1).0, ErrorCode::OutOfOrderSequenceNumber.code(), "nobody was forgotten yet");
+    // What a forgotten producer sends again is appended again.
+    assert_eq!([1, 2, 3, 3, 1].map(|id| send(&mut house, id, 0).1), [0, 1, 2, 2, 3]);
+    house.pass(Duration::from_secs(2));
+    assert_eq!(send(&mut house, 3, 0), (0, 4));
+    assert_eq!(house.marks[&(ONE, coverage::DUPLICATE_ANSWERED)], 1);
+}
+
+#[test]
+fn a_producer_is_told_the_brokers_time_only_where_its_records_bear_it() {
+    let mut house = cluster(1, 4_000);
+    let conn = house.open(ONE, 1);
+    for kind in ["CreateTime", "LogAppendTime"] {
+        assert_eq!(house.create(ONE, conn, (kind, 1, 1), &[("message.timestamp.type", kind)]), 0);
+        let now = house.now.wall.0;
+        let told = house.produce(ONE, conn, kind, batch(None, &["x"], now - 5)).log_append_time_ms;
+        assert_eq!(told, if kind == "CreateTime" { -1 } else { now });
+    }
+}
+
+/// Or a client that deletes what it has read, as Kafka Streams does, would leave a file for each request.
+#[test]
+fn to_delete_some_records_ends_no_segment() {
+    let mut house = cluster(1, 4_000);
+    let conn = house.open(ONE, 1);
+    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    assert_eq!(house.produce(ONE, conn, "t", batch(None, &["a", "b"], house.now.wall.0)).error_code, 0);
+    assert_eq!(delete_records(&mut house, ONE, conn, 1), (1, 0));
+    assert_eq!(audits(&house, ONE)[0].segments, []);
+    assert_eq!(house.fetch(ONE, conn, "t", 1, 0).last_stable_offset, 2);
+}

@@ -1,0 +1,5 @@
+//! Topic changes and retention.
+
+mod alter_requests;
+mod changes_under_load;
+mod config_limits;

@@ -1,0 +1,5 @@
+//! A simulated machine: its clocks, its disk and the broker process on it.
+
+pub(crate) mod clock;
+pub mod disk;
+pub(crate) mod host;

@@ -1,0 +1,181 @@
+//! Ablation: runs without some faults or oracles, to see which bugs are found by those alone.
+
+use std::collections::BTreeSet;
+
+use crate::scenario::Scenario;
+use crate::scenario::plan::{Fault, Plan};
+
+/// The kinds of faults: those of plans ([`crate::scenario::plan::Fault::kind`]), and those that strike when something happens.
+const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
+         rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
+         bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial";
+
+/// The oracles, each with its rules.
+const ORACLES: &[(&str, &str)] = &[
+    (
+        "consensus",
+        "applied-other-entry applied-out-of-order commit-without-quorum divergence offset-went-back snapshot-regress \
+         configuration-forgotten configuration-jump configuration-split elected-without-votes leader-incomplete \
+         term-went-back two-leaders vote-twice checkpoint-ahead checkpoint-lost committed-dropped durable-lost \
+         log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
+         unexplained command-ignored command-twice",
+    ),
+    ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored"),
+    ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small segments-large offsets-thin"),
+    (
+        "housekeeping",
+        "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept",
+    ),
+    ("disks", "damage-made damage-served durable-early restart went-on full-start"),
+    (
+        "history",
+        "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \
+         nonmonotonic-send order real-time-order nonmonotonic-poll poll-skip latest-goes-back false-out-of-range \
+         retention deletion-forgotten time-lookup",
+    ),
+    ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
+    ("forgeries", "forgery-believed"),
+    ("drills", "misrecovered"),
+    ("formats", "misread"),
+    ("model", "unlike-model"),
+    ("fields", "wrong-field"),
+    ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
+    ("sequences", "called-out-of-order"),
+    ("timestamps", "misdated"),
+    ("readiness", "ready-early"),
+    (
+        "groups",
+        "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
+         group-skip pause-blamed static-missed",
+    ),
+    ("tables", "deleted-record lost-key table-disorder undeleted-key"),
+    ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
+    ("progress", "stuck lost-leader-awaited"),
+    (
+        "acts",
+        "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
+         not-at-rest not-handed-over producers-stand ready-late slept stopped-late",
+    ),
+];
+
+/// What is left out of a run, by name: kinds of faults, and rules that brokers are not held to.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Without(BTreeSet<&'static str>);
+
+impl Without {
+    /// Without these faults, oracles and rules.
+    ///
+    /// # Errors
+    /// A sentence, if nothing has one of the names.
+    pub fn new(names: &[impl AsRef<str>]) -> Result<Self, String> {
+        let mut without = BTreeSet::new();
+        for name in names.iter().map(AsRef::as_ref) {
+            let mut single = FAULTS.split(' ').chain(ORACLES.iter().flat_map(|(_, rules)| rules.split(' ')));
+            let rules = ORACLES.iter().find(|(oracle, _)| *oracle == name).map(|(_, rules)| *rules);
+            let Some(meant) = rules.or_else(|| single.find(|known| *known == name)) else {
+                let known = Self::names().collect::<Vec<_>>().join(", ");
+                return Err(format!(
+                    "`{name}` can not be left out; name a rule that a failure shows, or one of {known}"
+                ));
+            };
+            without.extend(meant.split(' '));
+        }
+        Ok(Self(without))
+    }
+
+    /// All oracles, and all kinds of faults.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        ORACLES.iter().map(|(oracle, _)| *oracle).chain(FAULTS.split(' '))
+    }
+
+    /// Whether a promise is held to.
+    pub fn judges(&self, property: &str) -> bool {
+        !self.0.contains(property)
+    }
+
+    /// Whether nothing is left out.
+    pub fn is_nothing(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Leaves the faults out.
+    pub fn thin(&self, scenario: &mut Scenario, plan: &mut Plan) {
+        plan.faults.retain(|timed| !self.0.contains(timed.fault.kind()));
+        // These strike when something happens, not at a time.
+        if self.0.contains("targeted-crash") {
+            scenario.rates.targeted_crash = 0;
+        }
+        if self.0.contains("kept_message") {
+            scenario.held = 0;
+        }
+        if self.0.contains("bad_piece") {
+            scenario.bad_pieces = 0;
+        }
+        scenario.wrong_list &= !self.0.contains("wrong_list");
+        if self.0.contains("clock_glitch") {
+            scenario.groups.iter_mut().for_each(|group| group.glitch = 0);
+            scenario.changes.iter_mut().for_each(|changes| changes.glitch = 0);
+        }
+        if self.0.contains("skipped_sequences") {
+            scenario.producers.iter_mut().for_each(|producer| producer.skips = 0);
+        }
+        if self.0.contains("slow_deletion") {
+            scenario.patience.slow_deletions = 0;
+        }
+        if self.0.contains("trial") {
+            scenario.trials = 0;
+        }
+        let storms = plan
+            .faults
+            .iter_mut()
+            .filter_map(|timed| if let Fault::Storm { weather, .. } = &mut timed.fault { Some(weather) } else { None });
+        for weather in storms.chain([&mut scenario.weather]) {
+            if self.0.contains("duplicate_message") {
+                weather.duplicate = 0;
+            }
+            if self.0.contains("late_message") {
+                weather.late = 0;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_named_is_left_out() {
+        let mut scenario = Scenario::draw(1);
+        let mut plan = Plan::draw(&scenario);
+        let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();
+        let mut left = kinds(&plan);
+        let gone = left.pop_first().expect("seed 1 has faults");
+        let without = Without::new(&[gone, "stuck", "tables"]).expect("there are such");
+        without.thin(&mut scenario, &mut plan);
+        assert_eq!(kinds(&plan), left);
+        assert!(!without.judges("stuck") && !without.judges("lost-key") && without.judges("lost-write"));
+        assert!(Without::new(&["stuk"]).is_err());
+    }
+
+    #[test]
+    fn every_fault_that_a_campaign_counts_can_be_left_out_or_follows_from_one_that_can() {
+        let follows = |fault| match fault {
+            "broker_lost" | "disk_replaced" => "bit_rot",
+            "full_kill" | "full_start_judged" => "full_start",
+            "slow_change" | "slow_start" => "targeted-crash",
+            "unsettled_mark" => "kept_message",
+            other => other,
+        };
+        let campaign: serde_json::Value = serde_json::from_str(include_str!("../../campaign.json")).expect("a report");
+        let faults = campaign["faults"].as_object().expect("it counts faults").keys();
+        Without::new(&faults.map(|fault| follows(fault.as_str())).collect::<Vec<_>>()).unwrap();
+    }
+
+    #[test]
+    fn every_fault_that_is_drawn_and_every_rule_that_catches_a_planted_bug_can_be_left_out() {
+        let faults = (1..100).flat_map(|seed| Plan::draw(&Scenario::draw(seed)).faults).map(|timed| timed.fault.kind());
+        let rules = include_str!("../../planted.tsv").lines().filter_map(|line| line.rsplit('\t').next());
+        Without::new(&faults.chain(rules.filter(|rule| *rule != "no-panic")).collect::<Vec<_>>()).unwrap();
+    }
+}
