@@ -16,7 +16,7 @@ impl Broker {
     fn command_ended(&mut self, purpose: Purpose, outcome: Outcome, out: &mut Effects) {
         match (purpose, outcome) {
             (Purpose::Request(token), outcome) => self.resume(token.into(), outcome, out),
-            (Purpose::RenewReplicas, Outcome::Commanded(result)) => {
+            (Purpose::RenewReplicas, Outcome::CommandApplied(result)) => {
                 if self.with_replicas(out, |replicas, cx| replicas.renewed(result, cx)) {
                     self.reconcile(out);
                 }
@@ -33,7 +33,7 @@ impl Broker {
         }
         let Some(lost) = self.replicas.suspended.request() else { return };
         let known = self.replicas.image().map_or(Index(0), Image::applied);
-        let (origin, directory) = (self.numbers.origin(), self.config.directory);
+        let (origin, directory) = (self.numbers.next_origin(), self.config.directory);
         // There is never another request under way: what came of this one is seen, or it was applied unseen and cannot be again.
         let command = Command::RenewReplicas(RenewReplicas { origin, directory, lost, known });
         self.cluster.commands.submit(&command, Purpose::RenewReplicas, self.now.mono, Instant(u64::MAX));
@@ -43,7 +43,7 @@ impl Broker {
     pub(super) fn submit_due(&mut self, out: &mut Effects) {
         let now = self.now.mono;
         for purpose in self.cluster.commands.take_late(now) {
-            self.command_ended(purpose, Outcome::NotCommanded, out);
+            self.command_ended(purpose, Outcome::CommandTimedOut, out);
         }
         if self.registered() {
             for command in self.cluster.commands.due(now) {
@@ -109,7 +109,7 @@ impl Broker {
         }
         let own = origin.filter(|origin| (origin.node, origin.boot) == (self.config.node, self.boot.counter));
         if let Some(purpose) = own.and_then(|origin| self.cluster.commands.applied(origin)) {
-            self.command_ended(purpose, Outcome::Commanded(result), out);
+            self.command_ended(purpose, Outcome::CommandApplied(result), out);
         }
     }
 }

@@ -41,7 +41,7 @@ impl View for Known<'_> {
             config: replica.config,
             term: raft.term(),
             leading: raft.leading(),
-            serves_in: raft.serves_in().ok_or_else(|| replica.refusal()),
+            serving_term: raft.serves_in().ok_or_else(|| replica.refusal()),
             voters: raft.voters(),
             log_start: log.log_start(),
             next_offset: log.next_offset(),
@@ -50,7 +50,7 @@ impl View for Known<'_> {
         })
     }
 
-    fn holders(&self, group: RaftGroupId, index: Index) -> usize {
+    fn replicas_holding(&self, group: RaftGroupId, index: Index) -> usize {
         self.replicas.get(group).map_or(0, |replica| replica.raft.holders(index))
     }
 
@@ -58,7 +58,7 @@ impl View for Known<'_> {
         self.replicas.get(group)?.machine.log.epoch_end(epoch)
     }
 
-    fn begins_anywhere(&self, group: RaftGroupId, batch: &Batch) -> bool {
+    fn accepts_any_sequence(&self, group: RaftGroupId, batch: &Batch) -> bool {
         self.replicas.get(group).is_some_and(|replica| replica.machine.begins_anywhere(batch))
     }
 
@@ -100,7 +100,7 @@ impl View for Known<'_> {
         self.cluster.newest_of(node)
     }
 
-    fn applicants(&self) -> Vec<(NodeId, DirectoryId)> {
+    fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)> {
         self.cluster.applicants()
     }
 }

@@ -37,7 +37,7 @@ use crate::mutants::Mutant;
 use crate::raft::Token;
 use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
-use crate::requests::{Numbers, Outcome, Requests, Wait, Waiter};
+use crate::requests::{IdAllocator, Outcome, Requests, Wait, Waiter};
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use known::Known;
 use storage::{Owner, Storage};
@@ -77,7 +77,7 @@ pub struct Broker {
     replicas: Replicas,
     connections: Connections,
     requests: Requests,
-    numbers: Numbers,
+    numbers: IdAllocator,
     /// Reads of segments, and which request waits for each.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
     /// Computations, and what each is for. None is given up: each comes to its end.
@@ -113,7 +113,7 @@ impl Broker {
         let files = FileIds::new(if planted { 1 } else { boot.counter });
         let zero = Instant::default();
         Self {
-            numbers: Numbers::new(config.node, config.directory, boot.counter),
+            numbers: IdAllocator::new(config.node, config.directory, boot.counter),
             connections: Connections::new(config.mutants),
             clock: WallClock::new(config.settings.retention_look_every),
             config,
@@ -284,7 +284,7 @@ impl Broker {
             waiting_for,
             groups,
             connections: self.connections.len(),
-            waiting_requests: self.connections.unanswered(),
+            waiting_requests: self.connections.in_flight(),
             topics: self.replicas.image().map_or(0, |image| image.topics().len() as u64),
             copies_refused: self.replicas.refused_messages(),
             consumer_groups: self.requests.consumer_groups(&Known {

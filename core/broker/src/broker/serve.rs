@@ -16,7 +16,7 @@ use crate::log::{Lookup, Read};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::connections::Reply;
-use crate::requests::{Ask, Caller, Cx, Outcome, Requests, Search, Waiter};
+use crate::requests::{Action, Caller, Cx, Outcome, Requests, Search, Waiter};
 
 impl Broker {
     pub(super) fn request(&mut self, conn: ConnId, id: RequestId, request: Request, out: &mut Effects) {
@@ -64,7 +64,7 @@ impl Broker {
     fn handle<T>(
         &mut self,
         out: &mut Effects,
-        asks: &mut Vec<Ask>,
+        asks: &mut Vec<Action>,
         work: impl FnOnce(&mut Requests, &mut Cx<'_>) -> T,
     ) -> T {
         let view = Known {
@@ -79,22 +79,22 @@ impl Broker {
             config: &self.config,
             view: &view,
             connections: &mut self.connections,
-            numbers: &mut self.numbers,
-            asks,
+            ids: &mut self.numbers,
+            actions: asks,
             out,
         };
         work(&mut self.requests, &mut cx)
     }
 
     /// Does what a handler asked for. Gives what came of it, if that is known at once.
-    fn carry_out(&mut self, ask: Ask, out: &mut Effects) -> Option<(Waiter, Outcome)> {
+    fn carry_out(&mut self, ask: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
         match ask {
-            Ask::Propose { group, waiter, batch } => {
+            Action::Propose { group, waiter, batch } => {
                 self.propose(group, waiter, batch);
                 None
             }
-            Ask::Coordinate { group, waiter, parts } => self.coordinate(group, waiter, parts),
-            Ask::StartLogAt { group, waiter, offset } => {
+            Action::ProposeGroupWrites { group, waiter, writes: parts } => self.coordinate(group, waiter, parts),
+            Action::StartLogAt { group, waiter, offset } => {
                 let stamp = self.stamp();
                 if let Some(replica) = self.replicas.touch(group) {
                     // What is left of the active segment would keep its file, and its room on the disk.
@@ -103,13 +103,13 @@ impl Broker {
                 }
                 None
             }
-            Ask::Barrier { group, waiter } => {
+            Action::Barrier { group, waiter } => {
                 if let Some(replica) = self.replicas.touch(group) {
                     replica.raft.read(waiter.into());
                 }
                 None
             }
-            Ask::Read { group, waiter, from, below, max_bytes, at_least_one } => {
+            Action::Read { group, waiter, from, below, max_bytes, at_least_one } => {
                 let Some(replica) = self.replicas.read(group) else {
                     return Some((waiter, Outcome::PartitionGone));
                 };
@@ -128,7 +128,7 @@ impl Broker {
                 }
                 Some((waiter, Outcome::Read(read)))
             }
-            Ask::Find { group, waiter, search } => {
+            Action::Find { group, waiter, search } => {
                 let Some(replica) = self.replicas.read(group) else {
                     return Some((waiter, Outcome::PartitionGone));
                 };
@@ -142,13 +142,13 @@ impl Broker {
                 }
                 Some((waiter, Outcome::Found(found)))
             }
-            Ask::Compute { waiter, job: job_input } => {
-                let job = self.numbers.job();
+            Action::Compute { waiter, job: job_input } => {
+                let job = self.numbers.next_job_id();
                 self.jobs.insert(job, JobOwner::Request(waiter));
                 out.push(Effect::Compute { job, job_input });
                 None
             }
-            Ask::Command { waiter, command, deadline } => {
+            Action::Command { waiter, command, deadline } => {
                 self.cluster.commands.submit(&command, Purpose::Request(waiter.into()), self.now.mono, deadline);
                 None
             }
@@ -190,7 +190,7 @@ impl Broker {
 
     /// A group moved: the fetches that wait for it look again.
     pub(super) fn wake_fetches(&mut self, group: RaftGroupId, out: &mut Effects) {
-        for fetch in self.requests.waiting_for(group) {
+        for fetch in self.requests.take_watchers(group) {
             self.with_requests(out, |requests, cx| requests.wake(cx, fetch));
         }
     }

@@ -125,10 +125,10 @@ impl Broker {
                 }
             }
             if self.requests.awaits_replicas() {
-                self.with_requests(out, Requests::replicas_moved);
+                self.with_requests(out, Requests::replication_advanced);
             }
             if std::mem::take(&mut self.requests.changed) {
-                self.with_requests(out, Requests::image_moved);
+                self.with_requests(out, Requests::metadata_changed);
             }
             if !self.replicas.is_dirty() && !self.cluster.commands.fresh {
                 return;
@@ -158,10 +158,10 @@ impl Broker {
                     self.commanded(origin, *result, out);
                 }
                 (Outcome::Coordinated(results), Some(token)) => {
-                    self.resume(token.into(), requests::Outcome::Coordinated(results), out);
+                    self.resume(token.into(), requests::Outcome::GroupWritesApplied(results), out);
                 }
                 (Outcome::Starts(offset), Some(token)) => {
-                    self.resume(token.into(), requests::Outcome::LogStarts(offset), out);
+                    self.resume(token.into(), requests::Outcome::LogStartApplied(offset), out);
                 }
                 (Outcome::Produced(_) | Outcome::Coordinated(_) | Outcome::Starts(_) | Outcome::Nothing, _) => {}
             }
@@ -318,7 +318,7 @@ impl Broker {
             self.disk(owner, command, out);
         }
         for (of, job_input) in self.replicas.take_jobs() {
-            let job = self.numbers.job();
+            let job = self.numbers.next_job_id();
             self.jobs.insert(job, JobOwner::Log(of));
             out.push(Effect::Compute { job, job_input });
         }

@@ -1,7 +1,8 @@
-//! What partitions of the brokers' own topics hold beside their records: today the consumer groups of `__consumer_offsets`.
+//! The replicated state of internal topics. Currently the only such topic is `__consumer_offsets`.
 //!
-//! The **fold** is the truth: it is in every replica, in its checkpoints, and changes only when an entry is applied. The records that are
-//! appended at the same time are its export, in the formats that Apache Kafka writes, for those who read the topic.
+//! The in-memory state is the source of truth. Every replica holds it, includes it in checkpoints, and changes it only
+//! when applying an entry. The records appended to the topic are an export in Apache Kafka's formats, for clients that
+//! read the topic.
 
 pub(crate) mod groups;
 
@@ -10,28 +11,28 @@ use std::collections::BTreeMap;
 use crate::controller::command::TopicKind;
 use groups::table::Groups;
 
-/// The consumer groups that a broker coordinates, and what it did for them in this life.
+/// Statistics on the consumer groups that a broker coordinates. The counters start at zero when the broker starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConsumerGroups {
-    /// How many are in each state, by Kafka's names.
+    /// The number of groups in each state, keyed by Kafka's state name.
     pub states: BTreeMap<&'static str, u64>,
-    /// The members of all.
+    /// The total number of members.
     pub members: u64,
-    /// Generations that began.
+    /// The number of generations started.
     pub rebalances: u64,
-    /// Positions that were committed.
+    /// The number of partition offsets committed.
     pub commits: u64,
-    /// Positions that were removed because nobody came for them, or their topic was gone.
+    /// The number of committed offsets removed because their retention expired or their topic was deleted.
     pub expired: u64,
 }
 
-/// What a partition coordinates: its topic's kind says what, from the beginning.
+/// The replicated state of a partition of an internal topic. The topic's kind fixes the variant at creation.
 #[derive(Debug)]
 pub(crate) enum Coordinator {
     Groups(Groups),
 }
 
-/// The topic whose partitions coordinate, by what they are for.
+/// The name of the internal topic of this kind, or `None` for ordinary topics.
 pub(crate) fn topic(kind: TopicKind) -> Option<&'static str> {
     match kind {
         TopicKind::Records => None,
@@ -39,10 +40,11 @@ pub(crate) fn topic(kind: TopicKind) -> Option<&'static str> {
     }
 }
 
-/// Which of so many partitions coordinates what has this key: Java's `String.hashCode`, over UTF-16, without its sign.
+/// Maps a coordinator key to a partition as Kafka does: the absolute value of Java's `String.hashCode` (over UTF-16),
+/// modulo the partition count.
 pub(crate) fn partition_of(key: &str, partitions: usize) -> usize {
     let hash = key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-    // Java's `Math.abs` of the least number is that number; Kafka takes zero.
+    // Java's `Math.abs(Integer.MIN_VALUE)` is negative, so Kafka uses zero.
     let hash = if hash == i32::MIN { 0 } else { hash.unsigned_abs() };
     hash as usize % partitions.max(1)
 }
@@ -51,10 +53,10 @@ pub(crate) fn partition_of(key: &str, partitions: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// What `Utils.abs(group.hashCode()) % 50` gives in Java.
+    /// The expected values are Java's `Utils.abs(group.hashCode()) % 50`.
     #[test]
-    fn groups_are_where_kafka_has_them() {
-        // "polygenelubricants" has the least hash there is; the musical clef is two units.
+    fn groups_map_to_the_same_partitions_as_in_kafka() {
+        // "polygenelubricants" hashes to `Integer.MIN_VALUE`. The musical clef is two UTF-16 code units.
         for (group, partition) in [("", 0), ("a", 47), ("console-consumer", 40), ("polygenelubricants", 0), ("𝄞", 44)]
         {
             assert_eq!(partition_of(group, 50), partition, "{group}");

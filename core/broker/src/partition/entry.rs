@@ -14,7 +14,7 @@ pub(crate) enum EntryKind {
     Produce,
     /// A command for the controller.
     Command,
-    /// Changes of consumer groups ([`Part`](crate::coordinator::groups::part::Part)).
+    /// Changes of consumer groups ([`GroupWrite`](crate::coordinator::groups::write::GroupWrite)).
     Groups,
     /// Nothing but where the log of a partition is to start, if it starts before: what is below goes.
     LogStart(Offset),

@@ -13,8 +13,8 @@ use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied as ImageApplied, Image, Rejection};
 use crate::controller::snapshot::SnapshotError;
 use crate::coordinator::Coordinator;
-use crate::coordinator::groups::part::{Part, Seen};
 use crate::coordinator::groups::table::{self, Groups};
+use crate::coordinator::groups::write::{GroupWrite, WriteId};
 use crate::coverage;
 use crate::event::{Fate, Judged};
 use crate::halt::{Unreadable, whole};
@@ -91,7 +91,7 @@ enum Content {
     /// A command for the controller, and when its leader proposed it.
     Command(Timestamp, Box<Command>),
     /// Changes of consumer groups, when their leader proposed them, and whether they begin a segment.
-    Groups(Timestamp, bool, Vec<Part>),
+    Groups(Timestamp, bool, Vec<GroupWrite>),
     /// Where the log is to start, when its leader proposed that, and whether a segment ends before.
     LogStart(Timestamp, bool, Offset),
     /// How far the log is to be compacted, and when its leader proposed that.
@@ -115,7 +115,7 @@ impl Content {
             EntryKind::Produce => Self::Batch(stamp, rolls),
             EntryKind::Command => Self::Command(stamp, Box::new(Command::decode(entry.data.clone(), newest).ok()?)),
             EntryKind::Groups if !newest.formats().groups => return None,
-            EntryKind::Groups => Self::Groups(stamp, rolls == Some(true), Part::decode(entry.data.clone()).ok()?),
+            EntryKind::Groups => Self::Groups(stamp, rolls == Some(true), GroupWrite::decode(entry.data.clone()).ok()?),
             EntryKind::LogStart(_) if !newest.formats().retention || !entry.data.is_empty() => return None,
             EntryKind::LogStart(offset) => Self::LogStart(stamp, rolls == Some(true), offset),
             EntryKind::Compact(_) if !newest.formats().retention || !entry.data.is_empty() => return None,
@@ -466,7 +466,7 @@ impl Machine {
     }
 
     /// Judges changes of consumer groups one after the other; the records of each that is accepted get the next offsets.
-    fn coordinate(&mut self, entry: &Committed, rolls: bool, parts: &[Part]) -> Outcome {
+    fn coordinate(&mut self, entry: &Committed, rolls: bool, parts: &[GroupWrite]) -> Outcome {
         let Fold::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) = &mut self.fold else {
             return self.pass(entry.index);
         };
@@ -475,7 +475,7 @@ impl Machine {
         }
         let epoch = i32::try_from(entry.term.0).expect("a term fits a leader epoch");
         let results = (0..).zip(parts).map(|(nth, part)| {
-            let batch = groups.apply(part, Seen { index: entry.index, part: nth }, self.mutants)?;
+            let batch = groups.apply(part, WriteId { index: entry.index, ordinal: nth }, self.mutants)?;
             self.log.append(batch.assign(self.log.next_offset(), epoch), self.group_time);
             Ok(())
         });

@@ -1,9 +1,11 @@
-//! AlterConfigs, IncrementalAlterConfigs and CreatePartitions: a command for each topic, answered when this broker has applied it, and new
-//! partitions have leaders.
+//! AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
+//!
+//! Each topic in a request becomes one controller command. The response is sent once this broker has applied the
+//! commands and any new partitions have leaders.
 
 use super::pending::{Key, Table, Wait};
-use super::topics::{LATE, has_leaders};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::alter::{self, Step};
 use crate::controller::command::Origin;
 use crate::controller::image::{Applied, Image, Rejection};
@@ -14,7 +16,7 @@ use crate::kafka::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-/// How long a client waits that cannot say for how long, in ms: what Kafka's clients give a request.
+/// The timeout for requests that carry none. It equals the default request timeout of Kafka's clients.
 const TIMEOUT_MS: i32 = 30_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,11 +32,11 @@ struct Part {
     kind: i8,
     name: String,
     result: Option<Result<(), Rejection>>,
-    /// The topic that has new partitions: their leaders are waited for.
+    /// The topic that gained partitions. The response waits until they have leaders.
     grown: Option<TopicId>,
 }
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 pub(super) struct Alteration {
     caller: Caller,
@@ -43,11 +45,10 @@ pub(super) struct Alteration {
 }
 
 impl Alteration {
-    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
-        let wait = |(at, part): (usize, &Part)| match part.result {
+        let wait = |(slot, part): (usize, &Part)| match part.result {
             Some(_) => Wait::Image,
-            None => Wait::Command(Waiter::new(Kind::Alterations, key, at)),
+            None => Wait::Command(Waiter::new(Kind::Alterations, key, slot)),
         };
         self.parts.iter().enumerate().map(wait).collect()
     }
@@ -56,28 +57,28 @@ impl Alteration {
         self.parts.iter().all(|part| part.result.is_some() && part.grown.is_none_or(|topic| has_leaders(cx, topic)))
     }
 
-    /// Answers with what there is; what is not known to be applied has timed out.
-    fn answer(self, cx: &mut Cx<'_>) {
-        let late = || Err(Rejection::new(ErrorCode::RequestTimedOut, LATE));
-        let results = self.parts.into_iter().map(|part| (part.kind, part.name, part.result.unwrap_or_else(late)));
+    /// Sends the response. Commands that are not known to be applied get REQUEST_TIMED_OUT.
+    fn respond(self, cx: &mut Cx<'_>) {
+        let timed_out = || Err(Rejection::new(ErrorCode::RequestTimedOut, CONTROLLER_TIMEOUT_MESSAGE));
+        let results = self.parts.into_iter().map(|part| (part.kind, part.name, part.result.unwrap_or_else(timed_out)));
         match self.api {
             Api::AlterConfigs => {
                 let responses = results.map(|(kind, name, result)| alter::alter_result(kind, &name, &result)).collect();
-                cx.answer(&self.caller, AlterConfigsResponse { responses, throttle_time_ms: 0 });
+                cx.respond(&self.caller, AlterConfigsResponse { responses, throttle_time_ms: 0 });
             }
             Api::IncrementalAlterConfigs => {
                 let responses = results.map(|(kind, name, result)| alter::alter_result(kind, &name, &result)).collect();
-                cx.answer(&self.caller, IncrementalAlterConfigsResponse { responses, throttle_time_ms: 0 });
+                cx.respond(&self.caller, IncrementalAlterConfigsResponse { responses, throttle_time_ms: 0 });
             }
             Api::CreatePartitions => {
                 let results = results.map(|(_, name, result)| alter::partition_result(&name, &result)).collect();
-                cx.answer(&self.caller, CreatePartitionsResponse { results, throttle_time_ms: 0 });
+                cx.respond(&self.caller, CreatePartitionsResponse { results, throttle_time_ms: 0 });
             }
         }
     }
 }
 
-/// The requests under way.
+/// The handler for AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
 #[derive(Debug, Default)]
 pub(super) struct Alterations {
     pub(super) requests: Table<Alteration>,
@@ -85,9 +86,10 @@ pub(super) struct Alterations {
 
 impl Alterations {
     pub(super) fn alter(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &AlterConfigsRequest) {
-        let named = request.resources.iter().map(|one| (one.resource_type, one.resource_name.clone())).collect();
-        self.start(cx, key, (caller, Api::AlterConfigs, TIMEOUT_MS), named, |image, mint| {
-            alter::alter_steps(image, request, mint)
+        let resources =
+            request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
+        self.start(cx, key, (caller, Api::AlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
+            alter::alter_steps(image, request, next_origin)
         });
     }
 
@@ -98,9 +100,10 @@ impl Alterations {
         caller: Caller,
         request: &IncrementalAlterConfigsRequest,
     ) {
-        let named = request.resources.iter().map(|one| (one.resource_type, one.resource_name.clone())).collect();
-        self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), named, |image, mint| {
-            alter::incremental_steps(image, request, mint)
+        let resources =
+            request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
+        self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
+            alter::incremental_steps(image, request, next_origin)
         });
     }
 
@@ -111,9 +114,9 @@ impl Alterations {
         caller: Caller,
         request: &CreatePartitionsRequest,
     ) {
-        let named = request.topics.iter().map(|topic| (0, topic.name.clone())).collect();
-        self.start(cx, key, (caller, Api::CreatePartitions, request.timeout_ms), named, |image, mint| {
-            alter::partition_steps(image, request, mint)
+        let resources = request.topics.iter().map(|topic| (0, topic.name.clone())).collect();
+        self.start(cx, key, (caller, Api::CreatePartitions, request.timeout_ms), resources, |image, next_origin| {
+            alter::partition_steps(image, request, next_origin)
         });
     }
 
@@ -122,37 +125,36 @@ impl Alterations {
         cx: &mut Cx<'_>,
         key: Key,
         (caller, api, timeout_ms): (Caller, Api, i32),
-        named: Vec<(i8, String)>,
+        resources: Vec<(i8, String)>,
         steps: impl FnOnce(&Image, &mut dyn FnMut() -> Origin) -> Vec<Step>,
     ) {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
         };
-        let numbers = &mut *cx.numbers;
-        let steps = steps(image, &mut || numbers.origin());
+        let ids = &mut *cx.ids;
+        let steps = steps(image, &mut || ids.next_origin());
         let deadline = cx.deadline(timeout_ms);
-        let part = |(at, ((kind, name), step)): (usize, ((i8, String), Step))| {
+        let part = |(slot, ((kind, name), step)): (usize, ((i8, String), Step))| {
             let result = match step {
                 Step::Answer(result) => Some(result),
                 Step::Propose(command) => {
-                    let waiter = Waiter::new(Kind::Alterations, key, at);
-                    cx.asks.push(Ask::Command { waiter, command, deadline });
+                    let waiter = Waiter::new(Kind::Alterations, key, slot);
+                    cx.actions.push(Action::Command { waiter, command, deadline });
                     None
                 }
             };
             Part { kind, name, result, grown: None }
         };
-        let parts = named.into_iter().zip(steps).enumerate().map(part).collect();
+        let parts = resources.into_iter().zip(steps).enumerate().map(part).collect();
         self.requests.insert(key, Alteration { caller, api, parts }, deadline);
     }
 
-    /// A command was applied or refused.
     pub(super) fn resume(&mut self, waiter: Waiter, outcome: &Outcome) {
-        // One that was not seen applied in time is answered at the deadline of the request, which is the same.
-        let Outcome::Commanded(result) = outcome else { return };
+        // A command that timed out is left to `expire`, because the request has the same deadline.
+        let Outcome::CommandApplied(result) = outcome else { return };
         let Some(request) = self.requests.get_mut(waiter.key) else { return };
         let grows = request.api == Api::CreatePartitions;
-        if let Some(part) = request.parts.get_mut(waiter.at()) {
+        if let Some(part) = request.parts.get_mut(waiter.index()) {
             part.result = Some(result.as_ref().map(drop).map_err(Clone::clone));
             part.grown = match result {
                 Ok(Applied::TopicAltered { id }) if grows => Some(*id),
@@ -161,8 +163,7 @@ impl Alterations {
         }
     }
 
-    /// Answers what is complete.
-    pub(super) fn image_moved(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         let complete = self.requests.iter().filter(|(_, request)| request.is_complete(cx)).map(|(key, _)| key);
         for key in complete.collect::<Vec<_>>() {
             self.expire(cx, key);
@@ -171,7 +172,7 @@ impl Alterations {
 
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(request) = self.requests.remove(key) {
-            request.answer(cx);
+            request.respond(cx);
         }
     }
 }

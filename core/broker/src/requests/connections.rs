@@ -1,33 +1,35 @@
-//! Client connections: answers leave in the order of their requests, and no client makes the broker hold too much.
+//! Per-connection state: sends responses in request order, and mutes a client that has too many requests or bytes in
+//! flight.
 //!
-//! Knows nothing of what is asked, but for the refusals that later batches of a connection are judged by ([`sequence_gaps`]).
+//! This module does not interpret requests. It only stores each connection's recently rejected batches for
+//! [`sequence_gaps`].
 //!
 //! [`sequence_gaps`]: super::sequence_gaps
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::sequence_gaps::{Behind, Place, Sequence, SequenceGaps};
+use super::sequence_gaps::{Behind, PartitionName, Sequence, SequenceGaps};
 use crate::effect::{Effect, Effects};
 use crate::id::{ConnId, RequestId};
 use crate::kafka::{ErrorCode, Response};
 use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
 
-/// How a request ends.
+/// How a request is completed.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// With an answer.
-    Answer(Response),
-    /// With an answer of which the host shall say when it has been sent.
+    /// Send a response.
+    Respond(Response),
+    /// Send a response, and have the host report when it has been written to the socket.
     Flush(Response),
-    /// Without one (`acks=0`).
-    Silence,
-    /// With the end of the connection, after what was answered before.
+    /// Send nothing (`acks=0`).
+    NoResponse,
+    /// Close the connection for this reason, after the earlier responses.
     Close(String),
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct InFlight {
     id: RequestId,
     bytes: u64,
     reply: Option<Reply>,
@@ -35,43 +37,43 @@ struct Unanswered {
 
 #[derive(Debug, Default)]
 struct Connection {
-    /// Where it comes from, without the port.
+    /// The client's address without the port.
     host: String,
-    unanswered: VecDeque<Unanswered>,
-    /// Of unanswered requests.
+    in_flight: VecDeque<InFlight>,
+    /// The total size of the requests in flight.
     bytes: u64,
-    /// Muted because too much of it is unanswered.
+    /// Muted because too many requests or bytes are in flight.
     muted: bool,
-    /// Muted because the disk is behind.
+    /// Muted because disk writes are lagging.
     throttled: bool,
-    /// The host will say that an answer has been sent.
+    /// A flush notification from the host is outstanding.
     flushing: bool,
     closing: bool,
     gaps: SequenceGaps,
 }
 
 impl Connection {
-    /// Whether so little is unanswered that it may be read from again.
-    fn has_room(&self) -> bool {
-        self.unanswered.len() < CONNECTION_REQUESTS_MAX / 2 && self.bytes < CONNECTION_BYTES_MAX / 2
+    /// Whether both the request count and the bytes in flight are below half their limits, so that reading may resume.
+    fn is_below_low_watermark(&self) -> bool {
+        self.in_flight.len() < CONNECTION_REQUESTS_MAX / 2 && self.bytes < CONNECTION_BYTES_MAX / 2
     }
 }
 
-/// Every open connection.
+/// All open client connections.
 ///
-/// - the answers of a connection leave in the order of its requests, each exactly once
-/// - [`Connections::release`] reads from every throttled connection again; a muted one has much unanswered
+/// Invariants:
+/// - Responses are sent in request order, each exactly once.
+/// - [`Connections::release`] lifts every throttle. A connection that stays muted is above its low watermark.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     open: BTreeMap<ConnId, Connection>,
     throttled: BTreeSet<ConnId>,
-    /// How many refusals all connections remember.
+    /// The number of rejected batches tracked over all connections.
     gaps: usize,
     mutants: Mutants,
 }
 
 impl Connections {
-    /// None yet.
     pub(crate) fn new(mutants: Mutants) -> Self {
         Self { mutants, ..Self::default() }
     }
@@ -82,7 +84,7 @@ impl Connections {
         assert!(before.is_none(), "a connection is opened once");
     }
 
-    /// Where a connection comes from, as Kafka writes it.
+    /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub(super) fn host(&self, conn: ConnId) -> String {
         self.open.get(&conn).map(|connection| format!("/{}", connection.host)).unwrap_or_default()
     }
@@ -93,7 +95,8 @@ impl Connections {
         self.throttled.remove(&conn);
     }
 
-    /// Stops reading from the connection until [`Connections::release`]. False if that was said already.
+    /// Stops reading from the connection until [`Connections::release`]. Returns false if it is already throttled,
+    /// closing or closed.
     pub(crate) fn throttle(&mut self, conn: ConnId, out: &mut Effects) -> bool {
         let Some(connection) = self.open.get_mut(&conn).filter(|it| !it.closing && !it.throttled) else {
             return false;
@@ -106,7 +109,7 @@ impl Connections {
         true
     }
 
-    /// Ends every [`Connections::throttle`].
+    /// Lifts every [`Connections::throttle`].
     pub(crate) fn release(&mut self, out: &mut Effects) {
         for conn in std::mem::take(&mut self.throttled) {
             if let Some(connection) = self.open.get_mut(&conn) {
@@ -118,7 +121,7 @@ impl Connections {
         }
     }
 
-    /// For checks: whether any connection waits for [`Connections::release`].
+    /// Whether any connection is waiting for [`Connections::release`]. Used by invariant checks.
     pub(crate) fn any_throttled(&self) -> bool {
         !self.throttled.is_empty()
     }
@@ -127,19 +130,20 @@ impl Connections {
         self.open.len() as u64
     }
 
-    /// How many requests wait for an answer.
-    pub(crate) fn unanswered(&self) -> u64 {
-        self.open.values().map(|connection| connection.unanswered.len() as u64).sum()
+    /// The number of requests whose response has not been sent.
+    pub(crate) fn in_flight(&self) -> u64 {
+        self.open.values().map(|connection| connection.in_flight.len() as u64).sum()
     }
 
-    /// Takes note of a request. False if the connection is gone or closing: then it is not to be served.
+    /// Registers a new request. Returns false if the connection is closing or closed, in which case the caller must
+    /// drop the request.
     pub(crate) fn enqueue(&mut self, conn: ConnId, id: RequestId, bytes: u64, out: &mut Effects) -> bool {
         let Some(connection) = self.open.get_mut(&conn).filter(|connection| !connection.closing) else {
             return false;
         };
         connection.bytes += bytes;
-        connection.unanswered.push_back(Unanswered { id, bytes, reply: None });
-        let full = connection.unanswered.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= CONNECTION_BYTES_MAX;
+        connection.in_flight.push_back(InFlight { id, bytes, reply: None });
+        let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= CONNECTION_BYTES_MAX;
         if full && !connection.muted {
             connection.muted = true;
             if !connection.throttled {
@@ -149,40 +153,40 @@ impl Connections {
         true
     }
 
-    /// Ends a request; all answers that are next in line leave.
+    /// Completes a request, and sends every response that is no longer blocked by an earlier request.
     pub(crate) fn reply(&mut self, conn: ConnId, id: RequestId, reply: Reply, out: &mut Effects) {
         let Some(connection) = self.open.get_mut(&conn) else {
             return;
         };
-        let Some(unanswered) = connection.unanswered.iter_mut().find(|unanswered| unanswered.id == id) else {
+        let Some(in_flight) = connection.in_flight.iter_mut().find(|in_flight| in_flight.id == id) else {
             assert!(connection.closing, "a request is answered once");
             return;
         };
-        assert!(unanswered.reply.is_none(), "a request is answered once");
+        assert!(in_flight.reply.is_none(), "a request is answered once");
         connection.flushing |= matches!(reply, Reply::Flush(_));
-        unanswered.reply = Some(reply);
-        while connection.unanswered.front().is_some_and(|unanswered| unanswered.reply.is_some()) {
-            let Some(Unanswered { id, bytes, reply: Some(reply) }) = connection.unanswered.pop_front() else {
+        in_flight.reply = Some(reply);
+        while connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some()) {
+            let Some(InFlight { id, bytes, reply: Some(reply) }) = connection.in_flight.pop_front() else {
                 break;
             };
             connection.bytes -= bytes;
             match reply {
-                Reply::Answer(response) => out.push(Effect::Respond { conn, id, response }),
+                Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
                 Reply::Flush(response) => {
                     out.push(Effect::Respond { conn, id, response });
                     out.push(Effect::Flush { conn });
                 }
-                Reply::Silence => {}
+                Reply::NoResponse => {}
                 Reply::Close(reason) => {
                     connection.closing = true;
-                    connection.unanswered.clear();
+                    connection.in_flight.clear();
                     connection.bytes = 0;
                     out.push(Effect::Close { conn, reason });
                     return;
                 }
             }
         }
-        if connection.muted && connection.has_room() && !self.mutants.planted(Mutant::FullStaysMuted) {
+        if connection.muted && connection.is_below_low_watermark() && !self.mutants.planted(Mutant::FullStaysMuted) {
             connection.muted = false;
             if !connection.throttled {
                 out.push(Effect::Unmute { conn });
@@ -190,39 +194,56 @@ impl Connections {
         }
     }
 
-    /// What was to be said of an answer that was sent has been said.
+    /// Records that the host has reported the outstanding flush.
     pub(super) fn flushed(&mut self, conn: ConnId) {
         if let Some(connection) = self.open.get_mut(&conn) {
             connection.flushing = false;
         }
     }
 
-    /// For checks: whether the host will say that an answer has been sent, or that the connection is closed.
+    /// Whether the host is due to report a flush, or the closing of the connection. Used by invariant checks.
     pub(crate) fn is_flushing(&self, conn: ConnId) -> bool {
         self.open.get(&conn).is_some_and(|connection| connection.flushing || connection.closing)
     }
 
-    /// As [`SequenceGaps::on_batch`].
-    pub(super) fn on_batch(&mut self, conn: ConnId, place: Place<'_>, sequence: Sequence) -> Option<Behind> {
-        self.with_gaps(conn, |gaps, _| gaps.on_batch(place, sequence))?
+    /// See [`SequenceGaps::on_batch`].
+    pub(super) fn on_batch(
+        &mut self,
+        conn: ConnId,
+        partition: PartitionName<'_>,
+        sequence: Sequence,
+    ) -> Option<Behind> {
+        self.with_gaps(conn, |gaps, _| gaps.on_batch(partition, sequence))?
     }
 
-    /// As [`SequenceGaps::retry_error`].
-    pub(super) fn retry_error(&mut self, conn: ConnId, place: Place<'_>, sequence: Sequence) -> Option<ErrorCode> {
-        self.with_gaps(conn, |gaps, _| gaps.retry_error(place, sequence))?
+    /// See [`SequenceGaps::retry_error`].
+    pub(super) fn retry_error(
+        &mut self,
+        conn: ConnId,
+        partition: PartitionName<'_>,
+        sequence: Sequence,
+    ) -> Option<ErrorCode> {
+        self.with_gaps(conn, |gaps, _| gaps.retry_error(partition, sequence))?
     }
 
-    /// A batch was refused: those behind it on the connection are judged by that.
-    pub(super) fn refused(&mut self, conn: ConnId, place: Place<'_>, sequence: Sequence, error: ErrorCode) {
-        self.with_gaps(conn, |gaps, room| gaps.refused(place, sequence, error, room));
+    /// Records a rejected batch, which determines the error for the batches pipelined behind it.
+    pub(super) fn rejected(
+        &mut self,
+        conn: ConnId,
+        partition: PartitionName<'_>,
+        sequence: Sequence,
+        error: ErrorCode,
+    ) {
+        self.with_gaps(conn, |gaps, has_capacity| gaps.rejected(partition, sequence, error, has_capacity));
     }
 
-    /// Works on what a connection remembers, if it is open; says whether there is room for more.
+    /// Runs `work` on the gaps of an open connection. The second argument of `work` is whether the broker-wide limit
+    /// allows another entry.
     fn with_gaps<T>(&mut self, conn: ConnId, work: impl FnOnce(&mut SequenceGaps, bool) -> T) -> Option<T> {
         let gaps = &mut self.open.get_mut(&conn)?.gaps;
         self.gaps -= gaps.len();
-        let room = self.gaps + gaps.len() < TURNED_AWAY_MAX;
-        let result = work(gaps, room);
+        let has_capacity = self.gaps + gaps.len() < TURNED_AWAY_MAX;
+        let result = work(gaps, has_capacity);
         self.gaps += gaps.len();
         Some(result)
     }
@@ -233,13 +254,13 @@ impl Connections {
         assert_eq!(gaps, self.gaps, "refusals are counted");
         for (conn, connection) in &self.open {
             assert_eq!(connection.throttled, self.throttled.contains(conn), "every throttled connection is released");
-            let bytes: u64 = connection.unanswered.iter().map(|unanswered| unanswered.bytes).sum();
+            let bytes: u64 = connection.in_flight.iter().map(|in_flight| in_flight.bytes).sum();
             assert_eq!(connection.bytes, bytes, "bytes of a connection add up");
-            let due = connection.unanswered.front().is_some_and(|unanswered| unanswered.reply.is_some());
+            let due = connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some());
             assert!(!due, "an answer that is next in line has left");
-            let full = connection.unanswered.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
+            let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
             assert!(connection.muted || !full, "a connection with too much unanswered is muted");
-            let muted = connection.muted && connection.has_room();
+            let muted = connection.muted && connection.is_below_low_watermark();
             assert!(!muted || connection.closing, "a muted connection has much unanswered");
         }
     }
@@ -251,23 +272,23 @@ mod tests {
 
     const CONN: ConnId = ConnId(1);
 
-    /// One connection, and what its host is told.
-    struct Line(Connections, Effects);
+    /// One connection and the effects that it has emitted.
+    struct Fixture(Connections, Effects);
 
-    impl Line {
-        /// With unanswered requests of these sizes, numbered from 0.
+    impl Fixture {
+        /// Starts with in-flight requests of these sizes, numbered from 0.
         fn new(requests: &[u64]) -> Self {
-            let mut line = Self(Connections::default(), Effects::default());
-            line.0.opened(CONN, "client:1");
-            (0..).zip(requests).for_each(|(id, bytes)| assert!(line.asks(id, *bytes)));
-            line
+            let mut fixture = Self(Connections::default(), Effects::default());
+            fixture.0.opened(CONN, "client:1");
+            (0..).zip(requests).for_each(|(id, bytes)| assert!(fixture.enqueue(id, *bytes)));
+            fixture
         }
 
-        fn asks(&mut self, id: u64, bytes: u64) -> bool {
+        fn enqueue(&mut self, id: u64, bytes: u64) -> bool {
             self.0.enqueue(CONN, RequestId(id), bytes, &mut self.1)
         }
 
-        fn ends(&mut self, id: u64, reply: Reply) -> &mut Self {
+        fn reply(&mut self, id: u64, reply: Reply) -> &mut Self {
             self.0.reply(CONN, RequestId(id), reply, &mut self.1);
             self
         }
@@ -281,56 +302,56 @@ mod tests {
             self
         }
 
-        /// Since it was last asked.
-        fn told(&mut self) -> String {
+        /// Returns the names of the effects emitted since the last call.
+        fn take_effects(&mut self) -> String {
             self.0.check();
-            let word = |effect| match effect {
+            let name = |effect| match effect {
                 Effect::Mute { .. } => "mute",
                 Effect::Unmute { .. } => "unmute",
                 Effect::Close { .. } => "close",
                 other => panic!("{other:?}"),
             };
-            self.1.effects.drain(..).map(word).collect::<Vec<_>>().join(" ")
+            self.1.effects.drain(..).map(name).collect::<Vec<_>>().join(" ")
         }
     }
 
     #[test]
-    fn a_connection_is_muted_at_its_bound_and_heard_again_below_half_of_it() {
-        let most = CONNECTION_REQUESTS_MAX as u64;
-        let mut line = Line::new(&[1; CONNECTION_REQUESTS_MAX - 1]);
-        assert_eq!(line.told(), "");
-        assert!(line.asks(most - 1, 1));
-        (0..most / 2).for_each(|id| _ = line.ends(id, Reply::Silence));
-        assert_eq!(line.told(), "mute");
-        assert_eq!(line.ends(most / 2, Reply::Silence).told(), "unmute");
+    fn connection_is_muted_at_its_limit_and_unmuted_below_half() {
+        let max = CONNECTION_REQUESTS_MAX as u64;
+        let mut fixture = Fixture::new(&[1; CONNECTION_REQUESTS_MAX - 1]);
+        assert_eq!(fixture.take_effects(), "");
+        assert!(fixture.enqueue(max - 1, 1));
+        (0..max / 2).for_each(|id| _ = fixture.reply(id, Reply::NoResponse));
+        assert_eq!(fixture.take_effects(), "mute");
+        assert_eq!(fixture.reply(max / 2, Reply::NoResponse).take_effects(), "unmute");
 
         let half = CONNECTION_BYTES_MAX / 2;
-        let mut line = Line::new(&[half, 1, half - 2]);
-        assert_eq!(line.told(), "");
-        assert!(line.asks(3, 1));
-        assert_eq!(line.ends(0, Reply::Silence).told(), "mute");
-        assert_eq!(line.ends(1, Reply::Silence).told(), "unmute");
+        let mut fixture = Fixture::new(&[half, 1, half - 2]);
+        assert_eq!(fixture.take_effects(), "");
+        assert!(fixture.enqueue(3, 1));
+        assert_eq!(fixture.reply(0, Reply::NoResponse).take_effects(), "mute");
+        assert_eq!(fixture.reply(1, Reply::NoResponse).take_effects(), "unmute");
     }
 
     #[test]
-    fn of_two_reasons_the_first_mutes_and_the_last_unmutes() {
-        let mut line = Line::new(&[CONNECTION_BYTES_MAX]);
-        assert!(line.throttle() && !line.throttle());
-        assert_eq!(line.release().told(), "mute");
-        assert_eq!(line.ends(0, Reply::Silence).told(), "unmute");
+    fn connection_stays_muted_while_full_or_throttled() {
+        let mut fixture = Fixture::new(&[CONNECTION_BYTES_MAX]);
+        assert!(fixture.throttle() && !fixture.throttle());
+        assert_eq!(fixture.release().take_effects(), "mute");
+        assert_eq!(fixture.reply(0, Reply::NoResponse).take_effects(), "unmute");
 
-        assert!(line.throttle() && line.asks(1, CONNECTION_BYTES_MAX));
-        assert_eq!(line.ends(1, Reply::Silence).told(), "mute");
-        assert_eq!(line.release().told(), "unmute");
+        assert!(fixture.throttle() && fixture.enqueue(1, CONNECTION_BYTES_MAX));
+        assert_eq!(fixture.reply(1, Reply::NoResponse).take_effects(), "mute");
+        assert_eq!(fixture.release().take_effects(), "unmute");
     }
 
     #[test]
-    fn nothing_follows_the_end_of_a_connection() {
-        let mut line = Line::new(&[1, 1]);
-        assert!(line.throttle() && !line.0.is_flushing(CONN));
-        assert_eq!(line.ends(0, Reply::Close(String::new())).told(), "mute close");
-        assert_eq!(line.ends(1, Reply::Silence).release().told(), "");
-        assert!(!line.throttle() && !line.asks(2, 1));
-        assert!(line.0.is_flushing(CONN), "the host will say that it is closed");
+    fn closing_connection_emits_no_further_effects() {
+        let mut fixture = Fixture::new(&[1, 1]);
+        assert!(fixture.throttle() && !fixture.0.is_flushing(CONN));
+        assert_eq!(fixture.reply(0, Reply::Close(String::new())).take_effects(), "mute close");
+        assert_eq!(fixture.reply(1, Reply::NoResponse).release().take_effects(), "");
+        assert!(!fixture.throttle() && !fixture.enqueue(2, 1));
+        assert!(fixture.0.is_flushing(CONN), "the host will say that it is closed");
     }
 }

@@ -1,8 +1,8 @@
-//! DeleteRecords (KIP-107): the leader proposes where the log is to start, and answers when that is applied.
+//! DeleteRecords (KIP-107): the leader proposes the new log start offset, and responds once that entry is applied.
 
 use super::pending::{Key, Table, Wait};
 use super::view::View;
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
 use crate::id::{Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -10,17 +10,18 @@ use crate::kafka::messages::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 
-/// Some clients wait for no time at all, since Kafka is done at once where there is one replica. Here something is written first.
+/// Some clients send a zero timeout, because Kafka completes at once with a single replica. tidelog always has to
+/// commit an entry first.
 const TIMEOUT_MS_MIN: i32 = 1_000;
 
-/// Stands for the high watermark.
-const ALL: i64 = -1;
+/// The special offset that means the high watermark.
+const HIGH_WATERMARK: i64 = -1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// Proposed, not applied yet.
+    /// Proposed but not yet applied.
     Proposed(RaftGroupId),
-    /// Where the log starts now.
+    /// The new log start offset, or an error.
     Done(Result<Offset, ErrorCode>),
 }
 
@@ -31,24 +32,24 @@ struct Part {
     state: State,
 }
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 pub(super) struct Deletion {
     caller: Caller,
-    /// In the order of the request.
+    /// In request order.
     parts: Vec<Part>,
 }
 
 impl Deletion {
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
-        let wait = |(at, part): (usize, &Part)| match part.state {
-            State::Proposed(group) => Some(Wait::Group(Waiter::new(Kind::DeleteRecords, key, at), group)),
+        let wait = |(slot, part): (usize, &Part)| match part.state {
+            State::Proposed(group) => Some(Wait::Group(Waiter::new(Kind::DeleteRecords, key, slot), group)),
             State::Done(_) => None,
         };
         self.parts.iter().enumerate().filter_map(wait).collect()
     }
 
-    fn answer(self, cx: &mut Cx<'_>) {
+    fn respond(self, cx: &mut Cx<'_>) {
         let mut response = DeleteRecordsResponse::default();
         for Part { topic, partition, state } in self.parts {
             let (low_watermark, error) = match state {
@@ -56,18 +57,18 @@ impl Deletion {
                 State::Done(Err(error)) => (-1, error),
                 State::Proposed(_) => (-1, ErrorCode::RequestTimedOut),
             };
-            let answer =
+            let result =
                 DeleteRecordsPartitionResult { partition_index: partition, low_watermark, error_code: error.code() };
             match response.topics.last_mut().filter(|last| last.name == topic) {
-                Some(last) => last.partitions.push(answer),
-                None => response.topics.push(DeleteRecordsTopicResult { name: topic, partitions: vec![answer] }),
+                Some(last) => last.partitions.push(result),
+                None => response.topics.push(DeleteRecordsTopicResult { name: topic, partitions: vec![result] }),
             }
         }
-        cx.answer(&self.caller, response);
+        cx.respond(&self.caller, response);
     }
 }
 
-/// The requests under way.
+/// The handler for DeleteRecords.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
     pub(super) requests: Table<Deletion>,
@@ -79,9 +80,9 @@ impl Deletions {
         for topic in request.topics {
             for partition in topic.partitions {
                 let waiter = Waiter::new(Kind::DeleteRecords, key, parts.len());
-                let state = match accept(cx.view, (&topic.name, partition.partition_index), partition.offset) {
+                let state = match validate(cx.view, (&topic.name, partition.partition_index), partition.offset) {
                     Ok((group, offset)) => {
-                        cx.asks.push(Ask::StartLogAt { group, waiter, offset });
+                        cx.actions.push(Action::StartLogAt { group, waiter, offset });
                         State::Proposed(group)
                     }
                     Err(error) => State::Done(Err(error)),
@@ -94,15 +95,14 @@ impl Deletions {
         self.finish_if_complete(cx, key);
     }
 
-    /// The log starts there, or another broker leads, and what came of it is not known here.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
         let result = match outcome {
-            Outcome::LogStarts(offset) => Ok(*offset),
+            Outcome::LogStartApplied(offset) => Ok(*offset),
             Outcome::Applied { result: Err(error), .. } => Err(*error),
             _ => return,
         };
         let Some(deletion) = self.requests.get_mut(waiter.key) else { return };
-        if let Some(part) = deletion.parts.get_mut(waiter.at()) {
+        if let Some(part) = deletion.parts.get_mut(waiter.index()) {
             part.state = State::Done(result);
         }
         self.finish_if_complete(cx, waiter.key);
@@ -116,13 +116,13 @@ impl Deletions {
 
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(deletion) = self.requests.remove(key) {
-            deletion.answer(cx);
+            deletion.respond(cx);
         }
     }
 }
 
-/// Where the log of a partition is to start, if this broker may say so.
-fn accept(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Result<(RaftGroupId, Offset), ErrorCode> {
+/// Validates the request for one partition. Returns its Raft group and the new log start offset.
+fn validate(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Result<(RaftGroupId, Offset), ErrorCode> {
     let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let image = view.image().ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if image.topic_named(topic).is_some_and(|topic| topic.kind != TopicKind::Records) {
@@ -132,12 +132,12 @@ fn accept(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Resu
         return Err(ErrorCode::UnsupportedVersion);
     }
     let partition = view.partition(group)?;
-    partition.serves_in?;
+    partition.serving_term?;
     if partition.config.compacts && !partition.config.deletes {
         return Err(ErrorCode::PolicyViolation);
     }
     match offset {
-        ALL => Ok((group, partition.next_offset)),
+        HIGH_WATERMARK => Ok((group, partition.next_offset)),
         0.. if offset <= partition.next_offset.0 => Ok((group, Offset(offset))),
         _ => Err(ErrorCode::OffsetOutOfRange),
     }

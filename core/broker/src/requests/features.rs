@@ -1,12 +1,12 @@
-//! The feature level of the cluster: what ApiVersions says of it, and UpdateFeatures (KIP-584), which raises it.
+//! The cluster's feature level: reported by ApiVersions and raised by UpdateFeatures (KIP-584).
 //!
-//! The leader of the controller hears from every broker which level its version knows, and has the controller raise the level only once all
-//! registered brokers know the new one. From then on nothing lowers it.
+//! Every broker reports the highest level that it supports. The controller leader proposes a new level only if all
+//! registered brokers support it. A level can never be lowered.
 
 use std::collections::BTreeSet;
 
 use super::pending::{Key, Table, Wait};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{Command, RaiseLevel};
 use crate::controller::image::{Image, Rejection};
 use crate::id::NodeId;
@@ -18,17 +18,17 @@ use crate::kafka::messages::{
 use crate::level::{FEATURE, FeatureLevel};
 use crate::time::Instant;
 
-/// What Kafka calls an update that raises a level.
+/// Kafka's `upgrade_type` for raising a level.
 const UPGRADE: i8 = 1;
 
-/// Adds the feature level that is in force, and the newest that this broker knows.
+/// Adds the cluster's finalized level and this broker's highest supported level to an ApiVersions response.
 pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     let wire = |level: FeatureLevel| i16::try_from(level.0).unwrap_or(i16::MAX);
     let newest = cx.config.newest_level;
     if newest == FeatureLevel::FIRST {
         return;
     }
-    // Kafka's clients know no level 0: that is a feature that is not there.
+    // Kafka's clients treat level 0 as an absent feature, so the range starts at 1.
     let supported = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: wire(newest) };
     response.supported_features.push(supported);
     let Some(image) = cx.view.image() else { return };
@@ -41,7 +41,7 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     }
 }
 
-/// The UpdateFeatures requests under way.
+/// The handler for UpdateFeatures.
 #[derive(Debug, Default)]
 pub(super) struct Upgrades {
     pub(super) requests: Table<Caller>,
@@ -57,37 +57,36 @@ impl Upgrades {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
         };
-        let level = match raised(cx, image, request) {
-            Ok(level) if level == image.level() || request.validate_only => return answer(cx, &caller, Ok(())),
+        let level = match validate_update(cx, image, request) {
+            Ok(level) if level == image.level() || request.validate_only => return respond(cx, &caller, Ok(())),
             Ok(level) => level,
-            Err(rejection) => return answer(cx, &caller, Err(rejection)),
+            Err(rejection) => return respond(cx, &caller, Err(rejection)),
         };
         let deadline = cx.deadline(request.timeout_ms);
         self.requests.insert(key, caller, deadline);
-        let command = Command::RaiseLevel(RaiseLevel { origin: cx.numbers.origin(), level });
-        cx.asks.push(Ask::Command { waiter: Waiter::new(Kind::Upgrade, key, 0), command, deadline });
+        let command = Command::RaiseLevel(RaiseLevel { origin: cx.ids.next_origin(), level });
+        cx.actions.push(Action::Command { waiter: Waiter::new(Kind::Upgrade, key, 0), command, deadline });
     }
 
-    /// The command was applied or refused.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        // One that was not seen applied in time is answered at the deadline of the request, which is the same.
-        let Outcome::Commanded(result) = outcome else { return };
+        // A command that timed out is left to `expire`, because the request has the same deadline.
+        let Outcome::CommandApplied(result) = outcome else { return };
         if let Some(caller) = self.requests.remove(waiter.key) {
-            answer(cx, &caller, result.map(drop));
+            respond(cx, &caller, result.map(drop));
         }
     }
 
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(caller) = self.requests.remove(key) {
             let message = "The controller did not answer in time.";
-            answer(cx, &caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
+            respond(cx, &caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
         }
     }
 }
 
-/// The level that a request asks for, if it can be in force.
-fn raised(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result<FeatureLevel, Rejection> {
-    let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
+/// Returns the requested level, if the cluster can move to it.
+fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result<FeatureLevel, Rejection> {
+    let reject = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
     if cx.view.controller().is_none_or(|controller| !controller.serving) {
         return Err(Rejection::new(ErrorCode::NotController, "This broker does not lead the controller."));
     }
@@ -97,21 +96,21 @@ fn raised(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result
     };
     let FeatureUpdateKey { feature, max_version_level, upgrade_type, allow_downgrade } = update;
     if feature != FEATURE {
-        return refuse(format!("This cluster has no feature {feature}, only {FEATURE}."));
+        return reject(format!("This cluster has no feature {feature}, only {FEATURE}."));
     }
     let level = u32::try_from(*max_version_level).map(FeatureLevel).unwrap_or_default();
     if *max_version_level < 0 || level < image.level() || *upgrade_type != UPGRADE || *allow_downgrade {
         let message = format!("The cluster is at level {}, and nothing lowers that.", image.level());
-        return refuse(message);
+        return reject(message);
     }
-    // A member of the controller may not have registered yet, even its leader.
+    // Include the controller's members: any of them, even the leader, may not have registered yet.
     let brokers: BTreeSet<&NodeId> = image.brokers().keys().chain(image.controllers().keys()).collect();
     for node in brokers {
         let newest = if *node == cx.config.node { Some(cx.config.newest_level) } else { cx.view.newest_level(*node) };
         match newest {
-            None => return refuse(missing(*node)),
+            None => return reject(unreachable_message(*node)),
             Some(newest) if newest < level => {
-                return refuse(format!(
+                return reject(format!(
                     "Broker {node} runs a version that knows levels up to {newest}: start it with a newer one first."
                 ));
             }
@@ -121,22 +120,23 @@ fn raised(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result
     Ok(level)
 }
 
-fn missing(node: NodeId) -> String {
+fn unreachable_message(node: NodeId) -> String {
     format!(
         "Broker {node} does not answer, and every broker has to say that its version knows the level: start it first."
     )
 }
 
-fn answer(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
+fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
     let (error, message) = match result {
         Ok(()) => (ErrorCode::None, None),
         Err(rejection) => (rejection.error, Some(rejection.message)),
     };
-    // Up to version 1 each feature has an answer of its own; errors of the whole request are those that clients try again.
-    let of_feature = caller.header.api_version < 2 && error != ErrorCode::NotController;
+    // Up to version 1, errors are reported per feature. Only NOT_CONTROLLER goes at the top level, where clients retry
+    // it.
+    let per_feature = caller.header.api_version < 2 && error != ErrorCode::NotController;
     let result =
         UpdatableFeatureResult { feature: FEATURE.into(), error_code: error.code(), error_message: message.clone() };
-    let response = match of_feature {
+    let response = match per_feature {
         true => UpdateFeaturesResponse { results: vec![result], ..UpdateFeaturesResponse::default() },
         false => UpdateFeaturesResponse {
             error_code: error.code(),
@@ -144,5 +144,5 @@ fn answer(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
             ..UpdateFeaturesResponse::default()
         },
     };
-    cx.answer(caller, response);
+    cx.respond(caller, response);
 }

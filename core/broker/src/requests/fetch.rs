@@ -1,10 +1,12 @@
-//! Fetch: whole batches from memory or disk, a long poll when there are too few, and no verdict that may be stale.
+//! Fetch: returns whole batches from memory or disk, and long-polls until `min_bytes` are available.
 //!
-//! A fetch looks at its partitions in rounds, one after the other, since each may take what the ones before it left of the bytes asked
-//! for. Plain reads need no round of the Raft group: what is applied is committed. That an offset is out of range is said only after a
-//! read barrier: a leader that was deposed without knowing may have less than the client has seen (KAFKA-9835).
+//! A fetch reads its partitions in rounds. A round visits them one at a time, because each partition may use only the
+//! bytes that the earlier ones left. Ordinary reads need no Raft round trip, since applied entries are committed.
+//! OFFSET_OUT_OF_RANGE is returned only after a read barrier, because a stale leader may have fewer records than the
+//! client has already seen (KAFKA-9835).
 //!
-//! What all fetches read takes memory from one [pool](MemoryPool) until clients have it: when little is left, each gets less at a time.
+//! Fetched records count against one broker-wide [`MemoryPool`] until the response is sent. Responses shrink as the
+//! pool runs low.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use super::connections::Reply;
 use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
 use super::view::{PartitionView, View};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{ConnId, Offset, RaftGroupId, TopicId};
@@ -29,16 +31,16 @@ use crate::log::{Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant};
 
-/// The first version of Fetch that names topics by id (KIP-516).
+/// The first Fetch version that identifies topics by id (KIP-516).
 const BY_ID_FROM: i16 = 13;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// Its records were asked for; the answer comes in the same step.
-    Asked,
-    /// The disk is read.
+    /// A read was issued. Its outcome arrives in the same step.
+    Requested,
+    /// Waiting for a disk read.
     Reading(ReadId),
-    /// The offset seems out of range: the group is asked whether this leader still leads.
+    /// The offset appears to be out of range. Waiting for a read barrier to confirm leadership.
     Barrier,
     Done,
 }
@@ -49,91 +51,90 @@ struct Part {
     topic: String,
     topic_id: TopicId,
     by_id: bool,
-    wanted: FetchPartition,
+    request: FetchPartition,
     group: Option<RaftGroupId>,
     state: State,
     error: ErrorCode,
-    /// This leader still led after the offset was found out of range.
+    /// Leadership was confirmed after the offset was found to be out of range.
     confirmed: bool,
     records: Vec<Bytes>,
     diverging: Option<EpochEndOffset>,
 }
 
-/// How far a round is: each partition is looked at once.
+/// The progress of one pass over the partitions.
 #[derive(Clone, Copy, Debug)]
 struct Round {
-    looked_at: usize,
-    /// How many bytes it may take.
-    most: u64,
-    /// How many it took. While that is nothing, the first batch is given however large (KIP-74).
+    visited: usize,
+    /// The maximum number of bytes for this round.
+    budget: u64,
+    /// The bytes used so far. While this is zero, the first batch is returned even if it exceeds the limits (KIP-74).
     taken: u64,
 }
 
-/// A Fetch under way.
+/// A pending request.
 #[derive(Debug)]
 pub(super) struct Fetch {
     caller: Caller,
     min_bytes: u64,
-    /// `read_committed` or not.
+    /// 1 for `read_committed`, 0 for `read_uncommitted`.
     isolation_level: i8,
     max_bytes: u64,
     deadline: Instant,
     parts: Vec<Part>,
-    /// Where rounds begin: partitions take turns at being first.
+    /// The partition at which each round starts. It rotates between requests so that no partition starves.
     first: usize,
     round: Round,
-    /// It waits until a partition moves, or for its deadline.
+    /// The fetch is long-polling until a partition advances or the deadline passes.
     waiting: bool,
-    /// A partition moved since the round began.
-    moved: bool,
-    /// This broker still leads a partition whose offset is out of range: the verdict is given in another round, once for all.
+    /// A partition has advanced since this round started.
+    advanced: bool,
+    /// A read barrier succeeded, so one more round must recheck all out-of-range offsets.
     confirmed: bool,
 }
 
 impl Fetch {
-    /// The groups of its partitions.
+    /// The Raft groups of the requested partitions.
     fn groups(&self) -> impl Iterator<Item = RaftGroupId> + '_ {
         self.parts.iter().filter_map(|part| part.group)
     }
 
-    /// For checks: what is waited for.
     fn waits(&self, key: Key) -> Vec<Wait> {
-        let wait = |(at, part): (usize, &Part)| {
+        let wait = |(slot, part): (usize, &Part)| {
             let group = part.group?;
-            let waiter = Waiter::new(Kind::Fetch, key, at);
+            let waiter = Waiter::new(Kind::Fetch, key, slot);
             match part.state {
                 State::Reading(read) => Some(Wait::Disk(waiter, group, read)),
                 State::Barrier => Some(Wait::Group(waiter, group)),
-                // A client that wants many bytes waits although there are some.
+                // With a larger `min_bytes`, the fetch may wait even though some records are available.
                 State::Done if self.waiting && self.min_bytes <= 1 => {
-                    Some(Wait::Records(group, Offset(part.wanted.fetch_offset)))
+                    Some(Wait::Records(group, Offset(part.request.fetch_offset)))
                 }
                 State::Done if self.waiting => Some(Wait::Image),
-                State::Asked | State::Done => None,
+                State::Requested | State::Done => None,
             }
         };
         self.parts.iter().enumerate().filter_map(wait).collect()
     }
 }
 
-/// The Fetch requests under way.
+/// The handler for Fetch.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     pub(super) requests: Table<Fetch>,
-    /// Those that look again when the group moves.
-    waiting_for: BTreeMap<RaftGroupId, BTreeSet<Key>>,
-    /// What they take, and those that wait behind another of their connection.
+    /// The fetches to wake when a partition advances.
+    watchers: BTreeMap<RaftGroupId, BTreeSet<Key>>,
+    /// The memory held by responses, and the fetches queued behind an earlier one on their connection.
     memory: MemoryPool<(Key, Fetch)>,
-    /// How many there were so far.
+    /// The number of fetches received, used to rotate the first partition.
     count: usize,
 }
 
 impl Fetches {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: FetchRequest) {
-        // Sessions are never given out: every request is a full one (KIP-227).
+        // Fetch sessions (KIP-227) are never created, so every request must be a full fetch.
         if request.session_id != 0 {
             let error_code = ErrorCode::FetchSessionIdNotFound.code();
-            return cx.answer(&caller, FetchResponse { error_code, ..FetchResponse::default() });
+            return cx.respond(&caller, FetchResponse { error_code, ..FetchResponse::default() });
         }
         let by_id = caller.header.api_version >= BY_ID_FROM;
         let parts: Vec<Part> = request.topics.into_iter().flat_map(|topic| parts_of(cx.view, topic, by_id)).collect();
@@ -149,9 +150,9 @@ impl Fetches {
             deadline,
             first: if parts.is_empty() { 0 } else { self.count % parts.len() },
             parts,
-            round: Round { looked_at: 0, most: 0, taken: 0 },
+            round: Round { visited: 0, budget: 0, taken: 0 },
             waiting: false,
-            moved: false,
+            advanced: false,
             confirmed: false,
         };
         match self.memory.enter(conn, (key, fetch)) {
@@ -160,14 +161,15 @@ impl Fetches {
         }
     }
 
-    /// Its turn on its connection has come. If its time is over already, it still gets what there is.
+    /// Starts a fetch that has reached the head of its connection's queue. It reads the available records even if its
+    /// deadline has passed.
     fn begin(&mut self, cx: &mut Cx<'_>, key: Key, fetch: Fetch) {
         let (deadline, conn) = (fetch.deadline, fetch.caller.conn);
         self.requests.insert_reader(key, fetch, deadline, conn);
         self.begin_round(cx, key);
     }
 
-    /// The last answer of a connection has been sent.
+    /// Frees the memory of the response that was just sent, and starts the connection's next fetch.
     pub(super) fn flushed(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
         if cx.planted(Mutant::FetchBudgetLeaks) {
             return;
@@ -177,43 +179,43 @@ impl Fetches {
         }
     }
 
-    /// Reads every partition anew.
+    /// Starts a new pass over all partitions.
     fn begin_round(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
-        (fetch.waiting, fetch.moved, fetch.confirmed) = (false, false, false);
-        // What it found before is let go.
+        (fetch.waiting, fetch.advanced, fetch.confirmed) = (false, false, false);
+        // The records of the previous round are discarded.
         self.memory.set(fetch.caller.conn, 0);
-        let room = self.memory.room(cx.config.settings.fetch_bytes);
-        fetch.round = Round { looked_at: 0, most: fetch.max_bytes.min(room), taken: 0 };
+        let budget = self.memory.budget(cx.config.settings.fetch_bytes);
+        fetch.round = Round { visited: 0, budget: fetch.max_bytes.min(budget), taken: 0 };
         for group in fetch.groups() {
-            self.waiting_for.entry(group).or_default().insert(key);
+            self.watchers.entry(group).or_default().insert(key);
         }
-        self.go_on(cx, key);
+        self.continue_round(cx, key);
     }
 
-    /// Looks at partitions until one has records to be read, or the round is over.
-    fn go_on(&mut self, cx: &mut Cx<'_>, key: Key) {
+    /// Visits partitions until one needs a read or the round ends.
+    fn continue_round(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
         let count = fetch.parts.len();
-        while fetch.round.looked_at < count {
-            let at = (fetch.first + fetch.round.looked_at) % count;
-            fetch.round.looked_at += 1;
-            let part = &mut fetch.parts[at];
+        while fetch.round.visited < count {
+            let slot = (fetch.first + fetch.round.visited) % count;
+            fetch.round.visited += 1;
+            let part = &mut fetch.parts[slot];
             part.records.clear();
             part.state = State::Done;
             if part.error != ErrorCode::None {
                 continue;
             }
-            let left = fetch.round.left();
-            if let Some((group, from)) = part.group.and_then(|group| Some((group, part.reads_from(cx, group)?))) {
-                part.state = State::Asked;
+            let remaining = fetch.round.remaining();
+            if let Some((group, from)) = part.group.and_then(|group| Some((group, part.read_offset(cx, group)?))) {
+                part.state = State::Requested;
                 let below = cx.view.partition(group).map(|partition| partition.bound(fetch.isolation_level));
-                cx.asks.push(Ask::Read {
+                cx.actions.push(Action::Read {
                     group,
                     below: below.unwrap_or(Offset(0)),
-                    waiter: Waiter::new(Kind::Fetch, key, at),
+                    waiter: Waiter::new(Kind::Fetch, key, slot),
                     from,
-                    max_bytes: u64::try_from(part.wanted.partition_max_bytes).unwrap_or(0).min(left),
+                    max_bytes: u64::try_from(part.request.partition_max_bytes).unwrap_or(0).min(remaining),
                     at_least_one: fetch.round.taken == 0,
                 });
                 return;
@@ -222,24 +224,23 @@ impl Fetches {
         self.progress(cx, key);
     }
 
-    /// Takes what came of an ask.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let key = waiter.key;
         let Some(fetch) = self.requests.get_mut(key) else { return };
-        let Some(part) = fetch.parts.get_mut(waiter.at()) else { return };
+        let Some(part) = fetch.parts.get_mut(waiter.index()) else { return };
         match outcome {
-            Outcome::Read(read) if part.state == State::Asked => {
-                let taken = self.take(cx, waiter, read);
+            Outcome::Read(read) if part.state == State::Requested => {
+                let taken = self.on_read(cx, waiter, read);
                 let Some(fetch) = self.requests.get_mut(key) else { return };
                 fetch.round.taken += taken;
                 self.memory.set(fetch.caller.conn, fetch.round.taken);
-                self.go_on(cx, key);
+                self.continue_round(cx, key);
             }
             Outcome::ReadDone(read, result) if part.state == State::Reading(read) => {
                 part.state = State::Done;
                 match result {
                     Ok(records) => {
-                        part.give(cx, records);
+                        part.set_records(cx, records);
                         cx.out.event(Event::Sometimes(coverage::FETCHED_FROM_DISK));
                     }
                     Err(error) => part.error = read_error(&error),
@@ -250,9 +251,9 @@ impl Fetches {
                 (part.state, part.error) = (State::Done, ErrorCode::UnknownTopicOrPartition);
                 self.progress(cx, key);
             }
-            Outcome::Confirmed(leads) if part.state == State::Barrier => {
+            Outcome::Confirmed(is_leader) if part.state == State::Barrier => {
                 part.state = State::Done;
-                if leads {
+                if is_leader {
                     (part.confirmed, fetch.confirmed) = (true, true);
                 } else {
                     part.error = ErrorCode::NotLeaderOrFollower;
@@ -263,22 +264,22 @@ impl Fetches {
         }
     }
 
-    /// Takes what a read gave at once. Gives how many bytes it took, or may take.
-    fn take(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read) -> u64 {
+    /// Handles the immediate result of a read. Returns the bytes used, or an estimate if the read goes to disk.
+    fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read) -> u64 {
         let Some(fetch) = self.requests.get_mut(waiter.key) else { return 0 };
-        let left = fetch.round.left();
-        let part = &mut fetch.parts[waiter.at()];
+        let remaining = fetch.round.remaining();
+        let part = &mut fetch.parts[waiter.index()];
         part.state = State::Done;
         match read {
             Read::Ready(records) => {
-                part.give(cx, records);
+                part.set_records(cx, records);
                 part.bytes()
             }
             Read::Pending(read) => {
                 part.state = State::Reading(read);
-                // No less is read of a segment, however little is asked for.
-                let least = cx.config.settings.index_interval_bytes;
-                u64::try_from(part.wanted.partition_max_bytes).unwrap_or(0).min(left).max(least)
+                // A segment read covers at least one index interval, however few bytes were requested.
+                let minimum = cx.config.settings.index_interval_bytes;
+                u64::try_from(part.request.partition_max_bytes).unwrap_or(0).min(remaining).max(minimum)
             }
             Read::AtEnd => 0,
             Read::OutOfRange if part.confirmed || cx.planted(Mutant::RangeErrorBeforeBarrier) => {
@@ -288,15 +289,16 @@ impl Fetches {
             Read::OutOfRange => {
                 part.state = State::Barrier;
                 let group = part.group.expect("what was read is a partition");
-                cx.asks.push(Ask::Barrier { group, waiter });
-                // The verdict may take longer than the client wants to wait for records.
+                cx.actions.push(Action::Barrier { group, waiter });
+                // The barrier may take longer than the client's `max_wait_ms`.
                 self.requests.set_deadline(waiter.key, cx.now.mono + cx.config.settings.request_timeout);
                 0
             }
         }
     }
 
-    /// Answers if there is enough, or an error, or no time left; waits otherwise.
+    /// Responds if there are enough bytes, a partition has failed or diverged, or the deadline has passed. Otherwise
+    /// keeps waiting.
     fn progress(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };
         if fetch.parts.iter().any(|part| part.state != State::Done) {
@@ -306,26 +308,26 @@ impl Fetches {
             return self.begin_round(cx, key);
         }
         let bytes: u64 = fetch.parts.iter().map(Part::bytes).sum();
-        let verdict = fetch.parts.iter().any(|part| part.error != ErrorCode::None || part.diverging.is_some());
-        let over = cx.planted(Mutant::FetchDoesNotWait) || cx.now.mono >= fetch.deadline;
-        // Who may not take as much as its client waits for takes what there is.
-        let least = if fetch.round.most < fetch.min_bytes { 1 } else { fetch.min_bytes };
-        let enough = bytes >= least && !(fetch.min_bytes > 1 && cx.planted(Mutant::NeverEnough));
-        if over || enough || verdict || fetch.parts.is_empty() {
+        let failed = fetch.parts.iter().any(|part| part.error != ErrorCode::None || part.diverging.is_some());
+        let timed_out = cx.planted(Mutant::FetchDoesNotWait) || cx.now.mono >= fetch.deadline;
+        // If the budget is below `min_bytes`, any data is enough.
+        let minimum = if fetch.round.budget < fetch.min_bytes { 1 } else { fetch.min_bytes };
+        let enough = bytes >= minimum && !(fetch.min_bytes > 1 && cx.planted(Mutant::NeverEnough));
+        if timed_out || enough || failed || fetch.parts.is_empty() {
             return self.finish(cx, key);
         }
-        if fetch.moved {
+        if fetch.advanced {
             return self.begin_round(cx, key);
         }
         fetch.waiting = true;
-        // A verdict may have been waited for with more patience, or less.
+        // Restore the client's deadline, which a read barrier may have replaced.
         let deadline = fetch.deadline;
         self.requests.set_deadline(key, deadline);
     }
 
-    /// The fetches that wait for a group that has moved.
-    pub(super) fn waiting_for(&mut self, group: RaftGroupId) -> Vec<Key> {
-        self.waiting_for.remove(&group).unwrap_or_default().into_iter().collect()
+    /// Removes and returns the fetches that are watching this partition.
+    pub(super) fn take_watchers(&mut self, group: RaftGroupId) -> Vec<Key> {
+        self.watchers.remove(&group).unwrap_or_default().into_iter().collect()
     }
 
     pub(super) fn wake(&mut self, cx: &mut Cx<'_>, key: Key) {
@@ -333,10 +335,10 @@ impl Fetches {
         if fetch.waiting {
             return self.begin_round(cx, key);
         }
-        fetch.moved = true;
+        fetch.advanced = true;
     }
 
-    /// The client waits no longer: it gets what there is.
+    /// Responds with the records read so far. Disk reads in progress are allowed to finish first.
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         self.requests.expired(key);
         let Some(fetch) = self.requests.get_mut(key) else { return };
@@ -344,7 +346,7 @@ impl Fetches {
             return self.finish(cx, key);
         }
         for part in &mut fetch.parts {
-            // The group does not answer: another broker may lead it.
+            // The barrier timed out, so another broker may be the leader.
             if part.state == State::Barrier {
                 (part.state, part.error) = (State::Done, ErrorCode::NotLeaderOrFollower);
             }
@@ -354,14 +356,14 @@ impl Fetches {
 
     pub(super) fn closed(&mut self, conn: ConnId) {
         for (key, fetch) in self.requests.closed(conn) {
-            self.forget(key, &fetch);
+            self.unwatch(key, &fetch);
         }
         self.memory.release(conn);
     }
 
-    fn forget(&mut self, key: Key, fetch: &Fetch) {
+    fn unwatch(&mut self, key: Key, fetch: &Fetch) {
         for group in fetch.groups() {
-            if let Entry::Occupied(mut waiting) = self.waiting_for.entry(group) {
+            if let Entry::Occupied(mut waiting) = self.watchers.entry(group) {
                 waiting.get_mut().remove(&key);
                 if waiting.get().is_empty() {
                     waiting.remove();
@@ -372,24 +374,24 @@ impl Fetches {
 
     fn finish(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.remove(key) else { return };
-        self.forget(key, &fetch);
+        self.unwatch(key, &fetch);
         let conn = fetch.caller.conn;
-        let lasts = self.memory.lasts(conn, cx.config.settings.fetch_bytes);
-        if !lasts {
+        let hold_until_flushed = self.memory.must_hold_until_flushed(conn, cx.config.settings.fetch_bytes);
+        if !hold_until_flushed {
             self.memory.release(conn);
         }
-        fetch.answer(cx, lasts);
+        fetch.respond(cx, hold_until_flushed);
     }
 
     pub(super) fn check(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Fetch::waits, all);
-        let begun: BTreeSet<ConnId> = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect();
-        assert_eq!(begun.len(), self.requests.iter().count(), "a connection has one fetch at a time under way");
+        let active: BTreeSet<ConnId> = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect();
+        assert_eq!(active.len(), self.requests.iter().count(), "a connection has one fetch at a time under way");
         let shares = self.memory.check();
-        assert!(begun.is_subset(&shares), "what a fetch reads counts");
-        all.extend(shares.difference(&begun).map(|conn| Wait::Flush(*conn)));
-        assert!(self.waiting_for.values().all(|keys| !keys.is_empty()), "a group that nobody waits for is forgotten");
-        let gone = self.waiting_for.values().flatten().find(|key| self.requests.get(**key).is_none());
+        assert!(active.is_subset(&shares), "what a fetch reads counts");
+        all.extend(shares.difference(&active).map(|conn| Wait::Flush(*conn)));
+        assert!(self.watchers.values().all(|keys| !keys.is_empty()), "a group that nobody waits for is forgotten");
+        let gone = self.watchers.values().flatten().find(|key| self.requests.get(**key).is_none());
         assert_eq!(gone, None, "a fetch that was answered waits for no group");
         for (key, fetch) in self.requests.iter().filter(|(_, fetch)| fetch.waiting) {
             assert_eq!(
@@ -397,13 +399,13 @@ impl Fetches {
                 Some(fetch.deadline),
                 "{key:?} waits as long as its client wants"
             );
-            let woken = |group| self.waiting_for.get(&group).is_some_and(|waiting| waiting.contains(&key));
-            assert!(fetch.groups().all(woken), "{key:?} looks again when a partition moves");
+            let watched = |group| self.watchers.get(&group).is_some_and(|waiting| waiting.contains(&key));
+            assert!(fetch.groups().all(watched), "{key:?} looks again when a partition moves");
         }
     }
 }
 
-/// The partitions that a request names of a topic.
+/// Resolves the requested partitions of one topic.
 fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
     let image = view.image();
     let known =
@@ -412,9 +414,9 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
         Some(known) => (known.id, known.name.clone()),
         None => (topic.topic_id, topic.topic),
     };
-    let part = |wanted: FetchPartition| {
+    let part = |request: FetchPartition| {
         let partitions = known.map_or(&[][..], |known| &known.partitions);
-        let partition = usize::try_from(wanted.partition).ok().and_then(|at| partitions.get(at));
+        let partition = usize::try_from(request.partition).ok().and_then(|slot| partitions.get(slot));
         let error = match partition {
             Some(_) => ErrorCode::None,
             None if known.is_none() && by_id => ErrorCode::UnknownTopicId,
@@ -424,7 +426,7 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
             topic: name.clone(),
             topic_id,
             by_id,
-            wanted,
+            request,
             group: partition.map(|partition| partition.group),
             state: State::Done,
             error,
@@ -441,30 +443,31 @@ impl Part {
         self.records.iter().map(|slice| slice.len() as u64).sum()
     }
 
-    /// From where records are read, if they can be. If not, says why.
-    fn reads_from(&mut self, cx: &Cx<'_>, group: RaftGroupId) -> Option<Offset> {
-        let verdict = cx.view.partition(group).and_then(|partition| self.validate(cx, &partition));
-        match verdict {
+    /// Returns the offset to read from. If there is none, sets the error or the diverging epoch instead.
+    fn read_offset(&mut self, cx: &Cx<'_>, group: RaftGroupId) -> Option<Offset> {
+        let result = cx.view.partition(group).and_then(|partition| self.validate(cx, &partition));
+        match result {
             Ok(()) => {}
             Err(error) => {
-                let there = cx.view.image().is_some_and(|image| image.partition_of(group).is_some());
-                self.error = match there || cx.view.partition(group).is_ok() {
+                let exists = cx.view.image().is_some_and(|image| image.partition_of(group).is_some());
+                self.error = match exists || cx.view.partition(group).is_ok() {
                     true => error,
-                    // The topic was deleted meanwhile.
+                    // The topic was deleted while the fetch was pending.
                     false if self.by_id => ErrorCode::UnknownTopicId,
                     false => ErrorCode::UnknownTopicOrPartition,
                 };
                 return None;
             }
         }
-        let (from, fetched) = (Offset(self.wanted.fetch_offset), self.wanted.last_fetched_epoch);
+        let (from, fetched) = (Offset(self.request.fetch_offset), self.request.last_fetched_epoch);
         if fetched < 0 {
             return Some(from);
         }
-        // A client whose log ends in a later epoch than this one stands behind all of it: out of range, once the leader is sure that it leads.
+        // The client's last epoch is later than any in this log. Read past the end, which yields OFFSET_OUT_OF_RANGE
+        // once leadership is confirmed.
         let Some((epoch, end)) = cx.view.epoch_end(group, fetched) else { return Some(Offset(i64::MAX)) };
         if end < from || epoch < fetched {
-            // Where the log of the client is another (KIP-595).
+            // The client's log diverges from the leader's (KIP-595).
             self.diverging = Some(EpochEndOffset { epoch, end_offset: end.0 });
             return None;
         }
@@ -473,24 +476,24 @@ impl Part {
 
     fn validate(&self, cx: &Cx<'_>, partition: &PartitionView) -> Result<(), ErrorCode> {
         let early = cx.planted(Mutant::RangeErrorBeforeBarrier) && partition.leading;
-        if let (Err(error), false) = (partition.serves_in, early) {
+        if let (Err(error), false) = (partition.serving_term, early) {
             return Err(error);
         }
-        partition.validate_epoch(self.wanted.current_leader_epoch)
+        partition.validate_epoch(self.request.current_leader_epoch)
     }
 
-    fn give(&mut self, cx: &Cx<'_>, records: Vec<Bytes>) {
+    fn set_records(&mut self, cx: &Cx<'_>, records: Vec<Bytes>) {
         self.records = records;
         if cx.planted(Mutant::FetchSkipsMidBatch) {
-            self.skip_begun_batch();
+            self.skip_partial_batch();
         }
     }
 
-    /// The planted bug: a batch that begins before the offset asked for is left out.
-    fn skip_begun_batch(&mut self) {
+    /// Planted bug: drops a first batch that starts before the fetch offset.
+    fn skip_partial_batch(&mut self) {
         let all = Bytes::from(self.records.concat());
         if let Some(Ok(first)) = views(all.clone(), Check::Header).next()
-            && first.base_offset().0 < self.wanted.fetch_offset
+            && first.base_offset().0 < self.request.fetch_offset
         {
             self.records = vec![all.slice(first.bytes().len()..)];
         }
@@ -498,27 +501,26 @@ impl Part {
 }
 
 impl Round {
-    /// How many bytes the rest may take.
-    fn left(&self) -> u64 {
-        self.most.saturating_sub(self.taken)
+    fn remaining(&self) -> u64 {
+        self.budget.saturating_sub(self.taken)
     }
 }
 
 impl Fetch {
-    /// Answers; if `flush`, [`Fetches::flushed`] follows.
-    fn answer(self, cx: &mut Cx<'_>, flush: bool) {
+    /// Sends the response. If `flush` is set, [`Fetches::flushed`] is called once it has been written.
+    fn respond(self, cx: &mut Cx<'_>, flush: bool) {
         let mut response = FetchResponse::default();
         for part in self.parts {
             let partition = part.group.and_then(|group| cx.view.partition(group).ok());
             let gone = partition.is_none() && part.error == ErrorCode::None;
             let (error, records) = match gone {
-                // It was deleted while its answer waited for others.
+                // The topic was deleted while the fetch waited for other partitions.
                 true if part.by_id => (ErrorCode::UnknownTopicId, Vec::new()),
                 true => (ErrorCode::UnknownTopicOrPartition, Vec::new()),
-                // Or its records were.
+                // The records were deleted while the fetch waited.
                 false
                     if part.error == ErrorCode::None
-                        && partition.is_some_and(|it| part.wanted.fetch_offset < it.log_start.0) =>
+                        && partition.is_some_and(|it| part.request.fetch_offset < it.log_start.0) =>
                 {
                     (ErrorCode::OffsetOutOfRange, Vec::new())
                 }
@@ -531,9 +533,9 @@ impl Fetch {
             }
             let stale = cx.planted(Mutant::StableOffsetStale);
             let last_stable = partition.map_or(Offset(-1), |partition| partition.last_stable);
-            let place = (part.topic.as_str(), part.wanted.partition);
+            let topic_partition = (part.topic.as_str(), part.request.partition);
             let data = PartitionData {
-                partition_index: part.wanted.partition,
+                partition_index: part.request.partition,
                 error_code: error.code(),
                 high_watermark: high.0,
                 last_stable_offset: if stale { log_start.0 } else { last_stable.0 },
@@ -541,7 +543,12 @@ impl Fetch {
                 aborted_transactions: None,
                 records: Some(Records(records)),
                 diverging_epoch: part.diverging.unwrap_or_default(),
-                current_leader: cx.view.leader_hint(cx.config.node, error, place, &mut response.node_endpoints),
+                current_leader: cx.view.leader_hint(
+                    cx.config.node,
+                    error,
+                    topic_partition,
+                    &mut response.node_endpoints,
+                ),
                 ..PartitionData::default()
             };
             let last = response.responses.last_mut();
@@ -555,12 +562,12 @@ impl Fetch {
             }
         }
         let response = Response::to(&self.caller.header, response);
-        let reply = if flush { Reply::Flush(response) } else { Reply::Answer(response) };
+        let reply = if flush { Reply::Flush(response) } else { Reply::Respond(response) };
         cx.connections.reply(self.caller.conn, self.caller.id, reply, cx.out);
     }
 }
 
-/// What a client is told when a segment cannot be read: another replica may have it.
+/// Maps a failed segment read to an error code. Storage errors are retriable, since another replica may have the data.
 pub(super) fn read_error(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange => ErrorCode::OffsetOutOfRange,

@@ -1,7 +1,8 @@
-//! The memory that answers to Fetch take, over all connections, from when their records are read until they have been sent.
+//! The broker-wide memory budget for Fetch responses. Records count against it from when they are read until the
+//! response has been sent.
 //!
-//! A connection has one share at a time: its other fetches wait behind the one that has it, since their answers could not leave before
-//! that one's. Does not know what a fetch is.
+//! A connection holds at most one share. Its other fetches queue behind the one that holds it, since their responses
+//! could not be sent earlier anyway.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,17 +10,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::id::ConnId;
 use crate::limits::{FETCH_SHARE, FETCH_SMALL};
 
-/// The share of a connection.
+/// The memory held by one connection.
 #[derive(Debug)]
 struct Share<T> {
     bytes: u64,
-    /// What waits until the answer has been sent.
-    behind: VecDeque<T>,
+    /// The fetches that wait until the current response has been sent.
+    queued: VecDeque<T>,
 }
 
-/// The shares of all connections.
-///
-/// - `bytes` is their sum
+/// The shares of all connections. `bytes` is always their sum.
 #[derive(Debug)]
 pub(super) struct MemoryPool<T> {
     shares: BTreeMap<ConnId, Share<T>>,
@@ -33,28 +32,28 @@ impl<T> Default for MemoryPool<T> {
 }
 
 impl<T> MemoryPool<T> {
-    /// Gives the connection a share, of nothing yet, and the fetch back: it may begin. If there is a share already, the fetch waits until
-    /// [`MemoryPool::next`] gives it.
+    /// Gives the connection an empty share and returns the fetch, which may then start. If the connection already has a
+    /// share, queues the fetch for [`MemoryPool::next`].
     pub(super) fn enter(&mut self, conn: ConnId, fetch: T) -> Option<T> {
         match self.shares.entry(conn) {
             Entry::Vacant(vacant) => {
-                vacant.insert(Share { bytes: 0, behind: VecDeque::new() });
+                vacant.insert(Share { bytes: 0, queued: VecDeque::new() });
                 Some(fetch)
             }
             Entry::Occupied(mut share) => {
-                share.get_mut().behind.push_back(fetch);
+                share.get_mut().queued.push_back(fetch);
                 None
             }
         }
     }
 
-    /// How many bytes one fetch may take now, if all may take `most`. Never all that is left: clients that are slow to take their answers
-    /// leave something for others.
-    pub(super) fn room(&self, most: u64) -> u64 {
-        most.saturating_sub(self.bytes) / FETCH_SHARE
+    /// The bytes that one fetch may use now, in a pool of `capacity` bytes. This is only a fraction of the free memory,
+    /// so that slow clients cannot starve the others.
+    pub(super) fn budget(&self, capacity: u64) -> u64 {
+        capacity.saturating_sub(self.bytes) / FETCH_SHARE
     }
 
-    /// The fetch of the connection takes so many bytes now.
+    /// Sets the size of the connection's share.
     pub(super) fn set(&mut self, conn: ConnId, bytes: u64) {
         if let Some(share) = self.shares.get_mut(&conn) {
             self.bytes = self.bytes - share.bytes + bytes;
@@ -62,28 +61,29 @@ impl<T> MemoryPool<T> {
         }
     }
 
-    /// Whether the share lasts until the answer has been sent: it is no small one, or another fetch waits for that.
-    pub(super) fn lasts(&self, conn: ConnId, most: u64) -> bool {
-        self.shares.get(&conn).is_some_and(|share| share.bytes > most / FETCH_SMALL || !share.behind.is_empty())
+    /// Whether the share must be held until the response is sent, because it is large or another fetch is queued behind
+    /// it.
+    pub(super) fn must_hold_until_flushed(&self, conn: ConnId, capacity: u64) -> bool {
+        self.shares.get(&conn).is_some_and(|share| share.bytes > capacity / FETCH_SMALL || !share.queued.is_empty())
     }
 
-    /// The answer has been sent: gives the fetch behind it, which may begin, with a share of nothing yet.
+    /// Frees the memory of the response that was sent. Returns the next queued fetch, which starts with an empty share.
     pub(super) fn next(&mut self, conn: ConnId) -> Option<T> {
         self.set(conn, 0);
-        let next = self.shares.get_mut(&conn)?.behind.pop_front();
+        let next = self.shares.get_mut(&conn)?.queued.pop_front();
         if next.is_none() {
             self.shares.remove(&conn);
         }
         next
     }
 
-    /// Ends the share of a connection, and whatever waits behind it.
+    /// Frees the connection's share and drops its queued fetches.
     pub(super) fn release(&mut self, conn: ConnId) {
         self.set(conn, 0);
         self.shares.remove(&conn);
     }
 
-    /// Panics if the sum is wrong. Gives the connections that have a share.
+    /// Panics if `bytes` is not the sum of the shares. Returns the connections that hold one.
     pub(super) fn check(&self) -> BTreeSet<ConnId> {
         let bytes: u64 = self.shares.values().map(|share| share.bytes).sum();
         assert_eq!(self.bytes, bytes, "what fetches take adds up");

@@ -1,9 +1,10 @@
-//! What is answered from the metadata image at once; and topics that are created because a client asked Metadata for them.
+//! Requests served directly from the metadata image (Metadata, ApiVersions, DescribeCluster and DescribeConfigs), and
+//! automatic topic creation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::pending::{Key, Wait};
-use super::{Ask, Caller, Cx, Kind, Waiter, features};
+use super::{Action, Caller, Cx, Kind, Waiter, features};
 use crate::controller::answers;
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::describe::{self, BrokerSettings};
@@ -12,8 +13,8 @@ use crate::kafka::messages::{DescribeClusterRequest, DescribeConfigsRequest, Met
 use crate::kafka::{ErrorCode, api_versions_response};
 use crate::mutants::Mutant;
 
-/// Topics that are being created because a client asked for them (Kafka: `auto.create.topics.enable`). No request waits for one: the
-/// client asks again.
+/// The topics being created because a Metadata request named them (`auto.create.topics.enable`). The request does not
+/// wait: the client gets LEADER_NOT_AVAILABLE and retries.
 #[derive(Debug, Default)]
 pub(super) struct AutoCreates(BTreeMap<String, Waiter>);
 
@@ -24,14 +25,14 @@ impl AutoCreates {
         };
         let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
         let version = caller.header.api_version;
-        let answer = answers::metadata(image, &|group| cx.view.leader(group), controller, version, request);
-        let mut response = answer.response;
+        let result = answers::metadata(image, &|group| cx.view.leader(group), controller, version, request);
+        let mut response = result.response;
         if cx.planted(Mutant::PreferredUntold) {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.replica_nodes.sort_unstable());
         }
         if cx.config.auto_create {
-            let missing: BTreeSet<String> = answer.missing.into_iter().collect();
+            let missing: BTreeSet<String> = result.missing.into_iter().collect();
             let created = |name: &Option<String>| name.as_ref().is_some_and(|name| missing.contains(name));
             for topic in response.topics.iter_mut().filter(|topic| created(&topic.name)) {
                 topic.error_code = ErrorCode::LeaderNotAvailable.code();
@@ -40,7 +41,7 @@ impl AutoCreates {
                 self.create(cx, Waiter::new(Kind::AutoCreate, key, slot), name);
             }
         }
-        cx.answer(caller, response);
+        cx.respond(caller, response);
     }
 
     fn create(&mut self, cx: &mut Cx<'_>, waiter: Waiter, name: String) {
@@ -48,7 +49,7 @@ impl AutoCreates {
             return;
         }
         let command = Command::CreateTopic(CreateTopic {
-            origin: cx.numbers.origin(),
+            origin: cx.ids.next_origin(),
             name: name.clone(),
             partitions: -1,
             replication_factor: -1,
@@ -59,16 +60,15 @@ impl AutoCreates {
             kind: cx.view.image().and_then(|image| image.kind_to_say(TopicKind::Records)),
         });
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
-        cx.asks.push(Ask::Command { waiter, command, deadline });
+        cx.actions.push(Action::Command { waiter, command, deadline });
         self.0.insert(name, waiter);
     }
 
-    /// The topic was created, or refused, or neither is known: the next request for it begins anew.
+    /// The create command succeeded, failed or timed out. In each case a later request may submit another.
     pub(super) fn resume(&mut self, waiter: Waiter) {
         self.0.retain(|_, other| *other != waiter);
     }
 
-    /// For checks: what is waited for.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
         all.extend(self.0.values().copied().map(Wait::Command));
     }
@@ -77,12 +77,12 @@ impl AutoCreates {
 pub(super) fn api_versions(cx: &mut Cx<'_>, caller: &Caller) {
     let mut response = api_versions_response(caller.header.api_version, ErrorCode::None);
     features::describe(cx, &mut response);
-    cx.answer(caller, response);
+    cx.respond(caller, response);
 }
 
-/// KIP-511: a version that is not known is answered in version 0, with what is.
+/// Responds to an unsupported ApiVersions version in version 0, listing the supported versions (KIP-511).
 pub(super) fn api_versions_unsupported(cx: &mut Cx<'_>, caller: &Caller) {
-    cx.answer(caller, api_versions_response(0, ErrorCode::UnsupportedVersion));
+    cx.respond(caller, api_versions_response(0, ErrorCode::UnsupportedVersion));
 }
 
 pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClusterRequest) {
@@ -91,7 +91,7 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    cx.answer(caller, answers::describe_cluster(image, controller, request));
+    cx.respond(caller, answers::describe_cluster(image, controller, request));
 }
 
 pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeConfigsRequest) {
@@ -109,5 +109,5 @@ pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         let configs = response.results.iter_mut().flat_map(|result| &mut result.configs);
         configs.for_each(|config| config.config_source = 5);
     }
-    cx.answer(caller, response);
+    cx.respond(caller, response);
 }

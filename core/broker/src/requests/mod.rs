@@ -1,9 +1,9 @@
-//! What clients ask: one file for each kind of request, with the table of those that are under way.
+//! Handlers for client requests: one module per API or family of APIs, each with its own pending requests.
 //!
-//! A handler sees the broker through a [`View`], answers on the connection of its client, and says what else has to happen as
-//! [`Ask`]s. What comes of an ask returns under the same [`Waiter`], as an [`Outcome`]. Handlers hold no replica, disk, journal or peer.
+//! A handler reads broker state through a [`View`], responds on the client's connection, and requests all other work as
+//! [`Action`]s. The result of an action comes back as an [`Outcome`] with the same [`Waiter`]. Handlers have no access
+//! to replicas, disks, the journal or peers.
 
-mod absent;
 mod alterations;
 pub(crate) mod connections;
 mod coordinator;
@@ -18,12 +18,13 @@ mod pending;
 mod produce;
 mod producer_ids;
 mod quorum;
-mod refused_records;
+mod record_validation;
 mod replicas;
 mod sequence_gaps;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unsupported;
 pub(crate) mod view;
 
 use bytes::Bytes;
@@ -46,7 +47,7 @@ use connections::{Connections, Reply};
 pub(crate) use pending::{Key, Wait};
 use view::View;
 
-/// A client's request, and where its answer goes.
+/// Identifies a client request, so that its response can be encoded and routed.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) conn: ConnId,
@@ -54,10 +55,10 @@ pub(crate) struct Caller {
     pub(crate) header: RequestHeader,
 }
 
-/// Which table a request is in.
+/// Identifies the handler that owns a [`Waiter`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Kind {
-    /// No request: a command that the broker proposed.
+    /// A proposal by the broker itself, which no request waits for.
     Nothing,
     Produce,
     Fetch,
@@ -91,24 +92,24 @@ const KINDS: [Kind; 14] = [
     Kind::DeleteRecords,
 ];
 
-/// The part of a request that waits for an outcome. Opaque to everything below: it travels as a [`Token`].
+/// Identifies the part of a request that awaits an [`Outcome`]. Lower layers carry it as an opaque [`Token`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Waiter {
     pub(crate) kind: Kind,
     pub(crate) key: Key,
-    /// Which partition or topic of the request.
+    /// The index of the partition or topic within the request.
     pub(crate) slot: u32,
 }
 
 impl Waiter {
-    /// Of commands whose outcome no request waits for.
+    /// The waiter for proposals whose outcome no request needs.
     pub(crate) const NOTHING: Self = Self { kind: Kind::Nothing, key: Key(0), slot: 0 };
 
     fn new(kind: Kind, key: Key, slot: usize) -> Self {
         Self { kind, key, slot: u32::try_from(slot).expect("a request has fewer parts than bytes") }
     }
 
-    fn at(self) -> usize {
+    fn index(self) -> usize {
         self.slot as usize
     }
 }
@@ -126,51 +127,56 @@ impl From<Token> for Waiter {
     }
 }
 
-/// What a handler needs of the rest of the broker. An [`Outcome`] follows, under the same waiter.
+/// Work that a handler requests from the broker. The broker reports an [`Outcome`] to the same waiter.
 #[derive(Debug)]
-pub(crate) enum Ask {
-    /// Propose a batch to a partition led here: [`Outcome::Applied`].
+pub(crate) enum Action {
+    /// Proposes a batch to a partition led by this broker. Yields [`Outcome::Applied`].
     Propose { group: RaftGroupId, waiter: Waiter, batch: Batch },
-    /// Propose changes of consumer groups to the partition that coordinates them: [`Outcome::Coordinated`], or [`Outcome::Applied`] with an
-    /// error if what became of them is not known here.
-    Coordinate { group: RaftGroupId, waiter: Waiter, parts: Bytes },
-    /// Have the log of a partition led here start at an offset: [`Outcome::LogStarts`], or [`Outcome::Applied`] with an error if what became of
-    /// it is not known here.
+    /// Proposes encoded consumer group writes to a partition of `__consumer_offsets`. Yields
+    /// [`Outcome::GroupWritesApplied`], or [`Outcome::Applied`] with an error if the proposal failed or its result is
+    /// unknown.
+    ProposeGroupWrites { group: RaftGroupId, waiter: Waiter, writes: Bytes },
+    /// Proposes a new log start offset to a partition led by this broker. Yields [`Outcome::LogStartApplied`], or
+    /// [`Outcome::Applied`] with an error if the result is unknown.
     StartLogAt { group: RaftGroupId, waiter: Waiter, offset: Offset },
-    /// Confirm that this broker still leads (Raft, section 6.4): [`Outcome::Confirmed`].
+    /// Confirms that this broker is still the leader (ReadIndex, Raft dissertation section 6.4). Yields
+    /// [`Outcome::Confirmed`].
     Barrier { group: RaftGroupId, waiter: Waiter },
-    /// Read records in batches that begin below an offset: [`Outcome::Read`] at once; after [`Read::Pending`], [`Outcome::ReadDone`] follows.
+    /// Reads batches that start before `below`. Yields [`Outcome::Read`] at once. If that is [`Read::Pending`],
+    /// [`Outcome::ReadDone`] follows.
     Read { group: RaftGroupId, waiter: Waiter, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool },
-    /// Find a batch by time: [`Outcome::Found`] at once; after [`Lookup::Pending`], [`Outcome::FindDone`] follows.
+    /// Finds a batch by timestamp. Yields [`Outcome::Found`] at once. If that is [`Lookup::Pending`],
+    /// [`Outcome::FindDone`] follows.
     Find { group: RaftGroupId, waiter: Waiter, search: Search },
-    /// Compute something outside the driver: [`Outcome::Computed`].
+    /// Runs a CPU-heavy job outside the broker's step. Yields [`Outcome::Computed`].
     Compute { waiter: Waiter, job: Job },
-    /// Have the controller carry out a command by `deadline`: [`Outcome::Commanded`] or [`Outcome::NotCommanded`].
+    /// Submits a command to the controller. Yields [`Outcome::CommandApplied`], or [`Outcome::CommandTimedOut`] at
+    /// `deadline`.
     Command { waiter: Waiter, command: Command, deadline: Instant },
 }
 
-/// Which batch is looked for.
+/// The batch to find. The search starts at the given offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Search {
-    /// The first with a record of this time or later, from an offset on.
+    /// The first batch with a record at or after this timestamp.
     Since(Offset, Timestamp),
-    /// The first with the largest timestamp, from an offset on.
+    /// The first batch with the largest timestamp.
     MaxTimestamp(Offset),
 }
 
-/// What came of an [`Ask`].
+/// The result of an [`Action`].
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// The batch was applied or refused; or another broker leads now, and what came of it is not known here.
+    /// The batch was appended or rejected. An error can also mean that leadership was lost and the result is unknown.
     Applied {
         index: Index,
         result: Result<Placed, ErrorCode>,
     },
-    /// Which of the changes were accepted.
-    Coordinated(Vec<Result<(), ErrorCode>>),
-    /// The log starts here now.
-    LogStarts(Offset),
-    /// Whether this broker led when it was asked.
+    /// The result of each consumer group write, in order.
+    GroupWritesApplied(Vec<Result<(), ErrorCode>>),
+    /// The new log start offset.
+    LogStartApplied(Offset),
+    /// Whether the read barrier confirmed this broker's leadership.
     Confirmed(bool),
     Read(Read),
     ReadDone(ReadId, Result<Vec<Bytes>, ReadError>),
@@ -179,57 +185,57 @@ pub(crate) enum Outcome {
     Computed(Output),
     /// The partition was removed from this broker.
     PartitionGone,
-    Commanded(Result<Applied, Rejection>),
-    /// The command was not seen applied before its deadline; it may still be.
-    NotCommanded,
+    CommandApplied(Result<Applied, Rejection>),
+    /// This broker did not apply the command before the deadline. The command may still take effect.
+    CommandTimedOut,
 }
 
-/// Numbers that are given once.
+/// Allocates unique command origins and job ids.
 #[derive(Debug)]
-pub(crate) struct Numbers {
-    /// The last command of this broker.
+pub(crate) struct IdAllocator {
+    /// The most recently issued origin.
     pub(crate) origin: Origin,
     pub(crate) next_job: u64,
 }
 
-impl Numbers {
-    /// Of one life of a broker.
+impl IdAllocator {
+    /// Creates the allocator for one incarnation of a broker.
     pub(crate) fn new(node: NodeId, directory: DirectoryId, boot: u64) -> Self {
         Self { origin: Origin { node, boot, sequence: Origin::beginning(directory) }, next_job: 1 }
     }
 
-    /// Of another command.
-    pub(crate) fn origin(&mut self) -> Origin {
+    /// Returns an origin that has never been issued before.
+    pub(crate) fn next_origin(&mut self) -> Origin {
         self.origin.sequence += 1;
         self.origin
     }
 
-    pub(crate) fn job(&mut self) -> JobId {
+    pub(crate) fn next_job_id(&mut self) -> JobId {
         let job = JobId(self.next_job);
         self.next_job += 1;
         job
     }
 }
 
-/// What a handler may see and use.
+/// The context passed to every handler call.
 pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) clock: WallClock,
     pub(crate) config: &'a Config,
     pub(crate) view: &'a dyn View,
     pub(crate) connections: &'a mut Connections,
-    pub(crate) numbers: &'a mut Numbers,
-    pub(crate) asks: &'a mut Vec<Ask>,
+    pub(crate) ids: &'a mut IdAllocator,
+    pub(crate) actions: &'a mut Vec<Action>,
     pub(crate) out: &'a mut Effects,
 }
 
 impl Cx<'_> {
-    fn answer(&mut self, caller: &Caller, body: impl Into<ResponseBody>) {
+    fn respond(&mut self, caller: &Caller, body: impl Into<ResponseBody>) {
         let response = Response::to(&caller.header, body);
-        self.connections.reply(caller.conn, caller.id, Reply::Answer(response), self.out);
+        self.connections.reply(caller.conn, caller.id, Reply::Respond(response), self.out);
     }
 
-    /// There is no metadata image yet.
+    /// Closes the connection because the broker has no metadata image yet.
     fn close_as_starting(&mut self, caller: &Caller) {
         self.connections.reply(caller.conn, caller.id, Reply::Close("the broker is starting".into()), self.out);
     }
@@ -238,17 +244,17 @@ impl Cx<'_> {
         self.config.mutants.planted(mutant)
     }
 
-    /// When a request ends whose client waits for so many ms.
+    /// Converts a client's timeout to a deadline, clamped to between 1 ms and [`CLIENT_WAIT_MS_MAX`].
     fn deadline(&self, timeout_ms: i32) -> Instant {
         let timeout = u64::try_from(timeout_ms).unwrap_or(0);
         self.now.mono + Duration::from_millis(timeout.clamp(1, CLIENT_WAIT_MS_MAX))
     }
 }
 
-/// The longest a client may wait for what it asked, in ms.
+/// The upper limit on a client-supplied timeout.
 const CLIENT_WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
 
-/// All requests under way, by kind.
+/// All request handlers and their pending requests.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     last_key: u64,
@@ -261,10 +267,10 @@ pub(crate) struct Requests {
     voters: quorum::AddVoters,
     upgrades: features::Upgrades,
     finds: coordinator::find::Finds,
-    groups: groups::Groups,
+    groups: groups::GroupCoordinator,
     alterations: alterations::Alterations,
     deletions: delete_records::Deletions,
-    /// Something that requests wait for as [`Wait::Image`] may have changed: [`Self::image_moved`] is due.
+    /// Set when the metadata or a leader may have changed. The broker must then call [`Self::metadata_changed`].
     pub(crate) changed: bool,
 }
 
@@ -274,7 +280,7 @@ impl Requests {
         Key(self.last_key)
     }
 
-    /// Serves a request of a client.
+    /// Dispatches a client request to its handler.
     pub(crate) fn start(
         &mut self,
         cx: &mut Cx<'_>,
@@ -316,10 +322,12 @@ impl Requests {
             RequestBody::DeleteRecords(request) => self.deletions.start(cx, key, caller, request),
             RequestBody::DescribeLogDirs(request) => replicas::describe_log_dirs(cx, &caller, &request),
             RequestBody::DescribeProducers(request) => replicas::describe_producers(cx, &caller, request),
-            RequestBody::DescribeAcls(_) => absent::describe_acls(cx, &caller),
-            RequestBody::DescribeClientQuotas(_) => absent::describe_client_quotas(cx, &caller),
-            RequestBody::DescribeUserScramCredentials(request) => absent::describe_credentials(cx, &caller, request),
-            RequestBody::ListPartitionReassignments(_) => absent::list_partition_reassignments(cx, &caller),
+            RequestBody::DescribeAcls(_) => unsupported::describe_acls(cx, &caller),
+            RequestBody::DescribeClientQuotas(_) => unsupported::describe_client_quotas(cx, &caller),
+            RequestBody::DescribeUserScramCredentials(request) => {
+                unsupported::describe_credentials(cx, &caller, request)
+            }
+            RequestBody::ListPartitionReassignments(_) => unsupported::list_partition_reassignments(cx, &caller),
             RequestBody::InitProducerId(request) => self.producer_ids.start(cx, caller, &request),
             RequestBody::DescribeQuorum(request) => quorum::describe_quorum(cx, &caller, &request),
             RequestBody::AddRaftVoter(request) => self.voters.start(cx, key, caller, &request),
@@ -338,9 +346,9 @@ impl Requests {
         }
     }
 
-    /// Takes what came of an ask.
+    /// Delivers the outcome of an action to the handler that requested it.
     pub(crate) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        self.changed |= matches!(outcome, Outcome::Commanded(_));
+        self.changed |= matches!(outcome, Outcome::CommandApplied(_));
         match waiter.kind {
             Kind::Nothing => {}
             Kind::Produce => self.produces.resume(cx, waiter, outcome),
@@ -353,13 +361,13 @@ impl Requests {
             Kind::Upgrade => self.upgrades.resume(cx, waiter, outcome),
             Kind::Coordinator => self.finds.resume(),
             Kind::Groups => self.groups.resume(cx, waiter, outcome),
-            Kind::GroupsQuery => self.groups.confirmed(cx, waiter, &outcome),
+            Kind::GroupsQuery => self.groups.resume_query(cx, waiter, &outcome),
             Kind::Alterations => self.alterations.resume(waiter, &outcome),
             Kind::DeleteRecords => self.deletions.resume(cx, waiter, &outcome),
         }
     }
 
-    /// When the first deadline of a request is.
+    /// The earliest deadline of any pending request. The broker calls this on every step.
     pub(crate) fn first_deadline(&self) -> Option<Instant> {
         self.deadlines().iter().flatten().map(|(at, _)| *at).min()
     }
@@ -379,7 +387,7 @@ impl Requests {
         ]
     }
 
-    /// Ends the wait of the request whose deadline is the first that has passed. False if there is none.
+    /// Expires the request with the earliest deadline, if that has passed. Returns whether it did.
     pub(crate) fn expire_next(&mut self, cx: &mut Cx<'_>) -> bool {
         let now = cx.now.mono;
         let deadlines = self.deadlines();
@@ -399,65 +407,67 @@ impl Requests {
             due if due == find => self.finds.expire(cx, key),
             due if due == alteration => self.alterations.expire(cx, key),
             due if due == deletion => self.deletions.expire(cx, key),
-            _ => self.groups.answer_query(cx, key),
+            _ => self.groups.finish_query(cx, key),
         }
         true
     }
 
-    /// The answer of which the host was to say so has been sent.
+    /// Handles the host's notification that a [`Reply::Flush`] response was written.
     pub(crate) fn flushed(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
         cx.connections.flushed(conn);
         self.fetches.flushed(cx, conn);
     }
 
-    /// The broker took no step for so long: what clients said meanwhile is yet to be read.
+    /// Reports that the broker took no step for `gap`, so client requests may be waiting unread.
     pub(crate) fn paused(&mut self, gap: Duration) {
         self.groups.paused(gap);
     }
 
-    /// A connection is gone, and with it what only reads for it.
+    /// Drops the read-only requests of a closed connection.
     pub(crate) fn closed(&mut self, conn: ConnId) {
         self.fetches.closed(conn);
         self.offsets.requests.closed(conn);
         self.groups.closed(conn);
     }
 
-    /// The fetches that look at a partition again now that it has moved. Each is to be given to [`Self::wake`].
-    pub(crate) fn waiting_for(&mut self, group: RaftGroupId) -> Vec<Key> {
-        self.fetches.waiting_for(group)
+    /// Removes and returns the fetches that are watching a partition that has advanced. The caller must pass each one
+    /// to [`Self::wake`].
+    pub(crate) fn take_watchers(&mut self, group: RaftGroupId) -> Vec<Key> {
+        self.fetches.take_watchers(group)
     }
 
-    /// Has a fetch look at its partitions again.
+    /// Makes a fetch read its partitions again.
     pub(crate) fn wake(&mut self, cx: &mut Cx<'_>, fetch: Key) {
         self.fetches.wake(cx, fetch);
     }
 
-    /// Whether anything waits for more replicas than a majority.
+    /// Whether any Produce request is waiting for more replicas than a majority.
     pub(crate) fn awaits_replicas(&self) -> bool {
         self.produces.awaits_replicas()
     }
 
-    /// Looks again at what waits for more replicas than a majority.
-    pub(crate) fn replicas_moved(&mut self, cx: &mut Cx<'_>) {
-        self.produces.replicas_moved(cx);
+    /// Rechecks the Produce requests that are waiting for more replicas than a majority.
+    pub(crate) fn replication_advanced(&mut self, cx: &mut Cx<'_>) {
+        self.produces.replication_advanced(cx);
     }
 
-    /// The metadata image or a leader changed: looks again at what waits for that.
-    pub(crate) fn image_moved(&mut self, cx: &mut Cx<'_>) {
-        self.topics.image_moved(cx);
-        self.alterations.image_moved(cx);
-        self.voters.image_moved(cx);
-        self.finds.image_moved(cx);
-        self.groups.look(cx);
-        self.producer_ids.give(cx);
+    /// Rechecks the requests that are waiting for a metadata or leader change. Also called on every tick.
+    pub(crate) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        self.topics.metadata_changed(cx);
+        self.alterations.metadata_changed(cx);
+        self.voters.metadata_changed(cx);
+        self.finds.metadata_changed(cx);
+        self.groups.poll(cx);
+        self.producer_ids.serve_waiting(cx);
     }
 
-    /// The consumer groups that this broker coordinates.
+    /// Statistics on the consumer groups that this broker coordinates.
     pub(crate) fn consumer_groups(&self, view: &dyn View) -> ConsumerGroups {
-        self.groups.count(view)
+        self.groups.stats(view)
     }
 
-    /// For checks: what every request under way waits for. Panics if one waits for nothing, or has no deadline.
+    /// Lists what each pending request is waiting for, for invariant checks. Panics if a request has nothing to wait
+    /// for, or no deadline.
     pub(crate) fn waits(&self, now: Instant) -> Vec<Wait> {
         let mut waits = Vec::new();
         self.produces.requests.check(now, produce::Produce::waits, &mut waits);

@@ -1,4 +1,4 @@
-//! Requests of one kind that are under way, their deadlines, and the connections that some of them end with.
+//! A table of pending requests, indexed by key, deadline and connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -8,30 +8,30 @@ use crate::id::{ConnId, NodeId, Offset, RaftGroupId};
 use crate::log::ReadId;
 use crate::time::Instant;
 
-/// Names a request under way; ascending over all kinds.
+/// Identifies a request. Keys increase in arrival order and are unique across all handlers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Key(pub(crate) u64);
 
-/// What a part of a request waits for; held against what would end the wait by `Broker::check`.
+/// An event that a pending request is waiting for. `Broker::check` verifies that the event can still happen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wait {
-    /// A read of a segment.
+    /// A segment read.
     Disk(Waiter, RaftGroupId, ReadId),
-    /// A round of the group, or an entry proposed to it.
+    /// A read barrier or a proposal in this Raft group.
     Group(Waiter, RaftGroupId),
-    /// More replicas of an entry.
+    /// Replication of an entry to more replicas.
     Replicas,
-    /// A computation.
+    /// A compute job.
     Job(Waiter),
-    /// A command of the controller.
+    /// A controller command.
     Command(Waiter),
-    /// Records at this offset.
+    /// New records at this offset.
     Records(RaftGroupId, Offset),
-    /// That what was answered on the connection has been sent: its memory counts until then.
+    /// The flush of a response on this connection, which frees its memory.
     Flush(ConnId),
-    /// The registration of a broker that was admitted.
+    /// The registration of a newly admitted broker.
     Registration(NodeId),
-    /// A change of the metadata image or of a leader: looked at again with every tick.
+    /// A metadata or leader change. These waits are also rechecked on every tick.
     Image,
 }
 
@@ -39,14 +39,15 @@ pub(crate) enum Wait {
 struct Pending<T> {
     request: T,
     deadline: Option<Instant>,
-    /// Ends with this connection.
-    reads_for: Option<ConnId>,
+    /// Set for a read-only request, which is dropped when this connection closes.
+    reader_conn: Option<ConnId>,
 }
 
-/// The requests of one kind that are under way.
+/// The pending requests of one handler.
 ///
-/// - a deadline belongs to a request
-/// - a request that only reads ends with its connection
+/// Invariants:
+/// - Every scheduled deadline belongs to a pending request.
+/// - A read-only request is dropped when its connection closes.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
     open: BTreeMap<Key, Pending<T>>,
@@ -61,15 +62,15 @@ impl<T> Default for Table<T> {
 }
 
 impl<T: Debug> Table<T> {
-    /// Adds a request that is answered whatever becomes of its connection.
+    /// Adds a request that runs to completion even if its connection closes.
     pub(super) fn insert(&mut self, key: Key, request: T, deadline: Instant) {
-        self.open.insert(key, Pending { request, deadline: None, reads_for: None });
+        self.open.insert(key, Pending { request, deadline: None, reader_conn: None });
         self.set_deadline(key, deadline);
     }
 
-    /// Adds a request that ends with its connection.
+    /// Adds a read-only request, which is dropped if `conn` closes.
     pub(super) fn insert_reader(&mut self, key: Key, request: T, deadline: Instant, conn: ConnId) {
-        self.open.insert(key, Pending { request, deadline: None, reads_for: Some(conn) });
+        self.open.insert(key, Pending { request, deadline: None, reader_conn: Some(conn) });
         self.readers.entry(conn).or_default().insert(key);
         self.set_deadline(key, deadline);
     }
@@ -82,12 +83,12 @@ impl<T: Debug> Table<T> {
         self.open.get_mut(&key).map(|pending| &mut pending.request)
     }
 
-    /// All of them, in the order they came.
+    /// Iterates over the requests in arrival order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
         self.open.iter().map(|(key, pending)| (*key, &pending.request))
     }
 
-    /// Gives a request another deadline.
+    /// Replaces a request's deadline.
     pub(super) fn set_deadline(&mut self, key: Key, deadline: Instant) {
         let Some(pending) = self.open.get_mut(&key) else { return };
         if let Some(before) = pending.deadline.replace(deadline) {
@@ -96,13 +97,13 @@ impl<T: Debug> Table<T> {
         self.deadlines.insert((deadline, key));
     }
 
-    /// Ends a request.
+    /// Removes a request and its deadline.
     pub(super) fn remove(&mut self, key: Key) -> Option<T> {
-        let Pending { request, deadline, reads_for } = self.open.remove(&key)?;
+        let Pending { request, deadline, reader_conn } = self.open.remove(&key)?;
         if let Some(deadline) = deadline {
             self.deadlines.remove(&(deadline, key));
         }
-        if let Some(conn) = reads_for
+        if let Some(conn) = reader_conn
             && let Some(reads) = self.readers.get_mut(&conn)
         {
             reads.remove(&key);
@@ -114,47 +115,48 @@ impl<T: Debug> Table<T> {
     }
 
     pub(super) fn first_deadline(&self) -> Option<(Instant, Key)> {
-        // Asked twice in each step, and mostly of none: the length is at hand, the tree is not.
+        // This runs twice per step, usually on an empty set. Checking the length avoids touching the tree.
         if self.deadlines.is_empty() { None } else { self.deadlines.first().copied() }
     }
 
-    /// Its deadline has come: it gets no second one unless its handler sets it.
+    /// Unschedules a deadline that has passed, but keeps the request. It expires again only if its handler sets a new
+    /// deadline.
     pub(super) fn expired(&mut self, key: Key) {
         if let Some(deadline) = self.open.get(&key).and_then(|pending| pending.deadline) {
             self.deadlines.remove(&(deadline, key));
         }
     }
 
-    /// A connection is gone: gives what ended with it.
+    /// Removes and returns the read-only requests of a closed connection.
     pub(super) fn closed(&mut self, conn: ConnId) -> Vec<(Key, T)> {
         let keys = self.readers.get(&conn).cloned().unwrap_or_default();
         keys.into_iter().filter_map(|key| Some((key, self.remove(key)?))).collect()
     }
 
-    /// For checks: the deadline of a request, if it has not passed.
+    /// The request's deadline, if it is still scheduled. Used by invariant checks.
     pub(super) fn deadline_of(&self, key: Key) -> Option<Instant> {
         let deadline = self.open.get(&key)?.deadline?;
         self.deadlines.contains(&(deadline, key)).then_some(deadline)
     }
 
-    /// Panics if a request waits for nothing, or has no deadline; adds what they wait for.
+    /// Appends every request's waits to `all`. Panics if a request has nothing to wait for, or no deadline.
     pub(super) fn check(&self, now: Instant, waits_of: impl Fn(&T, Key) -> Vec<Wait>, all: &mut Vec<Wait>) {
         for (deadline, key) in &self.deadlines {
             let own = self.open.get(key).and_then(|pending| pending.deadline);
             assert_eq!(own, Some(*deadline), "a deadline belongs to a request");
         }
         for (conn, keys) in &self.readers {
-            let reads = |key| self.open.get(key).is_some_and(|pending| pending.reads_for == Some(*conn));
+            let reads = |key| self.open.get(key).is_some_and(|pending| pending.reader_conn == Some(*conn));
             assert!(!keys.is_empty() && keys.iter().all(reads), "what ends with {conn:?} is under way");
         }
         for (key, pending) in &self.open {
             let waits = waits_of(&pending.request, *key);
             assert!(!waits.is_empty(), "{key:?} waits for something: {pending:?}");
-            // Once the deadline has passed, only what the disk has already is waited for.
+            // Only disk reads that are already in progress may outlast the deadline.
             let at_disk = waits.iter().all(|wait| matches!(wait, Wait::Disk(..)));
-            let over = at_disk && pending.deadline.is_some_and(|deadline| deadline <= now);
-            assert!(self.deadline_of(*key).is_some() || over, "the time of {key:?} ends: {pending:?}");
-            if let Some(conn) = pending.reads_for {
+            let overdue = at_disk && pending.deadline.is_some_and(|deadline| deadline <= now);
+            assert!(self.deadline_of(*key).is_some() || overdue, "the time of {key:?} ends: {pending:?}");
+            if let Some(conn) = pending.reader_conn {
                 assert!(self.readers.get(&conn).is_some_and(|reads| reads.contains(key)), "{key:?} ends with {conn:?}");
             }
             all.extend(waits);

@@ -1,9 +1,9 @@
-//! InitProducerId: ids are given from a block that the controller allocated to this broker.
+//! InitProducerId: issues producer ids from a block that the controller allocated to this broker.
 
 use std::collections::VecDeque;
 
 use super::pending::{Key, Wait};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AllocateProducerIds, Command};
 use crate::controller::image::Applied;
 use crate::kafka::ErrorCode;
@@ -11,25 +11,25 @@ use crate::kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
-/// There is one at a time.
+/// Only one block is requested at a time, so its waiter is constant.
 const WAITER: Waiter = Waiter { kind: Kind::ProducerIds, key: Key(0), slot: 0 };
 
-/// The rest of this broker's block, and the requests that wait for the next block.
+/// The unused part of this broker's block, and the requests that are waiting for the next block.
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
     next: i64,
-    left: u32,
-    /// Another block was asked for.
-    asked: bool,
-    /// In the order of their deadlines.
+    remaining: u32,
+    /// Whether a request for another block is in flight.
+    block_requested: bool,
+    /// Sorted by deadline.
     waiting: VecDeque<(Instant, Caller)>,
 }
 
-fn given(producer_id: i64) -> InitProducerIdResponse {
+fn success_response(producer_id: i64) -> InitProducerIdResponse {
     InitProducerIdResponse { producer_id, producer_epoch: 0, ..InitProducerIdResponse::default() }
 }
 
-fn refused(error: ErrorCode) -> InitProducerIdResponse {
+fn error_response(error: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse {
         error_code: error.code(),
         producer_id: -1,
@@ -41,55 +41,54 @@ fn refused(error: ErrorCode) -> InitProducerIdResponse {
 impl ProducerIds {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, caller: Caller, request: &InitProducerIdRequest) {
         if request.transactional_id.is_some() {
-            // Transactions are not here yet: a code that every client takes for final.
-            return cx.answer(&caller, refused(ErrorCode::TransactionalIdAuthorizationFailed));
+            // Transactions are not supported yet. Every client treats this error as fatal.
+            return cx.respond(&caller, error_response(ErrorCode::TransactionalIdAuthorizationFailed));
         }
         if request.producer_id >= 0 && cx.planted(Mutant::IdGivenAgain) {
-            return cx.answer(&caller, given(request.producer_id));
+            return cx.respond(&caller, success_response(request.producer_id));
         }
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
         self.waiting.push_back((deadline, caller));
-        self.give(cx);
+        self.serve_waiting(cx);
     }
 
-    /// What came of the wish for another block.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, outcome: &Outcome) {
-        self.asked = matches!(outcome, Outcome::NotCommanded) && cx.planted(Mutant::IdsAskedOnce);
-        if let Outcome::Commanded(Ok(Applied::ProducerIds { first, count })) = outcome {
-            (self.next, self.left) = (*first, *count);
+        self.block_requested = matches!(outcome, Outcome::CommandTimedOut) && cx.planted(Mutant::IdsAskedOnce);
+        if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = outcome {
+            (self.next, self.remaining) = (*first, *count);
         }
-        self.give(cx);
+        self.serve_waiting(cx);
     }
 
-    /// Answers while there are ids, and requests that waited too long; asks for another block if any are left.
-    pub(super) fn give(&mut self, cx: &mut Cx<'_>) {
-        let patient = cx.planted(Mutant::IdsAwaited);
+    /// Issues ids to waiting requests and fails those that have timed out. Requests another block if any are still
+    /// waiting.
+    pub(super) fn serve_waiting(&mut self, cx: &mut Cx<'_>) {
+        let never_times_out = cx.planted(Mutant::IdsAwaited);
         while let Some((deadline, caller)) = self.waiting.pop_front() {
-            if self.left > 0 {
-                cx.answer(&caller, given(self.next));
-                (self.next, self.left) = (self.next + 1, self.left - 1);
-            } else if deadline <= cx.now.mono && !patient {
-                cx.answer(&caller, refused(ErrorCode::RequestTimedOut));
+            if self.remaining > 0 {
+                cx.respond(&caller, success_response(self.next));
+                (self.next, self.remaining) = (self.next + 1, self.remaining - 1);
+            } else if deadline <= cx.now.mono && !never_times_out {
+                cx.respond(&caller, error_response(ErrorCode::RequestTimedOut));
             } else {
                 self.waiting.push_front((deadline, caller));
                 break;
             }
         }
-        if !self.waiting.is_empty() && !self.asked {
-            self.asked = true;
-            let command = Command::AllocateProducerIds(AllocateProducerIds { origin: cx.numbers.origin() });
+        if !self.waiting.is_empty() && !self.block_requested {
+            self.block_requested = true;
+            let command = Command::AllocateProducerIds(AllocateProducerIds { origin: cx.ids.next_origin() });
             let deadline = cx.now.mono + cx.config.settings.request_timeout;
-            cx.asks.push(Ask::Command { waiter: WAITER, command, deadline });
+            cx.actions.push(Action::Command { waiter: WAITER, command, deadline });
         }
     }
 
-    /// For checks: what is waited for.
     pub(super) fn waits(&self, all: &mut Vec<Wait>) {
-        let in_line = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
+        let in_order = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
         assert!(
-            in_line && (self.waiting.is_empty() || (self.left == 0 && self.asked)),
+            in_order && (self.waiting.is_empty() || (self.remaining == 0 && self.block_requested)),
             "ids are given in line: {self:?}"
         );
-        all.extend(self.asked.then_some(Wait::Command(WAITER)));
+        all.extend(self.block_requested.then_some(Wait::Command(WAITER)));
     }
 }

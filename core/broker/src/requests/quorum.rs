@@ -1,11 +1,11 @@
-//! The members of the controller's group, and the admission of brokers whose disks were empty: DescribeQuorum (KIP-595) and
-//! AddRaftVoter (KIP-853).
+//! DescribeQuorum (KIP-595) and AddRaftVoter (KIP-853): lists the members of the controller's Raft group, and admits
+//! brokers that started with an empty disk.
 //!
-//! Admission is a command like others: it binds a broker to its directory under new replica ids, and every leader then brings
-//! the configuration of its group to what the image says.
+//! Admission is an ordinary controller command. It binds the broker to its data directory under new replica ids. Each
+//! leader then reconfigures its Raft group to match the metadata image.
 
 use super::pending::{Key, Table, Wait};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AdmitBroker, Command};
 use crate::controller::image::{Applied, Controller, Rejection};
 use crate::id::{DirectoryId, NodeId, RaftGroupId, TopicId};
@@ -17,7 +17,7 @@ use crate::kafka::messages::{
 };
 use crate::mutants::Mutant;
 
-/// What Kafka calls the controller's log.
+/// Kafka's name for the controller's log.
 const TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeQuorumRequest) {
@@ -35,7 +35,7 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
             error_message: Some(message),
             ..DescribeQuorumResponse::default()
         };
-        return cx.answer(caller, response);
+        return cx.respond(caller, response);
     }
     let Some(controller) = cx.view.controller() else {
         return cx.close_as_starting(caller);
@@ -50,20 +50,20 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
     let members = |voter: bool| {
         let members = image.controllers().iter().filter(move |(_, member)| member.voter == voter);
         members.map(|(node, member): (&NodeId, &Controller)| {
-            // Only the leader knows how far a member is. An observer has some log, which tells it from a broker that asks to be
-            // admitted, whichever broker is asked.
+            // Only the leader knows a member's log end offset. Other brokers report 0 for an observer, so that clients
+            // can distinguish it from a broker awaiting admission (-1).
             let unknown = if member.voter { -1 } else { 0 };
             let committed = cx.planted(Mutant::MembersNeverBehind).then_some(controller.commit);
             let end = cx.view.matched(member.replica).map_or(unknown, |index| committed.unwrap_or(index).0 as i64);
             replica(*node, member.directory, end)
         })
     };
-    // A broker that asks to be admitted says so to every broker it knows.
-    let applicants =
-        cx.view.applicants().into_iter().filter(|(node, directory)| {
+    // A broker awaiting admission announces itself to every broker that it knows.
+    let admission_requests =
+        cx.view.admission_requests().into_iter().filter(|(node, directory)| {
             image.controllers().get(node).is_none_or(|member| member.directory != *directory)
         });
-    let applicants = applicants.map(|(node, directory)| replica(node, directory, -1));
+    let admission_requests = admission_requests.map(|(node, directory)| replica(node, directory, -1));
     let leader = cx.view.leader(RaftGroupId::CONTROLLER);
     let nodes = image.brokers().iter().map(|(node, info)| DescribeQuorumNode {
         node_id: i32::try_from(node.0).unwrap_or(-1),
@@ -78,16 +78,16 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
         leader_epoch: leader.map_or(-1, |leader| leader.epoch),
         high_watermark: controller.commit.0 as i64,
         current_voters: members(true).collect(),
-        observers: members(false).chain(applicants).collect(),
+        observers: members(false).chain(admission_requests).collect(),
         ..DescribeQuorumPartitionState::default()
     };
     let topic = DescribeQuorumTopicState { topic_name: TOPIC.into(), partitions: vec![partition] };
     let response =
         DescribeQuorumResponse { topics: vec![topic], nodes: nodes.collect(), ..DescribeQuorumResponse::default() };
-    cx.answer(caller, response);
+    cx.respond(caller, response);
 }
 
-/// An AddRaftVoter request under way.
+/// A pending AddRaftVoter request.
 #[derive(Debug)]
 pub(super) struct AddVoter {
     caller: Caller,
@@ -96,18 +96,17 @@ pub(super) struct AddVoter {
 }
 
 impl AddVoter {
-    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let command = Wait::Command(Waiter::new(Kind::AddVoter, key, 0));
         vec![if self.result.is_some() { Wait::Registration(self.node) } else { command }]
     }
 
-    /// Whether it was refused, or the broker takes part, as far as can be seen from here.
+    /// Whether the command was rejected, or the admitted broker has registered.
     fn is_complete(&self, cx: &Cx<'_>) -> bool {
         match &self.result {
             None => false,
             Some(Err(_)) => true,
-            // It registers itself once it follows the controller's log.
+            // The broker registers itself once it replicates the controller's log.
             Some(Ok(_)) => {
                 let broker = cx.view.image().and_then(|image| image.brokers().get(&self.node));
                 broker.is_some_and(|broker| broker.boot > 0)
@@ -116,7 +115,7 @@ impl AddVoter {
     }
 }
 
-/// The AddRaftVoter requests under way.
+/// The handler for AddRaftVoter.
 #[derive(Debug, Default)]
 pub(super) struct AddVoters {
     pub(super) requests: Table<AddVoter>,
@@ -128,38 +127,37 @@ impl AddVoters {
             return cx.close_as_starting(&caller);
         };
         let cluster = image.cluster().to_string();
-        if request.cluster_id.as_ref().is_some_and(|asked| *asked != cluster) {
+        if request.cluster_id.as_ref().is_some_and(|requested| *requested != cluster) {
             let message = format!("This is cluster {cluster}.");
-            return cx.answer(&caller, response(ErrorCode::InconsistentClusterId, Some(message)));
+            return cx.respond(&caller, response(ErrorCode::InconsistentClusterId, Some(message)));
         }
         let Some(node) = u32::try_from(request.voter_id).ok().filter(|node| *node > 0).map(NodeId) else {
             let message = "Brokers are numbered from 1.".into();
-            return cx.answer(&caller, response(ErrorCode::InvalidRequest, Some(message)));
+            return cx.respond(&caller, response(ErrorCode::InvalidRequest, Some(message)));
         };
         let directory = DirectoryId(request.voter_directory_id.0);
-        // Admission lets go of the disk a broker had: never for one that was not heard of.
+        // Admission retires the broker's previous disk, so accept only a directory that has requested admission.
         let bound = image.controllers().get(&node).is_some_and(|member| member.directory == directory);
-        if !bound && !cx.view.applicants().contains(&(node, directory)) {
-            // Observers ask the listed voters; the leader of the controller is one of them.
-            let leads = cx.view.controller().is_some_and(|controller| controller.serving);
-            let error = if leads { ErrorCode::InvalidRequest } else { ErrorCode::NotController };
+        if !bound && !cx.view.admission_requests().contains(&(node, directory)) {
+            // Admission requests go to all configured voters, which include the controller leader.
+            let is_leader = cx.view.controller().is_some_and(|controller| controller.serving);
+            let error = if is_leader { ErrorCode::InvalidRequest } else { ErrorCode::NotController };
             let message = format!("Broker {node} with directory {directory} has not asked this broker to be admitted.");
-            return cx.answer(&caller, response(error, Some(message)));
+            return cx.respond(&caller, response(error, Some(message)));
         }
         let deadline = cx.deadline(request.timeout_ms);
         self.requests.insert(key, AddVoter { caller, node, result: None }, deadline);
-        let command = Command::AdmitBroker(AdmitBroker { origin: cx.numbers.origin(), node, directory });
-        cx.asks.push(Ask::Command { waiter: Waiter::new(Kind::AddVoter, key, 0), command, deadline });
+        let command = Command::AdmitBroker(AdmitBroker { origin: cx.ids.next_origin(), node, directory });
+        cx.actions.push(Action::Command { waiter: Waiter::new(Kind::AddVoter, key, 0), command, deadline });
     }
 
     pub(super) fn resume(&mut self, waiter: Waiter, outcome: Outcome) {
-        if let (Outcome::Commanded(result), Some(request)) = (outcome, self.requests.get_mut(waiter.key)) {
+        if let (Outcome::CommandApplied(result), Some(request)) = (outcome, self.requests.get_mut(waiter.key)) {
             request.result = Some(result);
         }
     }
 
-    /// Answers what is complete.
-    pub(super) fn image_moved(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         if cx.planted(Mutant::AdmissionWaitsOut) {
             return;
         }
@@ -171,14 +169,14 @@ impl AddVoters {
 
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(request) = self.requests.remove(key) else { return };
-        let late = |what: &str| (ErrorCode::RequestTimedOut, Some(what.to_owned()));
+        let timed_out = |message: &str| (ErrorCode::RequestTimedOut, Some(message.to_owned()));
         let (error, message) = match &request.result {
             Some(Ok(_)) if request.is_complete(cx) => (ErrorCode::None, None),
-            Some(Ok(_)) => late("It is admitted, but has not been heard of yet."),
+            Some(Ok(_)) => timed_out("It is admitted, but has not been heard of yet."),
             Some(Err(rejection)) => (rejection.error, Some(rejection.message.clone())),
-            None => late("The controller did not answer in time."),
+            None => timed_out("The controller did not answer in time."),
         };
-        cx.answer(&request.caller, response(error, message));
+        cx.respond(&request.caller, response(error, message));
     }
 }
 

@@ -1,4 +1,4 @@
-//! DescribeLogDirs and DescribeProducers: what this broker holds of partitions.
+//! DescribeLogDirs and DescribeProducers: reports on this broker's replicas.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::kafka::messages::{
 use crate::partition::producers::Producers;
 use crate::time::Timestamp;
 
-/// The sizes of the replicas here, or of those asked for.
+/// Reports the size of the requested local replicas, or of all of them.
 pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeLogDirsRequest) {
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
@@ -21,11 +21,11 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (group, _) in image.replicas_on(cx.config.node) {
         let Some((topic, partition, _)) = image.partition_of(group) else { continue };
-        let asked = request.topics.as_ref().is_none_or(|topics| {
-            topics.iter().any(|asked| asked.topic == topic.name && asked.partitions.contains(&partition))
+        let requested = request.topics.as_ref().is_none_or(|topics| {
+            topics.iter().any(|requested| requested.topic == topic.name && requested.partitions.contains(&partition))
         });
         if let (true, Some(bytes), Some((compacted_to, compacted_bytes))) =
-            (asked, cx.view.bytes(group), cx.view.compacted(group))
+            (requested, cx.view.bytes(group), cx.view.compacted(group))
         {
             topics.entry(&topic.name).or_default().push(DescribeLogDirsPartition {
                 partition_index: partition,
@@ -46,14 +46,14 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         topics: topics.collect(),
         ..DescribeLogDirsResult::default()
     };
-    cx.answer(caller, DescribeLogDirsResponse { results: vec![directory], ..Default::default() });
+    cx.respond(caller, DescribeLogDirsResponse { results: vec![directory], ..Default::default() });
 }
 
-/// The producers that partitions led here remember.
+/// Reports the producer state of partitions that this broker leads.
 pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: DescribeProducersRequest) {
     let partition = |topic: &str, index: i32| {
         let group = cx.view.group_of(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition);
-        let here = group.and_then(|group| cx.view.partition(group)?.serves_in.map(|_| group));
+        let served = group.and_then(|group| cx.view.partition(group)?.serving_term.map(|_| group));
         let state = |(id, epoch, sequence, time): (ProducerId, i16, i32, Timestamp)| ProducerState {
             producer_id: id.0,
             producer_epoch: epoch.into(),
@@ -62,11 +62,11 @@ pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: Desc
             coordinator_epoch: -1,
             current_txn_start_offset: -1,
         };
-        let producers = here.ok().and_then(|group| cx.view.producers(group));
+        let producers = served.ok().and_then(|group| cx.view.producers(group));
         PartitionResponse {
             partition_index: index,
-            error_code: here.as_ref().err().map_or(0, |error| error.code()),
-            error_message: here.as_ref().err().map(ToString::to_string),
+            error_code: served.as_ref().err().map_or(0, |error| error.code()),
+            error_message: served.as_ref().err().map(ToString::to_string),
             active_producers: producers.into_iter().flat_map(Producers::iter).map(state).collect(),
         }
     };
@@ -75,5 +75,5 @@ pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: Desc
         name: topic.name,
     });
     let topics = topics.collect();
-    cx.answer(caller, DescribeProducersResponse { topics, throttle_time_ms: 0 });
+    cx.respond(caller, DescribeProducersResponse { topics, throttle_time_ms: 0 });
 }

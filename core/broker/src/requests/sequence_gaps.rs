@@ -1,17 +1,18 @@
-//! Batches of idempotent producers that arrive behind one that was refused, and what they are told.
+//! Chooses the error for an idempotent producer's batch that was pipelined behind a rejected one.
 //!
-//! Batches travel one behind the other on a connection. If one is refused for a reason that passes (there is no leader here, the disk
-//! is full, its time was over), and the next is not, that one has a gap before it only because of the first: it is told the same, so
-//! that both are sent again in order. `OUT_OF_ORDER_SEQUENCE_NUMBER` would make librdkafka begin a new epoch, and send under it
-//! again whatever else it is in doubt of.
+//! Suppose that a batch fails with a retriable error (no leader, a full disk, a timeout) and the next batch on the
+//! connection does not. The second batch now has a sequence gap, caused only by the first failure. It gets the same
+//! retriable error, so that the producer resends both in order. `OUT_OF_ORDER_SEQUENCE_NUMBER` would make librdkafka
+//! bump its epoch and resend every unacknowledged batch under the new one.
 //!
-//! A partition goes by its name here: a topic may be deleted and made again between the two, and what found no topic of the name is
-//! refused as well. Where a producer is unknown and may begin anywhere (see [`producers`](crate::partition::producers)), the partition
-//! could not tell that the second comes too early, and would lose the place of the first: so such a second is refused without being
-//! proposed, and what is behind it as well.
+//! Partitions are tracked by name, because the topic may be missing for the first batch, or be recreated between the
+//! two. If the partition accepts any first sequence number from an unknown producer (see
+//! [`producers`](crate::partition::producers)), it cannot detect the gap, and appending the second batch would lock out
+//! the first. In that case the second batch and its successors are rejected without being proposed.
 //!
-//! This holds only while the producer may not have heard of the first refusal. Once the producer resends, or more than max.in.flight
-//! batches arrive, the answer is OUT_OF_ORDER_SEQUENCE_NUMBER: it has seen the first error, and may have dropped that batch.
+//! All this applies only while the producer may not have seen the first error. Once it resends, or more than
+//! `max.in.flight` batches arrive, a gap gets `OUT_OF_ORDER_SEQUENCE_NUMBER`: the producer has seen the error and may
+//! have dropped that batch.
 
 use std::collections::BTreeMap;
 
@@ -21,123 +22,135 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
 
-/// Where in the sequence of its producer a batch stands.
+/// The producer, epoch and sequence range of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sequence {
-    /// What brought it: requests are refused in another order than they arrive in.
+    /// The request that carried the batch. It gives the arrival order, which can differ from the order of rejection.
     request: Key,
     producer: ProducerId,
     epoch: i16,
     first: i32,
-    /// Where the next one begins.
+    /// The first sequence number of the next batch.
     next: i32,
 }
 
 impl Sequence {
-    /// None for a batch of a producer without an id.
+    /// Returns `None` if the batch has no producer id.
     pub(super) fn of(request: Key, batch: &Batch) -> Option<Self> {
         let producer = batch.producer_id()?;
         let next = batch.last_sequence().wrapping_add(1) & i32::MAX;
         Some(Self { request, producer, epoch: batch.producer_epoch(), first: batch.base_sequence(), next })
     }
 
-    /// Whether it goes on where the other ends. One that begins farther ahead has a gap before it that is not for the other.
+    /// Whether this batch starts exactly where `other` ends. If it starts later, `other` is not the cause of its gap.
     fn follows(self, other: Self) -> bool {
         self.epoch == other.epoch && self.first == other.next
     }
 }
 
-/// A refused batch that was not sent again.
+/// A rejected batch that the producer has not resent.
 #[derive(Debug)]
-struct Refusal {
-    /// What it was told.
+struct RejectedBatch {
+    /// The error that it was rejected with.
     error: ErrorCode,
-    /// The last batch that arrived since, and how many did.
+    /// The latest batch in the contiguous run that starts with the rejected one. `behind` counts its successors.
     last: Sequence,
     behind: usize,
-    /// How many arrived since the last one that was refused.
+    /// The number of batches that have arrived since the most recent rejection.
     since: usize,
-    /// How many could begin anywhere, and were refused for it.
+    /// The number of batches rejected by [`SequenceGaps::retry_error`].
     held: usize,
 }
 
-/// A batch arrived behind one that was refused.
+/// Marks a batch that arrived behind a rejected one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Behind {
     error: ErrorCode,
-    /// Whether its producer may not have heard of the first.
-    of_first: bool,
+    /// Whether the producer may not have seen the first error yet.
+    within_window: bool,
 }
 
 impl Behind {
-    /// What the batch is told instead of OUT_OF_ORDER_SEQUENCE_NUMBER, if anything.
+    /// The error to return instead of OUT_OF_ORDER_SEQUENCE_NUMBER, if any.
     pub(super) fn gap_error(self) -> Option<ErrorCode> {
-        self.of_first.then_some(self.error)
+        self.within_window.then_some(self.error)
     }
 }
 
-/// A partition by name.
-pub(super) type Place<'a> = (&'a str, i32);
+/// A topic name and a partition index.
+pub(super) type PartitionName<'a> = (&'a str, i32);
 
-/// The refusals of one connection, by partition and producer. See the module.
+/// The rejected batches of one connection, by partition and producer.
 #[derive(Debug, Default)]
-pub(super) struct SequenceGaps(BTreeMap<(String, i32, ProducerId), Refusal>);
+pub(super) struct SequenceGaps(BTreeMap<(String, i32, ProducerId), RejectedBatch>);
 
 impl SequenceGaps {
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// A batch arrived. Says whether it is behind one that was refused.
-    pub(super) fn on_batch(&mut self, (topic, at): Place<'_>, sequence: Sequence) -> Option<Behind> {
+    /// Records the arrival of a batch. Returns `Some` if it continues the run behind a rejected batch.
+    pub(super) fn on_batch(&mut self, (topic, partition): PartitionName<'_>, sequence: Sequence) -> Option<Behind> {
         if self.0.is_empty() {
             return None;
         }
-        let key = (topic.to_owned(), at, sequence.producer);
-        let refusal = self.0.get_mut(&key)?;
-        let of_first = refusal.behind < BATCHES_BEHIND_MAX;
-        if sequence.follows(refusal.last) && (of_first || refusal.since < BATCHES_BEHIND_MAX) {
-            (refusal.last, refusal.behind, refusal.since) = (sequence, refusal.behind + 1, refusal.since + 1);
-            return Some(Behind { error: refusal.error, of_first });
+        let key = (topic.to_owned(), partition, sequence.producer);
+        let rejection = self.0.get_mut(&key)?;
+        let within_window = rejection.behind < BATCHES_BEHIND_MAX;
+        if sequence.follows(rejection.last) && (within_window || rejection.since < BATCHES_BEHIND_MAX) {
+            (rejection.last, rejection.behind, rejection.since) = (sequence, rejection.behind + 1, rejection.since + 1);
+            return Some(Behind { error: rejection.error, within_window });
         }
         self.0.remove(&key);
         None
     }
 
-    /// The batch that has just arrived could begin anywhere. Gives what it is told, so that it does not take the place of those before
-    /// it: nothing if there are none that are about to come again. A client with five batches under way sends a refused one again
-    /// before long; one that never does is let through at last.
-    pub(super) fn retry_error(&mut self, (topic, at): Place<'_>, sequence: Sequence) -> Option<ErrorCode> {
-        let refusal = self.0.get_mut(&(topic.to_owned(), at, sequence.producer))?;
-        if refusal.since > BATCHES_BEHIND_MAX || refusal.held >= BEGINNERS_HELD_MAX {
+    /// Returns the error for a batch that the partition would accept at any sequence number, so that it cannot overtake
+    /// a rejected predecessor. Returns `None` if no resend is expected.
+    ///
+    /// A client with five batches in flight resends the rejected one soon. A client that never resends is eventually
+    /// let through.
+    pub(super) fn retry_error(
+        &mut self,
+        (topic, partition): PartitionName<'_>,
+        sequence: Sequence,
+    ) -> Option<ErrorCode> {
+        let rejection = self.0.get_mut(&(topic.to_owned(), partition, sequence.producer))?;
+        if rejection.since > BATCHES_BEHIND_MAX || rejection.held >= BEGINNERS_HELD_MAX {
             return None;
         }
-        (refusal.since, refusal.held) = (0, refusal.held + 1);
-        Some(refusal.error)
+        (rejection.since, rejection.held) = (0, rejection.held + 1);
+        Some(rejection.error)
     }
 
-    /// A batch was refused. Without `room` nothing more is remembered.
-    pub(super) fn refused(&mut self, (topic, at): Place<'_>, sequence: Sequence, error: ErrorCode, room: bool) {
-        if !error.is_retriable() || (!room && self.0.is_empty()) {
+    /// Records a rejected batch. Adds no new entry unless `has_capacity` is set.
+    pub(super) fn rejected(
+        &mut self,
+        (topic, partition): PartitionName<'_>,
+        sequence: Sequence,
+        error: ErrorCode,
+        has_capacity: bool,
+    ) {
+        if !error.is_retriable() || (!has_capacity && self.0.is_empty()) {
             return;
         }
-        let key = (topic.to_owned(), at, sequence.producer);
+        let key = (topic.to_owned(), partition, sequence.producer);
         match self.0.get_mut(&key) {
-            // The client has heard of nothing yet: this one arrived before the last of those behind, is that one, or follows it.
-            Some(refusal)
-                if refusal.last.epoch >= sequence.epoch
-                    && refusal.behind <= BATCHES_BEHIND_MAX
-                    && (sequence.request <= refusal.last.request || sequence.follows(refusal.last)) =>
+            // The client has not seen the first error yet: this batch is part of the tracked run, or extends it.
+            Some(rejection)
+                if rejection.last.epoch >= sequence.epoch
+                    && rejection.behind <= BATCHES_BEHIND_MAX
+                    && (sequence.request <= rejection.last.request || sequence.follows(rejection.last)) =>
             {
-                if sequence.request > refusal.last.request {
-                    (refusal.last, refusal.behind) = (sequence, refusal.behind + 1);
+                if sequence.request > rejection.last.request {
+                    (rejection.last, rejection.behind) = (sequence, rejection.behind + 1);
                 }
-                refusal.since = 0;
+                rejection.since = 0;
             }
-            None if !room => {}
+            None if !has_capacity => {}
             known => {
-                let held = known.map_or(0, |refusal| refusal.held);
-                self.0.insert(key, Refusal { error, last: sequence, behind: 0, since: 0, held });
+                let held = known.map_or(0, |rejection| rejection.held);
+                self.0.insert(key, RejectedBatch { error, last: sequence, behind: 0, since: 0, held });
             }
         }
     }
@@ -147,67 +160,69 @@ impl SequenceGaps {
 mod tests {
     use super::*;
 
-    const PLACE: Place<'static> = ("t", 0);
-    const AWAY: ErrorCode = ErrorCode::NotLeaderOrFollower;
+    const PARTITION: PartitionName<'static> = ("t", 0);
+    const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
 
     fn batch(request: u64, first: i32) -> Sequence {
         Sequence { request: Key(request), producer: ProducerId(7), epoch: 0, first, next: first + 1 }
     }
 
-    fn told(gaps: &mut SequenceGaps, batch: Sequence) -> Option<ErrorCode> {
-        gaps.on_batch(PLACE, batch).and_then(Behind::gap_error)
+    fn gap_error(gaps: &mut SequenceGaps, batch: Sequence) -> Option<ErrorCode> {
+        gaps.on_batch(PARTITION, batch).and_then(Behind::gap_error)
     }
 
-    /// The one from 10 was under way when the one from 7 came again, and both are refused: those behind 7 come too early.
+    /// Batch 10 is in flight when batch 7 is resent, and both are rejected. The batches behind 7 must inherit its
+    /// error.
     #[test]
-    fn the_first_is_the_one_that_arrived_last_however_late_others_are_refused() {
+    fn latest_arrival_is_tracked_regardless_of_rejection_order() {
         let (ten, seven) = (batch(1, 10), batch(2, 7));
-        for refused in [[ten, seven], [seven, ten]] {
+        for rejected in [[ten, seven], [seven, ten]] {
             let mut gaps = SequenceGaps::default();
-            assert_eq!((told(&mut gaps, ten), told(&mut gaps, seven)), (None, None));
-            for batch in refused {
-                gaps.refused(PLACE, batch, AWAY, true);
+            assert_eq!((gap_error(&mut gaps, ten), gap_error(&mut gaps, seven)), (None, None));
+            for batch in rejected {
+                gaps.rejected(PARTITION, batch, NOT_LEADER, true);
             }
-            assert_eq!(told(&mut gaps, batch(3, 8)), Some(AWAY));
-            assert_eq!(told(&mut gaps, batch(4, 9)), Some(AWAY));
-            // It comes again, and takes its place.
-            assert_eq!(told(&mut gaps, batch(5, 7)), None);
-            assert_eq!(told(&mut gaps, batch(6, 9)), None);
+            assert_eq!(gap_error(&mut gaps, batch(3, 8)), Some(NOT_LEADER));
+            assert_eq!(gap_error(&mut gaps, batch(4, 9)), Some(NOT_LEADER));
+            // The resend of batch 7 clears the entry.
+            assert_eq!(gap_error(&mut gaps, batch(5, 7)), None);
+            assert_eq!(gap_error(&mut gaps, batch(6, 9)), None);
         }
     }
 
-    /// A batch that is refused for good does not come again: the gap behind it is the producer's own.
+    /// A batch with a fatal error is not resent, so the gap behind it is real.
     #[test]
-    fn only_a_refusal_that_passes_is_told_to_those_behind() {
+    fn only_retriable_errors_propagate_to_later_batches() {
         let mut gaps = SequenceGaps::default();
-        gaps.refused(PLACE, batch(1, 1), ErrorCode::MessageTooLarge, true);
-        assert_eq!(told(&mut gaps, batch(2, 2)), None);
+        gaps.rejected(PARTITION, batch(1, 1), ErrorCode::MessageTooLarge, true);
+        assert_eq!(gap_error(&mut gaps, batch(2, 2)), None);
     }
 
-    /// A producer that has more batches under way than it may has heard of the first refusal, and one that goes on for ever is let through.
+    /// A producer that exceeds its in-flight limit has seen the first error. One that never resends is eventually let
+    /// through.
     #[test]
-    fn only_so_many_are_held_back_behind_one_refusal() {
+    fn one_rejection_affects_a_bounded_number_of_batches() {
         let mut gaps = SequenceGaps::default();
-        gaps.refused(PLACE, batch(0, 0), AWAY, true);
-        let (mut gaps_told, mut held) = (0, 0);
+        gaps.rejected(PARTITION, batch(0, 0), NOT_LEADER, true);
+        let (mut gap_errors, mut held) = (0, 0);
         for nth in 1..4 * (BATCHES_BEHIND_MAX + BEGINNERS_HELD_MAX) {
-            let Some(behind) = gaps.on_batch(PLACE, batch(nth as u64, nth as i32)) else { break };
-            gaps_told += usize::from(behind.gap_error() == Some(AWAY));
-            held += usize::from(gaps.retry_error(PLACE, batch(nth as u64, nth as i32)) == Some(AWAY));
+            let Some(behind) = gaps.on_batch(PARTITION, batch(nth as u64, nth as i32)) else { break };
+            gap_errors += usize::from(behind.gap_error() == Some(NOT_LEADER));
+            held += usize::from(gaps.retry_error(PARTITION, batch(nth as u64, nth as i32)) == Some(NOT_LEADER));
         }
-        assert_eq!((gaps_told, held, gaps.len()), (BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX, 0));
+        assert_eq!((gap_errors, held, gaps.len()), (BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX, 0));
     }
 
-    /// What was refused was given up long ago. A batch that is refused later is the first of a run of its own.
+    /// The producer abandoned the first rejected batch. A later rejection starts a new run.
     #[test]
-    fn one_that_begins_farther_ahead_is_not_behind_the_last() {
+    fn non_contiguous_batch_does_not_inherit_the_error() {
         let mut gaps = SequenceGaps::default();
-        assert_eq!(told(&mut gaps, batch(1, 1)), None);
-        gaps.refused(PLACE, batch(1, 1), AWAY, true);
-        assert_eq!(told(&mut gaps, batch(2, 70)), None);
-        gaps.refused(PLACE, batch(2, 70), AWAY, true);
+        assert_eq!(gap_error(&mut gaps, batch(1, 1)), None);
+        gaps.rejected(PARTITION, batch(1, 1), NOT_LEADER, true);
+        assert_eq!(gap_error(&mut gaps, batch(2, 70)), None);
+        gaps.rejected(PARTITION, batch(2, 70), NOT_LEADER, true);
         for nth in 1..=4 {
-            assert_eq!(told(&mut gaps, batch(2 + nth, 70 + nth as i32)), Some(AWAY));
+            assert_eq!(gap_error(&mut gaps, batch(2 + nth, 70 + nth as i32)), Some(NOT_LEADER));
         }
     }
 }

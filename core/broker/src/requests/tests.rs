@@ -1,4 +1,5 @@
-//! Each kind of request by itself: a handler is given a request and a few facts, and says what it answers and asks for.
+//! Tests the handlers in isolation: each test sends requests against a fake [`View`], and checks the responses and
+//! actions.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 
 use super::connections::Connections;
 use super::view::{ControllerView, PartitionView, View};
-use super::{Ask, Caller, Cx, Key, Numbers, Outcome, Requests, Search, Waiter};
+use super::{Action, Caller, Cx, IdAllocator, Key, Outcome, Requests, Search, Waiter};
 use crate::config::{Config, Settings};
 use crate::controller::answers::Leader;
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
@@ -33,16 +34,16 @@ const HERE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 const WALL: Timestamp = Timestamp(1_750_000_000_000);
 
-/// A few facts instead of a broker.
-struct Facts {
+/// Stands in for the broker's state.
+struct FakeView {
     image: Image,
     partitions: BTreeMap<RaftGroupId, PartitionView>,
-    holders: usize,
-    /// What the other brokers know.
+    replicas_holding: usize,
+    /// The highest feature level that the other brokers support.
     newest: Option<FeatureLevel>,
 }
 
-impl View for Facts {
+impl View for FakeView {
     fn producers(&self, _: RaftGroupId) -> Option<&Producers> {
         None
     }
@@ -67,15 +68,15 @@ impl View for Facts {
         self.partitions.get(&group).copied().ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    fn holders(&self, _: RaftGroupId, _: Index) -> usize {
-        self.holders
+    fn replicas_holding(&self, _: RaftGroupId, _: Index) -> usize {
+        self.replicas_holding
     }
 
     fn epoch_end(&self, _: RaftGroupId, epoch: i32) -> Option<(i32, Offset)> {
         Some((epoch, Offset(100)))
     }
 
-    fn begins_anywhere(&self, _: RaftGroupId, _: &Batch) -> bool {
+    fn accepts_any_sequence(&self, _: RaftGroupId, _: &Batch) -> bool {
         false
     }
 
@@ -99,32 +100,32 @@ impl View for Facts {
         self.newest
     }
 
-    fn applicants(&self) -> Vec<(NodeId, DirectoryId)> {
+    fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)> {
         Vec::new()
     }
 }
 
-/// Handlers with one connection, and what they said last.
+/// The handlers and the context that they need.
 struct Harness {
-    facts: Facts,
+    view: FakeView,
     config: Config,
     now: Now,
     connections: Connections,
     requests: Requests,
-    numbers: Numbers,
-    asked: u64,
-    /// The connection that asks.
+    ids: IdAllocator,
+    last_request: u64,
+    /// The connection on which requests are sent.
     conn: ConnId,
 }
 
-/// What a handler said.
-struct Said {
-    answers: Vec<ResponseBody>,
-    asks: Vec<Ask>,
+/// The responses and actions produced by one call.
+struct Output {
+    responses: Vec<ResponseBody>,
+    actions: Vec<Action>,
 }
 
 impl Harness {
-    /// Topic `t` has one partition, led here, with offsets 10 to 99.
+    /// Starts with topic `t`, whose only partition is led by this broker and holds offsets 10 to 99.
     fn new() -> Self {
         let directory = DirectoryId([1; 16]);
         let mut image = Image::new(ClusterId([7; 16]));
@@ -146,7 +147,7 @@ impl Harness {
             config: TopicConfig::default(),
             term: Term(4),
             leading: true,
-            serves_in: Ok(Term(4)),
+            serving_term: Ok(Term(4)),
             voters: 3,
             log_start: Offset(10),
             next_offset: Offset(100),
@@ -170,49 +171,54 @@ impl Harness {
         let mut connections = Connections::default();
         connections.opened(CONN, "client:1");
         Self {
-            facts: Facts { image, partitions: BTreeMap::from([(group, partition)]), holders: 2, newest: None },
+            view: FakeView {
+                image,
+                partitions: BTreeMap::from([(group, partition)]),
+                replicas_holding: 2,
+                newest: None,
+            },
             config,
             now: Now { mono: Instant(1_000_000), wall: WALL },
             connections,
             requests: Requests::default(),
-            numbers: Numbers::new(HERE, directory, 1),
-            asked: 0,
+            ids: IdAllocator::new(HERE, directory, 1),
+            last_request: 0,
             conn: CONN,
         }
     }
 
     fn group(&self) -> RaftGroupId {
-        *self.facts.partitions.keys().next().expect("there is one")
+        *self.view.partitions.keys().next().expect("there is one")
     }
 
     fn partition(&mut self) -> &mut PartitionView {
-        self.facts.partitions.values_mut().next().expect("there is one")
+        self.view.partitions.values_mut().next().expect("there is one")
     }
 
-    fn with(&mut self, work: impl FnOnce(&mut Requests, &mut Cx<'_>)) -> Said {
-        let (mut asks, mut out) = (Vec::new(), Effects::default());
+    fn with(&mut self, work: impl FnOnce(&mut Requests, &mut Cx<'_>)) -> Output {
+        let (mut actions, mut out) = (Vec::new(), Effects::default());
         let mut cx = Cx {
             now: self.now,
             clock: WallClock::new(Duration::ZERO),
             config: &self.config,
-            view: &self.facts,
+            view: &self.view,
             connections: &mut self.connections,
-            numbers: &mut self.numbers,
-            asks: &mut asks,
+            ids: &mut self.ids,
+            actions: &mut actions,
             out: &mut out,
         };
         work(&mut self.requests, &mut cx);
         self.connections.check();
-        let answer = |effect| match effect {
+        let response_of = |effect| match effect {
             Effect::Respond { response, .. } => Some(response.body),
             _ => None,
         };
-        Said { answers: out.effects.into_iter().filter_map(answer).collect(), asks }
+        Output { responses: out.effects.into_iter().filter_map(response_of).collect(), actions }
     }
 
-    fn ask(&mut self, api_key: ApiKey, api_version: i16, body: RequestBody, batches: Vec<Batch>) -> Said {
-        self.asked += 1;
-        let id = RequestId(self.asked);
+    fn send(&mut self, api_key: ApiKey, api_version: i16, body: RequestBody, batches: Vec<Batch>) -> Output {
+        self.last_request += 1;
+        let id = RequestId(self.last_request);
         assert!(self.connections.enqueue(self.conn, id, 100, &mut Effects::default()));
         let header = RequestHeader { api_key, api_version, correlation_id: 1, client_id: None };
         let caller = Caller { conn: self.conn, id, header };
@@ -220,19 +226,19 @@ impl Harness {
         self.with(|requests, cx| requests.start(cx, caller, body, batches))
     }
 
-    fn tell(&mut self, waiter: Waiter, outcome: Outcome) -> Said {
+    fn resume(&mut self, waiter: Waiter, outcome: Outcome) -> Output {
         self.with(|requests, cx| requests.resume(cx, waiter, outcome))
     }
 
-    /// Time goes on by so many ms, and one deadline with it, if it has come.
-    fn wait(&mut self, ms: u64) -> Said {
+    /// Advances the clock, and expires at most one request.
+    fn advance(&mut self, ms: u64) -> Output {
         self.now.mono = self.now.mono + Duration::from_millis(ms);
         self.with(|requests, cx| {
             requests.expire_next(cx);
         })
     }
 
-    fn produce(&mut self, acks: i16, sequence: i32) -> Said {
+    fn produce(&mut self, acks: i16, sequence: i32) -> Output {
         let mut builder = Builder::new().producer(crate::id::ProducerId(7), 0, sequence);
         builder.push(WALL, None, Some(b"value"), &[]);
         let batch = validate(Some(builder.build())).expect("a good batch");
@@ -240,84 +246,84 @@ impl Harness {
         let topic_data =
             vec![TopicProduceData { name: "t".into(), partition_data: vec![data], ..TopicProduceData::default() }];
         let request = ProduceRequest { transactional_id: None, acks, timeout_ms: 1_000, topic_data };
-        self.ask(ApiKey::Produce, 9, RequestBody::Produce(request), vec![batch])
+        self.send(ApiKey::Produce, 9, RequestBody::Produce(request), vec![batch])
     }
 
-    fn fetch(&mut self, offset: i64, max_wait_ms: i32) -> Said {
+    fn fetch(&mut self, offset: i64, max_wait_ms: i32) -> Output {
         self.fetch_bytes(offset, max_wait_ms, 1, 1_000)
     }
 
-    fn fetch_bytes(&mut self, offset: i64, max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Said {
+    fn fetch_bytes(&mut self, offset: i64, max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Output {
         let wanted =
             FetchPartition { fetch_offset: offset, partition_max_bytes: max_bytes, ..FetchPartition::default() };
         let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted], ..FetchTopic::default() }];
         let request = FetchRequest { max_wait_ms, min_bytes, max_bytes, topics, ..FetchRequest::default() };
-        self.ask(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new())
+        self.send(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new())
     }
 
-    /// Another connection asks from now on.
+    /// Opens a new connection and uses it for later requests.
     fn connect(&mut self, conn: u64) {
         self.conn = ConnId(conn);
         self.connections.opened(self.conn, "client:1");
     }
 
-    /// The client of a connection has taken its answer.
-    fn flushed(&mut self, conn: ConnId) -> Said {
+    /// Reports that the connection's response was flushed.
+    fn flushed(&mut self, conn: ConnId) -> Output {
         self.with(|requests, cx| requests.flushed(cx, conn))
     }
 }
 
-impl Said {
-    fn nothing(&self) {
-        assert!(self.answers.is_empty() && self.asks.is_empty(), "{:?} {:?}", self.answers, self.asks);
+impl Output {
+    fn assert_empty(&self) {
+        assert!(self.responses.is_empty() && self.actions.is_empty(), "{:?} {:?}", self.responses, self.actions);
     }
 
-    /// The only thing it asks for.
-    fn ask(mut self) -> Ask {
-        assert!(self.answers.is_empty(), "{:?}", self.answers);
-        assert_eq!(self.asks.len(), 1, "{:?}", self.asks);
-        self.asks.remove(0)
+    /// Returns the only action, and asserts that there is no response.
+    fn action(mut self) -> Action {
+        assert!(self.responses.is_empty(), "{:?}", self.responses);
+        assert_eq!(self.actions.len(), 1, "{:?}", self.actions);
+        self.actions.remove(0)
     }
 
-    fn answer(mut self) -> ResponseBody {
-        assert!(self.asks.is_empty(), "{:?}", self.asks);
-        assert_eq!(self.answers.len(), 1, "{:?}", self.answers);
-        self.answers.remove(0)
+    fn response(mut self) -> ResponseBody {
+        assert!(self.actions.is_empty(), "{:?}", self.actions);
+        assert_eq!(self.responses.len(), 1, "{:?}", self.responses);
+        self.responses.remove(0)
     }
 
-    /// Code and base offset of a batch.
+    /// The error code and base offset of a Produce response.
     fn produced(self) -> (i16, i64) {
-        let ResponseBody::Produce(response) = self.answer() else { panic!("an answer to a Produce") };
+        let ResponseBody::Produce(response) = self.response() else { panic!("an answer to a Produce") };
         let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
     }
 
-    /// Code and number of bytes of a partition.
+    /// The error code and record bytes of a Fetch response.
     fn fetched(self) -> (i16, usize) {
-        let ResponseBody::Fetch(response) = self.answer() else { panic!("an answer to a Fetch") };
+        let ResponseBody::Fetch(response) = self.response() else { panic!("an answer to a Fetch") };
         let partition = &response.responses[0].partitions[0];
         let records = partition.records.as_ref().map_or(0, |records| records.0.iter().map(Bytes::len).sum());
         (partition.error_code, records)
     }
 }
 
-fn placed(base_offset: i64) -> Outcome {
-    let placed = Placed {
+fn applied_at(base_offset: i64) -> Outcome {
+    let appended = Placed {
         duplicate: false,
         base_offset: Offset(base_offset),
         log_append_time: Timestamp(-1),
         log_start: Offset(10),
     };
-    Outcome::Applied { index: Index(50), result: Ok(placed) }
+    Outcome::Applied { index: Index(50), result: Ok(appended) }
 }
 
-fn proposed(said: Said) -> Waiter {
-    let Ask::Propose { waiter, .. } = said.ask() else { panic!("it is proposed") };
+fn proposed(output: Output) -> Waiter {
+    let Action::Propose { waiter, .. } = output.action() else { panic!("it is proposed") };
     waiter
 }
 
 #[test]
-fn a_waiter_travels_as_a_token() {
+fn waiter_round_trips_through_a_token() {
     for (kind, slot) in [(super::Kind::AddVoter, u32::MAX), (super::Kind::Nothing, 0), (super::Kind::Fetch, 7)] {
         let waiter = Waiter { kind, key: Key(u64::MAX - 3), slot };
         assert_eq!(Waiter::from(crate::raft::Token::from(waiter)), waiter);
@@ -325,25 +331,25 @@ fn a_waiter_travels_as_a_token() {
 }
 
 #[test]
-fn a_produce_is_answered_when_its_batch_is_applied() {
+fn produce_responds_when_its_batch_is_applied() {
     let mut harness = Harness::new();
     let waiter = proposed(harness.produce(1, 0));
-    assert_eq!(harness.tell(waiter, placed(100)).produced(), (0, 100));
+    assert_eq!(harness.resume(waiter, applied_at(100)).produced(), (0, 100));
 }
 
 #[test]
-fn records_are_deleted_although_the_client_waits_for_no_time() {
+fn delete_records_succeeds_with_a_zero_timeout() {
     let mut harness = Harness::new();
-    harness.facts.image = harness.facts.image.clone().founded_by(FeatureLevel::NEWEST, []);
+    harness.view.image = harness.view.image.clone().founded_by(FeatureLevel::NEWEST, []);
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 0 };
-    let asked = harness.ask(ApiKey::DeleteRecords, 2, request.into(), Vec::new()).ask();
-    let Ask::StartLogAt { waiter, .. } = asked else { panic!("{asked:?}") };
-    harness.wait(999).nothing();
-    let told = harness.tell(waiter, Outcome::LogStarts(Offset(20))).answer();
-    let ResponseBody::DeleteRecords(told) = told else { panic!("{told:?}") };
-    let partition = &told.topics[0].partitions[0];
+    let action = harness.send(ApiKey::DeleteRecords, 2, request.into(), Vec::new()).action();
+    let Action::StartLogAt { waiter, .. } = action else { panic!("{action:?}") };
+    harness.advance(999).assert_empty();
+    let response = harness.resume(waiter, Outcome::LogStartApplied(Offset(20))).response();
+    let ResponseBody::DeleteRecords(response) = response else { panic!("{response:?}") };
+    let partition = &response.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.low_watermark), (0, 20));
 }
 
@@ -352,180 +358,182 @@ fn acks_all_waits_for_min_insync_replicas() {
     let mut harness = Harness::new();
     harness.partition().config.min_insync_replicas = 3;
     let waiter = proposed(harness.produce(-1, 0));
-    harness.tell(waiter, placed(100)).nothing();
-    harness.with(Requests::replicas_moved).nothing();
-    harness.facts.holders = 3;
-    assert_eq!(harness.with(Requests::replicas_moved).produced(), (0, 100));
+    harness.resume(waiter, applied_at(100)).assert_empty();
+    harness.with(Requests::replication_advanced).assert_empty();
+    harness.view.replicas_holding = 3;
+    assert_eq!(harness.with(Requests::replication_advanced).produced(), (0, 100));
 }
 
 #[test]
 fn a_produce_that_times_out_may_still_be_applied() {
     let mut harness = Harness::new();
     let waiter = proposed(harness.produce(-1, 0));
-    harness.wait(999).nothing();
-    assert_eq!(harness.wait(1).produced(), (ErrorCode::RequestTimedOut.code(), -1));
-    harness.tell(waiter, placed(100)).nothing();
+    harness.advance(999).assert_empty();
+    assert_eq!(harness.advance(1).produced(), (ErrorCode::RequestTimedOut.code(), -1));
+    harness.resume(waiter, applied_at(100)).assert_empty();
 }
 
-/// It has a gap before it only because the first was refused: both are to be sent again.
+/// The second batch has a gap only because the first was rejected, so the producer must resend both.
 #[test]
-fn a_batch_behind_one_that_was_refused_is_not_called_out_of_order() {
+fn batch_behind_a_rejected_one_gets_the_same_error() {
     let mut harness = Harness::new();
-    let away = ErrorCode::NotLeaderOrFollower;
-    harness.partition().serves_in = Err(away);
-    assert_eq!(harness.produce(1, 0).produced().0, away.code());
-    harness.partition().serves_in = Ok(Term(4));
+    let not_leader = ErrorCode::NotLeaderOrFollower;
+    harness.partition().serving_term = Err(not_leader);
+    assert_eq!(harness.produce(1, 0).produced().0, not_leader.code());
+    harness.partition().serving_term = Ok(Term(4));
     let waiter = proposed(harness.produce(1, 1));
     let gap = Outcome::Applied { index: Index(51), result: Err(ErrorCode::OutOfOrderSequenceNumber) };
-    assert_eq!(harness.tell(waiter, gap).produced().0, away.code());
+    assert_eq!(harness.resume(waiter, gap).produced().0, not_leader.code());
 }
 
 #[test]
 fn a_fetch_waits_for_records() {
     let mut harness = Harness::new();
-    let Ask::Read { waiter, from: Offset(100), .. } = harness.fetch(100, 500).ask() else { panic!("it reads") };
-    harness.tell(waiter, Outcome::Read(Read::AtEnd)).nothing();
+    let Action::Read { waiter, from: Offset(100), .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
     let group = harness.group();
-    let woken = harness.requests.waiting_for(group);
+    let woken = harness.requests.take_watchers(group);
     assert_eq!(woken.len(), 1);
-    let Ask::Read { waiter, .. } = harness.with(|requests, cx| requests.wake(cx, woken[0])).ask() else {
+    let Action::Read { waiter, .. } = harness.with(|requests, cx| requests.wake(cx, woken[0])).action() else {
         panic!("it reads again")
     };
     let records = vec![Bytes::from_static(b"records")];
-    assert_eq!(harness.tell(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
+    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
 }
 
 #[test]
-fn a_fetch_that_waited_long_enough_gets_nothing() {
+fn fetch_returns_no_records_after_max_wait() {
     let mut harness = Harness::new();
-    let Ask::Read { waiter, .. } = harness.fetch(100, 500).ask() else { panic!("it reads") };
-    harness.tell(waiter, Outcome::Read(Read::AtEnd)).nothing();
-    harness.wait(499).nothing();
-    assert_eq!(harness.wait(1).fetched(), (0, 0));
+    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.advance(499).assert_empty();
+    assert_eq!(harness.advance(1).fetched(), (0, 0));
 }
 
-/// A client may ask for many answers and take none of them: only one of them takes memory.
+/// A client may pipeline many fetches without reading the responses. Only one of them may hold memory.
 #[test]
-fn a_fetch_reads_when_the_answer_before_it_has_been_sent() {
+fn queued_fetch_starts_after_the_previous_response_is_flushed() {
     let mut harness = Harness::new();
     let records = || Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")]));
-    let Ask::Read { waiter, .. } = harness.fetch(10, 500).ask() else { panic!("it reads") };
-    harness.fetch(10, 500).nothing();
-    harness.fetch(10, 500).nothing();
-    assert_eq!(harness.tell(waiter, records()).fetched(), (0, 7));
+    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("it reads") };
+    harness.fetch(10, 500).assert_empty();
+    harness.fetch(10, 500).assert_empty();
+    assert_eq!(harness.resume(waiter, records()).fetched(), (0, 7));
     assert!(harness.connections.is_flushing(CONN));
-    harness.wait(500).nothing();
+    harness.advance(500).assert_empty();
     for _ in 0..2 {
-        let Ask::Read { waiter, .. } = harness.flushed(CONN).ask() else { panic!("the next one reads") };
-        assert_eq!(harness.tell(waiter, records()).fetched(), (0, 7));
+        let Action::Read { waiter, .. } = harness.flushed(CONN).action() else { panic!("the next one reads") };
+        assert_eq!(harness.resume(waiter, records()).fetched(), (0, 7));
     }
-    // Nobody waits behind the last, and it is small: it is not asked when that has been sent.
+    // The last response is small and has no fetch queued behind it, so it needs no flush notification.
     assert!(!harness.connections.is_flushing(CONN));
-    let Ask::Read { .. } = harness.fetch(10, 500).ask() else { panic!("it reads at once") };
+    let Action::Read { .. } = harness.fetch(10, 500).action() else { panic!("it reads at once") };
 }
 
 #[test]
-fn clients_that_take_no_answers_leave_memory_to_others() {
+fn slow_clients_cannot_exhaust_fetch_memory() {
     let mut harness = Harness::new();
     let mut read = |conn: u64| {
         harness.connect(conn);
-        let said = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024);
-        let Ask::Read { waiter, max_bytes, at_least_one: true, .. } = said.ask() else { panic!("it reads") };
+        let output = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024);
+        let Action::Read { waiter, max_bytes, at_least_one: true, .. } = output.action() else { panic!("it reads") };
         let records = vec![Bytes::from(vec![0; max_bytes as usize])];
-        assert_eq!(harness.tell(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, max_bytes as usize));
+        assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, max_bytes as usize));
         max_bytes
     };
     let all: Vec<u64> = (2..22).map(&mut read).collect();
-    let most = Settings::simulation().fetch_bytes;
-    assert!(all.iter().sum::<u64>() <= most, "{all:?} is more than {most}");
+    let max = Settings::simulation().fetch_bytes;
+    assert!(all.iter().sum::<u64>() <= max, "{all:?} is more than {max}");
     assert!(all.iter().all(|bytes| *bytes > 0), "each gets something: {all:?}");
     let (first, last) = (all[0], all[19]);
-    harness.flushed(ConnId(2)).nothing();
-    harness.with(|requests, _| requests.closed(ConnId(3))).nothing();
+    harness.flushed(ConnId(2)).assert_empty();
+    harness.with(|requests, _| requests.closed(ConnId(3))).assert_empty();
     harness.connect(22);
-    let Ask::Read { max_bytes, .. } = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024).ask() else { panic!("it reads") };
+    let Action::Read { max_bytes, .. } = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024).action() else {
+        panic!("it reads")
+    };
     assert!(max_bytes > 50 * last, "what two of them had is free again: {first}, {last}, {max_bytes}");
 }
 
-/// A client that is told no error goes on from where it is.
+/// Without an error, the client would keep fetching from an invalid offset.
 #[test]
-fn a_partition_for_which_no_bytes_are_left_is_looked_at() {
+fn fetch_validates_offsets_after_its_budget_is_used_up() {
     let mut harness = Harness::new();
     let wanted = FetchPartition { fetch_offset: 10, partition_max_bytes: 1_000, ..FetchPartition::default() };
     let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted; 2], ..FetchTopic::default() }];
     let request = FetchRequest { min_bytes: 1, max_bytes: 7, topics, ..FetchRequest::default() };
-    let said = harness.ask(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
-    let Ask::Read { waiter, max_bytes: 7, at_least_one: true, .. } = said.ask() else { panic!("it reads") };
-    let said = harness.tell(waiter, Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")])));
-    let Ask::Read { waiter, max_bytes: 0, at_least_one: false, .. } = said.ask() else { panic!("it looks") };
-    let Ask::Barrier { .. } = harness.tell(waiter, Outcome::Read(Read::OutOfRange)).ask() else {
+    let output = harness.send(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
+    let Action::Read { waiter, max_bytes: 7, at_least_one: true, .. } = output.action() else { panic!("it reads") };
+    let output = harness.resume(waiter, Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")])));
+    let Action::Read { waiter, max_bytes: 0, at_least_one: false, .. } = output.action() else { panic!("it looks") };
+    let Action::Barrier { .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
         panic!("it asks whether this broker leads")
     };
 }
 
 #[test]
-fn a_fetch_does_not_wait_for_more_than_it_may_have() {
+fn fetch_does_not_wait_for_more_than_its_budget() {
     let mut harness = Harness::new();
-    let most = i32::try_from(harness.config.settings.fetch_bytes).expect("a small number");
-    let Ask::Read { waiter, .. } = harness.fetch_bytes(10, 500, most, most).ask() else { panic!("it reads") };
+    let max = i32::try_from(harness.config.settings.fetch_bytes).expect("a small number");
+    let Action::Read { waiter, .. } = harness.fetch_bytes(10, 500, max, max).action() else { panic!("it reads") };
     let records = vec![Bytes::from_static(b"records")];
-    assert_eq!(harness.tell(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
+    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
 }
 
-/// A client that asked by name knows no topic ids.
+/// A client that fetches by name would not understand UNKNOWN_TOPIC_ID.
 #[test]
-fn a_topic_that_is_deleted_under_a_fetch_by_name_is_unknown_by_name() {
+fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
     let mut harness = Harness::new();
-    let Ask::Read { waiter, .. } = harness.fetch(100, 500).ask() else { panic!("it reads") };
-    harness.tell(waiter, Outcome::Read(Read::AtEnd)).nothing();
-    harness.facts.partitions.clear();
-    assert_eq!(harness.wait(500).fetched(), (ErrorCode::UnknownTopicOrPartition.code(), 0));
+    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.view.partitions.clear();
+    assert_eq!(harness.advance(500).fetched(), (ErrorCode::UnknownTopicOrPartition.code(), 0));
 }
 
 #[test]
-fn out_of_range_is_said_only_by_a_leader_that_still_leads() {
-    for (leads, error) in [(true, ErrorCode::OffsetOutOfRange), (false, ErrorCode::NotLeaderOrFollower)] {
+fn offset_out_of_range_requires_confirmed_leadership() {
+    for (is_leader, error) in [(true, ErrorCode::OffsetOutOfRange), (false, ErrorCode::NotLeaderOrFollower)] {
         let mut harness = Harness::new();
-        let Ask::Read { waiter, .. } = harness.fetch(101, 500).ask() else { panic!("it reads") };
-        let Ask::Barrier { waiter, .. } = harness.tell(waiter, Outcome::Read(Read::OutOfRange)).ask() else {
+        let Action::Read { waiter, .. } = harness.fetch(101, 500).action() else { panic!("it reads") };
+        let Action::Barrier { waiter, .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
             panic!("it asks whether this broker leads")
         };
-        let mut said = harness.tell(waiter, Outcome::Confirmed(leads));
-        if leads {
-            let Ask::Read { waiter, .. } = said.ask() else { panic!("it looks again") };
-            said = harness.tell(waiter, Outcome::Read(Read::OutOfRange));
+        let mut output = harness.resume(waiter, Outcome::Confirmed(is_leader));
+        if is_leader {
+            let Action::Read { waiter, .. } = output.action() else { panic!("it looks again") };
+            output = harness.resume(waiter, Outcome::Read(Read::OutOfRange));
         }
-        assert_eq!(said.fetched(), (error.code(), 0));
+        assert_eq!(output.fetched(), (error.code(), 0));
     }
 }
 
-/// What an older read gives is not taken for the newer one's.
+/// The result of an earlier read must not be mistaken for the current one.
 #[test]
-fn a_fetch_takes_only_the_read_it_waits_for() {
+fn fetch_ignores_stale_read_results() {
     let mut harness = Harness::new();
-    let Ask::Read { waiter, .. } = harness.fetch(10, 500).ask() else { panic!("it reads") };
-    harness.tell(waiter, Outcome::Read(Read::Pending(ReadId(5)))).nothing();
+    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("it reads") };
+    harness.resume(waiter, Outcome::Read(Read::Pending(ReadId(5)))).assert_empty();
     let records = || Ok(vec![Bytes::from_static(b"records")]);
-    harness.tell(waiter, Outcome::ReadDone(ReadId(4), records())).nothing();
-    assert_eq!(harness.tell(waiter, Outcome::ReadDone(ReadId(5), records())).fetched(), (0, 7));
+    harness.resume(waiter, Outcome::ReadDone(ReadId(4), records())).assert_empty();
+    assert_eq!(harness.resume(waiter, Outcome::ReadDone(ReadId(5), records())).fetched(), (0, 7));
 }
 
 #[test]
-fn offsets_are_listed_behind_a_barrier() {
+fn list_offsets_waits_for_a_read_barrier() {
     let found = |timestamp: i64| {
         let mut harness = Harness::new();
         let partition = ListOffsetsPartition { timestamp, ..ListOffsetsPartition::default() };
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
         let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics };
-        let said = harness.ask(ApiKey::ListOffsets, 5, RequestBody::ListOffsets(request), Vec::new());
-        let Ask::Barrier { waiter, .. } = said.ask() else { panic!("it asks whether this broker leads") };
-        let mut said = harness.tell(waiter, Outcome::Confirmed(true));
+        let output = harness.send(ApiKey::ListOffsets, 5, RequestBody::ListOffsets(request), Vec::new());
+        let Action::Barrier { waiter, .. } = output.action() else { panic!("it asks whether this broker leads") };
+        let mut output = harness.resume(waiter, Outcome::Confirmed(true));
         if timestamp >= 0 {
-            let Ask::Find { waiter, search, .. } = said.ask() else { panic!("the log is searched") };
+            let Action::Find { waiter, search, .. } = output.action() else { panic!("the log is searched") };
             assert_eq!(search, Search::Since(Offset(10), Timestamp(timestamp)));
-            said = harness.tell(waiter, Outcome::Found(Lookup::None));
+            output = harness.resume(waiter, Outcome::Found(Lookup::None));
         }
-        let ResponseBody::ListOffsets(response) = said.answer() else { panic!("an answer to a ListOffsets") };
+        let ResponseBody::ListOffsets(response) = output.response() else { panic!("an answer to a ListOffsets") };
         (response.topics[0].partitions[0].error_code, response.topics[0].partitions[0].offset)
     };
     assert_eq!(found(-1), (0, 100));
@@ -535,21 +543,21 @@ fn offsets_are_listed_behind_a_barrier() {
 }
 
 #[test]
-fn a_topic_is_created_once_it_has_leaders() {
+fn create_topics_waits_for_leaders() {
     let mut harness = Harness::new();
     let topic =
         CreatableTopic { name: "new".into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreateTopicsRequest::default() };
-    let said = harness.ask(ApiKey::CreateTopics, 5, RequestBody::CreateTopics(request), Vec::new());
-    let Ask::Command { waiter, command, .. } = said.ask() else { panic!("the controller is asked") };
-    let result = harness.facts.image.apply(Index(3), command);
+    let output = harness.send(ApiKey::CreateTopics, 5, RequestBody::CreateTopics(request), Vec::new());
+    let Action::Command { waiter, command, .. } = output.action() else { panic!("the controller is asked") };
+    let result = harness.view.image.apply(Index(3), command);
     let Ok(Applied::TopicCreated { .. }) = result else { panic!("{result:?}") };
-    harness.tell(waiter, Outcome::Commanded(result)).nothing();
-    harness.with(Requests::image_moved).nothing();
-    let group = harness.facts.image.topic_named("new").expect("it was created").partitions[0].group;
+    harness.resume(waiter, Outcome::CommandApplied(result)).assert_empty();
+    harness.with(Requests::metadata_changed).assert_empty();
+    let group = harness.view.image.topic_named("new").expect("it was created").partitions[0].group;
     let partition = *harness.partition();
-    harness.facts.partitions.insert(group, partition);
-    let ResponseBody::CreateTopics(response) = harness.with(Requests::image_moved).answer() else {
+    harness.view.partitions.insert(group, partition);
+    let ResponseBody::CreateTopics(response) = harness.with(Requests::metadata_changed).response() else {
         panic!("an answer to a CreateTopics")
     };
     assert_eq!(response.topics[0].error_code, 0);
@@ -558,90 +566,90 @@ fn a_topic_is_created_once_it_has_leaders() {
 #[test]
 fn metadata_creates_a_topic_once() {
     let mut harness = Harness::new();
-    let mut ask = || {
+    let mut send = || {
         let topics = Some(vec![MetadataRequestTopic { name: Some("new".into()), ..MetadataRequestTopic::default() }]);
         let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..MetadataRequest::default() };
-        harness.ask(ApiKey::Metadata, 5, RequestBody::Metadata(request), Vec::new())
+        harness.send(ApiKey::Metadata, 5, RequestBody::Metadata(request), Vec::new())
     };
-    let (first, second) = (ask(), ask());
-    assert_eq!((first.answers.len(), first.asks.len()), (1, 1));
-    assert_eq!((second.answers.len(), second.asks.len()), (1, 0));
+    let (first, second) = (send(), send());
+    assert_eq!((first.responses.len(), first.actions.len()), (1, 1));
+    assert_eq!((second.responses.len(), second.actions.len()), (1, 0));
 }
 
 #[test]
-fn producer_ids_are_given_from_one_block_in_line() {
+fn producer_ids_are_issued_in_order_from_one_block() {
     let mut harness = Harness::new();
-    let id = |said: Said| match said.answer() {
+    let id = |output: Output| match output.response() {
         ResponseBody::InitProducerId(response) => (response.error_code, response.producer_id),
         other => panic!("an answer to an InitProducerId: {other:?}"),
     };
-    let ask = |harness: &mut Harness| {
+    let send = |harness: &mut Harness| {
         let request = RequestBody::InitProducerId(InitProducerIdRequest::default());
-        harness.ask(ApiKey::InitProducerId, 4, request, Vec::new())
+        harness.send(ApiKey::InitProducerId, 4, request, Vec::new())
     };
-    let Ask::Command { waiter, .. } = ask(&mut harness).ask() else { panic!("the controller is asked") };
-    ask(&mut harness).nothing();
-    let said = harness.tell(waiter, Outcome::Commanded(Ok(Applied::ProducerIds { first: 2_000, count: 3 })));
-    assert_eq!(said.answers.len(), 2);
-    assert_eq!(id(ask(&mut harness)), (0, 2_002));
+    let Action::Command { waiter, .. } = send(&mut harness).action() else { panic!("the controller is asked") };
+    send(&mut harness).assert_empty();
+    let output = harness.resume(waiter, Outcome::CommandApplied(Ok(Applied::ProducerIds { first: 2_000, count: 3 })));
+    assert_eq!(output.responses.len(), 2);
+    assert_eq!(id(send(&mut harness)), (0, 2_002));
 }
 
 #[test]
-fn a_broker_that_nobody_heard_of_is_not_admitted() {
+fn broker_without_an_admission_request_is_not_admitted() {
     let mut harness = Harness::new();
     let request = AddRaftVoterRequest { voter_id: 9, timeout_ms: 1_000, ..AddRaftVoterRequest::default() };
-    let said = harness.ask(ApiKey::AddRaftVoter, 0, RequestBody::AddRaftVoter(request), Vec::new());
-    let ResponseBody::AddRaftVoter(response) = said.answer() else { panic!("an answer to an AddRaftVoter") };
+    let output = harness.send(ApiKey::AddRaftVoter, 0, RequestBody::AddRaftVoter(request), Vec::new());
+    let ResponseBody::AddRaftVoter(response) = output.response() else { panic!("an answer to an AddRaftVoter") };
     assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
 }
 
 #[test]
-fn a_feature_level_is_raised_once_every_broker_knows_it() {
+fn feature_level_is_raised_only_if_every_broker_supports_it() {
     let directory = DirectoryId([2; 16]);
     let other = RegisterBroker { node: NodeId(2), host: "b".into(), port: 9092, rack: None, directory, boot: 1 };
-    let ask = |newest: Option<FeatureLevel>, feature: &str, level: i16, version: i16| {
+    let send = |newest: Option<FeatureLevel>, feature: &str, level: i16, version: i16| {
         let mut harness = Harness::new();
-        harness.facts.newest = newest;
-        harness.facts.image.apply(Index(3), Command::RegisterBroker(other.clone())).expect("it is registered");
+        harness.view.newest = newest;
+        harness.view.image.apply(Index(3), Command::RegisterBroker(other.clone())).expect("it is registered");
         let update =
             FeatureUpdateKey { feature: feature.into(), max_version_level: level, ..FeatureUpdateKey::default() };
         let request = UpdateFeaturesRequest { timeout_ms: 1_000, feature_updates: vec![update], validate_only: false };
-        harness.ask(ApiKey::UpdateFeatures, version, RequestBody::UpdateFeatures(request), Vec::new())
+        harness.send(ApiKey::UpdateFeatures, version, RequestBody::UpdateFeatures(request), Vec::new())
     };
     let (first, newest) = (Some(FeatureLevel::FIRST), Some(FeatureLevel::NEWEST));
     for (known, feature, level) in
         [(None, FEATURE, 1), (first, FEATURE, 1), (newest, "other", 1), (newest, FEATURE, 99)]
     {
-        let ResponseBody::UpdateFeatures(response) = ask(known, feature, level, 2).answer() else {
+        let ResponseBody::UpdateFeatures(response) = send(known, feature, level, 2).response() else {
             panic!("an answer")
         };
         assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code(), "{feature} {level} {known:?}");
-        let ResponseBody::UpdateFeatures(response) = ask(known, feature, level, 1).answer() else {
+        let ResponseBody::UpdateFeatures(response) = send(known, feature, level, 1).response() else {
             panic!("an answer")
         };
         assert_eq!(response.results[0].error_code, ErrorCode::InvalidUpdateVersion.code());
     }
-    let Ask::Command { command: Command::RaiseLevel(raise), .. } = ask(newest, FEATURE, 1, 2).ask() else {
+    let Action::Command { command: Command::RaiseLevel(raise), .. } = send(newest, FEATURE, 1, 2).action() else {
         panic!("the controller is asked")
     };
     assert_eq!(raise.level, FeatureLevel(1));
 }
 
-/// A client may name one partition many times: each is read twice, not once for every barrier.
+/// A request may name one partition many times. Each occurrence is read twice in total, not once per barrier.
 #[test]
-fn many_offsets_out_of_range_are_looked_at_twice() {
+fn each_out_of_range_partition_is_read_only_twice() {
     let mut harness = Harness::new();
     let wanted = FetchPartition { fetch_offset: 1_000, partition_max_bytes: 1_000, ..FetchPartition::default() };
     let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted; 50], ..FetchTopic::default() }];
     let request = FetchRequest { max_wait_ms: 500, min_bytes: 1, topics, ..FetchRequest::default() };
-    let mut said = harness.ask(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
+    let mut output = harness.send(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
     let (mut reads, mut barriers) = (0, Vec::new());
-    while said.answers.is_empty() {
+    while output.responses.is_empty() {
         let mut next = Vec::new();
-        for ask in said.asks.drain(..) {
-            match ask {
-                Ask::Read { waiter, .. } => next.push((waiter, Outcome::Read(Read::OutOfRange))),
-                Ask::Barrier { waiter, .. } => barriers.push(waiter),
+        for action in output.actions.drain(..) {
+            match action {
+                Action::Read { waiter, .. } => next.push((waiter, Outcome::Read(Read::OutOfRange))),
+                Action::Barrier { waiter, .. } => barriers.push(waiter),
                 other => panic!("{other:?}"),
             }
         }
@@ -650,11 +658,11 @@ fn many_offsets_out_of_range_are_looked_at_twice() {
             next.extend(barriers.pop().map(|waiter| (waiter, Outcome::Confirmed(true))));
         }
         for (waiter, outcome) in next {
-            let Said { answers, asks } = harness.tell(waiter, outcome);
-            said.answers.extend(answers);
-            said.asks.extend(asks);
+            let Output { responses, actions } = harness.resume(waiter, outcome);
+            output.responses.extend(responses);
+            output.actions.extend(actions);
         }
     }
     assert_eq!(reads, 100);
-    assert_eq!(said.answers.len(), 1);
+    assert_eq!(output.responses.len(), 1);
 }

@@ -1,9 +1,12 @@
-//! CreateTopics and DeleteTopics: a command for each topic, answered when this broker has applied it, and a new topic has leaders.
+//! CreateTopics and DeleteTopics.
+//!
+//! Each topic in a request becomes one controller command. The response is sent once this broker has applied the
+//! commands and any new topics have leaders.
 
 use std::collections::BTreeMap;
 
 use super::pending::{Key, Table, Wait};
-use super::{Ask, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{Command, TopicKind, TopicRef};
 use crate::controller::describe;
 use crate::controller::image::{Applied, Rejection};
@@ -16,14 +19,14 @@ use crate::kafka::messages::{
 };
 use crate::mutants::Mutant;
 
-pub(super) const LATE: &str = "The controller did not answer in time.";
+pub(super) const CONTROLLER_TIMEOUT_MESSAGE: &str = "The controller did not answer in time.";
 
 /// A topic to be created.
 #[derive(Debug)]
 struct Creation {
     name: String,
     result: Option<CreatableTopicResult>,
-    /// The topic, once it is there: its leaders are waited for.
+    /// The id of the created topic. The response waits until its partitions have leaders.
     topic: Option<TopicId>,
 }
 
@@ -40,7 +43,7 @@ enum Parts {
     Delete(Vec<Deletion>),
 }
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 pub(super) struct TopicsRequest {
     caller: Caller,
@@ -48,24 +51,23 @@ pub(super) struct TopicsRequest {
 }
 
 impl TopicsRequest {
-    /// For checks: what is waited for.
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
-        let command = |at| Wait::Command(Waiter::new(Kind::Topics, key, at));
+        let command = |slot| Wait::Command(Waiter::new(Kind::Topics, key, slot));
         match &self.parts {
             Parts::Create(topics) => {
-                let wait = |(at, topic): (usize, &Creation)| {
-                    if topic.result.is_some() { Wait::Image } else { command(at) }
+                let wait = |(slot, topic): (usize, &Creation)| {
+                    if topic.result.is_some() { Wait::Image } else { command(slot) }
                 };
                 topics.iter().enumerate().map(wait).collect()
             }
             Parts::Delete(topics) => {
-                let wait = |(at, topic): (usize, &Deletion)| topic.result.is_none().then_some(command(at));
+                let wait = |(slot, topic): (usize, &Deletion)| topic.result.is_none().then_some(command(slot));
                 topics.iter().enumerate().filter_map(wait).collect()
             }
         }
     }
 
-    /// Whether every topic has its answer, and each new one has leaders.
+    /// Whether every topic has a result, and every new topic has leaders.
     fn is_complete(&self, cx: &Cx<'_>) -> bool {
         match &self.parts {
             Parts::Create(topics) => topics
@@ -75,15 +77,15 @@ impl TopicsRequest {
         }
     }
 
-    /// Answers with what there is; what is not known to be applied has timed out.
-    fn answer(self, cx: &mut Cx<'_>) {
-        let late = || Rejection::new(ErrorCode::RequestTimedOut, LATE);
+    /// Sends the response. Commands that are not known to be applied get REQUEST_TIMED_OUT.
+    fn respond(self, cx: &mut Cx<'_>) {
+        let timed_out = || Rejection::new(ErrorCode::RequestTimedOut, CONTROLLER_TIMEOUT_MESSAGE);
         match self.parts {
             Parts::Create(topics) => {
                 let result = |Creation { name, result, .. }| {
                     result.unwrap_or_else(|| CreatableTopicResult {
                         error_code: ErrorCode::RequestTimedOut.code(),
-                        error_message: Some(late().message),
+                        error_message: Some(timed_out().message),
                         num_partitions: -1,
                         replication_factor: -1,
                         name,
@@ -91,13 +93,14 @@ impl TopicsRequest {
                     })
                 };
                 let topics = topics.into_iter().map(result).collect();
-                cx.answer(&self.caller, CreateTopicsResponse { topics, ..CreateTopicsResponse::default() });
+                cx.respond(&self.caller, CreateTopicsResponse { topics, ..CreateTopicsResponse::default() });
             }
             Parts::Delete(topics) => {
-                let result =
-                    |Deletion { topic, result }| result.unwrap_or_else(|| topics::delete_result(&topic, &Err(late())));
+                let result = |Deletion { topic, result }| {
+                    result.unwrap_or_else(|| topics::delete_result(&topic, &Err(timed_out())))
+                };
                 let responses = topics.into_iter().map(result).collect();
-                cx.answer(&self.caller, DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() });
+                cx.respond(&self.caller, DeleteTopicsResponse { responses, ..DeleteTopicsResponse::default() });
             }
         }
     }
@@ -110,7 +113,7 @@ pub(super) fn has_leaders(cx: &Cx<'_>, topic: TopicId) -> bool {
     topic.partitions.iter().all(|partition| cx.view.leader(partition.group).is_some())
 }
 
-/// The requests under way.
+/// The handler for CreateTopics and DeleteTopics.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     pub(super) requests: Table<TopicsRequest>,
@@ -118,7 +121,7 @@ pub(super) struct Topics {
 
 impl Topics {
     pub(super) fn create(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &CreateTopicsRequest) {
-        let origins: Vec<_> = request.topics.iter().map(|_| cx.numbers.origin()).collect();
+        let origins: Vec<_> = request.topics.iter().map(|_| cx.ids.next_origin()).collect();
         let mut origins = origins.into_iter();
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
@@ -137,7 +140,7 @@ impl Topics {
                     }
                     let waiter = Waiter::new(Kind::Topics, key, parts.len());
                     let name = create.name.clone();
-                    cx.asks.push(Ask::Command { waiter, command: Command::CreateTopic(create), deadline });
+                    cx.actions.push(Action::Command { waiter, command: Command::CreateTopic(create), deadline });
                     Creation { name, result: None, topic: None }
                 }
             });
@@ -146,8 +149,8 @@ impl Topics {
     }
 
     pub(super) fn delete(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &DeleteTopicsRequest) {
-        let most = request.topics.len() + request.topic_names.len();
-        let origins: Vec<_> = (0..most).map(|_| cx.numbers.origin()).collect();
+        let count = request.topics.len() + request.topic_names.len();
+        let origins: Vec<_> = (0..count).map(|_| cx.ids.next_origin()).collect();
         let mut origins = origins.into_iter();
         let steps = topics::delete_steps(request, || origins.next().expect("one for each topic"));
         let deadline = cx.deadline(request.timeout_ms);
@@ -160,7 +163,7 @@ impl Topics {
                 DeleteStep::Propose(delete) => {
                     let waiter = Waiter::new(Kind::Topics, key, parts.len());
                     let topic = delete.topic.clone();
-                    cx.asks.push(Ask::Command { waiter, command: Command::DeleteTopic(delete), deadline });
+                    cx.actions.push(Action::Command { waiter, command: Command::DeleteTopic(delete), deadline });
                     Deletion { topic, result: None }
                 }
             });
@@ -168,34 +171,33 @@ impl Topics {
         self.requests.insert(key, TopicsRequest { caller, parts: Parts::Delete(parts) }, deadline);
     }
 
-    /// A command was applied or refused.
     pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
-        // One that was not seen applied in time is answered at the deadline of the request, which is the same.
-        let Outcome::Commanded(result) = outcome else { return };
+        // A command that timed out is left to `expire`, because the request has the same deadline.
+        let Outcome::CommandApplied(result) = outcome else { return };
         let Some(request) = self.requests.get_mut(waiter.key) else { return };
         match &mut request.parts {
             Parts::Create(topics) => {
-                let Some((topic, image)) = topics.get_mut(waiter.at()).zip(cx.view.image()) else { return };
-                let mut answer = topics::create_result(image, &cx.config.settings.topics, &topic.name, result);
+                let Some((topic, image)) = topics.get_mut(waiter.index()).zip(cx.view.image()) else { return };
+                let mut created = topics::create_result(image, &cx.config.settings.topics, &topic.name, result);
                 if cx.planted(Mutant::SettingsForgotten) {
-                    answer.configs = Some(describe::created_configs(&BTreeMap::new(), &BTreeMap::new(), image.level()));
+                    created.configs =
+                        Some(describe::created_configs(&BTreeMap::new(), &BTreeMap::new(), image.level()));
                 }
-                topic.result = Some(answer);
+                topic.result = Some(created);
                 topic.topic = match result {
                     Ok(Applied::TopicCreated { id, .. }) => Some(*id),
                     Ok(_) | Err(_) => None,
                 };
             }
             Parts::Delete(topics) => {
-                if let Some(topic) = topics.get_mut(waiter.at()) {
+                if let Some(topic) = topics.get_mut(waiter.index()) {
                     topic.result = Some(topics::delete_result(&topic.topic, result));
                 }
             }
         }
     }
 
-    /// Answers what is complete.
-    pub(super) fn image_moved(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         if cx.planted(Mutant::CreateWaitsOut) {
             return;
         }
@@ -207,7 +209,7 @@ impl Topics {
 
     pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(request) = self.requests.remove(key) {
-            request.answer(cx);
+            request.respond(cx);
         }
     }
 }

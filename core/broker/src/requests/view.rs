@@ -1,4 +1,4 @@
-//! What handlers of requests may know of the broker. Read only: a test gives a few values instead.
+//! The read-only interface through which handlers see the broker. Tests substitute a fake.
 
 use crate::controller::answers::Leader;
 use crate::controller::configs::TopicConfig;
@@ -14,40 +14,40 @@ use crate::time::Timestamp;
 
 const READ_COMMITTED: i8 = 1;
 
-/// A partition that this broker has a replica of.
+/// The state of this broker's replica of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartitionView {
     pub(crate) config: TopicConfig,
     /// The Raft term of the replica.
     pub(crate) term: Term,
-    /// Whether it leads, though perhaps not ready to serve yet.
+    /// Whether the replica is the leader. It may not be ready to serve yet.
     pub(crate) leading: bool,
-    /// The term in which it serves clients; or what they are told instead.
-    pub(crate) serves_in: Result<Term, ErrorCode>,
-    /// How many replicas vote.
+    /// The term in which the replica serves clients, or the error to return to them.
+    pub(crate) serving_term: Result<Term, ErrorCode>,
+    /// The number of voting replicas.
     pub(crate) voters: usize,
-    /// The first offset served.
+    /// The log start offset.
     pub(crate) log_start: Offset,
     /// The high watermark.
     pub(crate) next_offset: Offset,
-    /// The last stable offset: below it no transaction is open.
+    /// The last stable offset. No transaction is open below it.
     pub(crate) last_stable: Offset,
-    /// Whether there is no room for more records.
+    /// Whether the disk has no space for more records.
     pub(crate) full: bool,
 }
 
 impl PartitionView {
-    /// The leader epoch, as Kafka counts them.
+    /// The leader epoch, which is the Raft term.
     pub(super) fn epoch(&self) -> i32 {
         i32::try_from(self.term.0).unwrap_or(i32::MAX)
     }
 
-    /// The end of what a client with this isolation level is given (KIP-98).
+    /// The end offset visible at this isolation level (KIP-98).
     pub(super) fn bound(&self, isolation_level: i8) -> Offset {
         if isolation_level == READ_COMMITTED { self.last_stable } else { self.next_offset }
     }
 
-    /// What is wrong with the epoch that a client believes in (KIP-320); negative is any.
+    /// Validates the client's current leader epoch (KIP-320). A negative epoch skips the check.
     pub(super) fn validate_epoch(&self, claimed: i32) -> Result<(), ErrorCode> {
         match claimed {
             ..0 => Ok(()),
@@ -58,73 +58,74 @@ impl PartitionView {
     }
 }
 
-/// The controller's log, as a leader knows it.
+/// The state of this broker's replica of the controller's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ControllerView {
     pub(crate) serving: bool,
     pub(crate) commit: Index,
 }
 
-/// What a handler may know.
+/// The broker state that handlers may read.
 pub(crate) trait View {
-    /// The metadata image; none while its state is not here.
+    /// The metadata image, or `None` if this broker has not loaded it.
     fn image(&self) -> Option<&Image>;
 
-    /// The leader of a group, as far as this broker has heard.
+    /// The last known leader of a Raft group.
     fn leader(&self, group: RaftGroupId) -> Option<Leader>;
 
-    /// A partition of this broker.
+    /// The local replica of a partition.
     ///
     /// # Errors
     ///
-    /// What clients are told if it has no replica here.
+    /// Returns the error code for the client if this broker has no usable replica.
     fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode>;
 
-    /// How many replicas hold the entry, as far as this leader knows.
-    fn holders(&self, group: RaftGroupId, index: Index) -> usize;
+    /// The number of replicas that this leader knows to hold the entry at `index`.
+    fn replicas_holding(&self, group: RaftGroupId, index: Index) -> usize;
 
-    /// The leader epoch that is `epoch` or the last before it, and where it ended.
+    /// The largest leader epoch not above `epoch`, and its end offset.
     fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)>;
 
-    /// Whether the partition would take the batch for the first of its producer, in mid-sequence.
-    fn begins_anywhere(&self, group: RaftGroupId, batch: &Batch) -> bool;
+    /// Whether the partition would accept this batch as its producer's first, although it starts in mid-sequence.
+    fn accepts_any_sequence(&self, group: RaftGroupId, batch: &Batch) -> bool;
 
-    /// The consumer groups that a partition of this broker coordinates.
+    /// The group table of a local replica of `__consumer_offsets`.
     fn groups(&self, group: RaftGroupId) -> Option<&Groups>;
 
-    /// The largest time that a leader wrote into the log of a partition of this broker.
+    /// The largest leader timestamp in the entries that the local replica has applied.
     fn group_time(&self, group: RaftGroupId) -> Timestamp;
 
-    /// What a partition of this broker remembers of producers.
+    /// The producer state of a local replica.
     fn producers(&self, group: RaftGroupId) -> Option<&Producers>;
 
-    /// How many bytes of batches a partition of this broker holds.
+    /// The total size of the batches in a local replica.
     fn bytes(&self, group: RaftGroupId) -> Option<u64>;
 
-    /// Up to where its log is compacted, and how many bytes stand before that.
+    /// The offset up to which a local replica is compacted, and the size of the log below it.
     fn compacted(&self, group: RaftGroupId) -> Option<(Offset, u64)>;
 
     /// This broker's replica of the controller's log.
     fn controller(&self) -> Option<ControllerView>;
 
-    /// How far a replica of the controller's log is, if this broker leads it.
+    /// The match index of a controller replica, if this broker is the controller leader.
     fn matched(&self, member: ReplicaId) -> Option<Index>;
 
-    /// The newest feature level that another broker knows, if it was heard and not lost since.
+    /// The highest feature level that another broker supports, or `None` if that broker is unreachable.
     fn newest_level(&self, node: NodeId) -> Option<FeatureLevel>;
 
-    /// Brokers with an empty disk that asked this one to be admitted.
-    fn applicants(&self) -> Vec<(NodeId, DirectoryId)>;
+    /// The brokers with an empty disk that have requested admission from this broker.
+    fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)>;
 }
 
 impl dyn View + '_ {
-    /// The group of a partition, by the name of its topic.
+    /// The Raft group of a partition.
     pub(super) fn group_of(&self, topic: &str, partition: i32) -> Option<RaftGroupId> {
         let topic = self.image()?.topic_named(topic)?;
         topic.partitions.get(usize::try_from(partition).ok()?).map(|partition| partition.group)
     }
 
-    /// The leader, for a client that asked the wrong broker (KIP-951); none unless the error is about that.
+    /// The current leader to include in an error response (KIP-951). Empty unless the error is NOT_LEADER_OR_FOLLOWER
+    /// or FENCED_LEADER_EPOCH.
     pub(super) fn leader_hint(
         &self,
         own: NodeId,

@@ -1,10 +1,14 @@
-//! Consumer groups: where they stand, and who their members are.
+//! Consumer groups: membership and committed offsets.
 //!
-//! [`table`] is the fold, [`records`] its export, [`part`] what a leader proposes, and [`classic`] one group as its leader runs it (the
-//! protocol of JoinGroup and SyncGroup). None of them knows connections, Raft or disks.
+//! - [`table`]: the replicated state of all groups on one partition of `__consumer_offsets`.
+//! - [`mod@write`]: the guarded writes that change that state.
+//! - [`records`]: the Kafka record formats in which the state is exported.
+//! - [`classic`]: the rebalance protocol of one group, which runs on its coordinator.
+//!
+//! None of these modules depends on connections, Raft or disks.
 
 pub(crate) mod classic;
-pub(crate) mod part;
 pub(crate) mod records;
 pub(crate) mod subscription;
 pub(crate) mod table;
+pub(crate) mod write;

@@ -1,8 +1,8 @@
-//! The records of `__consumer_offsets`, as Apache Kafka writes them (`OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`,
-//! `GroupMetadataValue`).
+//! The records of `__consumer_offsets` in Apache Kafka's formats (`OffsetCommitKey`, `OffsetCommitValue`,
+//! `GroupMetadataKey` and `GroupMetadataValue`).
 //!
-//! Reads every version of these, and writes the newest that says all there is to say. Promises that a record that was written comes back the
-//! same, and an error for bytes that are none, without a panic.
+//! Decoding accepts every version of these formats. Encoding picks a version that can hold the record's fields, so
+//! records round-trip. Malformed bytes produce an error, never a panic.
 
 use bytes::Bytes;
 
@@ -11,30 +11,30 @@ use crate::kafka::Flaw;
 use crate::kafka::wire::{Reader, Writer};
 use crate::time::Timestamp;
 
-/// The versions of keys: they say what a record is about.
+/// A key's version also determines the record type.
 const OFFSET_KEYS: [i16; 2] = [0, 1];
 const GROUP_KEY: i16 = 2;
-/// The version of an offset's value that has the id of its topic, as a tagged field.
+/// The offset value version that carries the topic id as a tagged field.
 const OFFSET_WITH_TOPIC_ID: i16 = 4;
-/// There, what other implementations pass over: when the position expires.
+/// A tidelog-specific tagged field for the expiry time in that version. Other implementations skip it.
 const EXPIRY_TAG: u32 = 10_000;
-/// The version with a time of its own to expire at, but without the id of the topic.
+/// The offset value version that has an expiry time but no topic id.
 const OFFSET_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE: i16 = 3;
 
-/// A position that a group committed.
+/// An offset that a consumer group committed for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CommittedOffset {
     /// The next offset to read.
     pub(crate) offset: i64,
-    /// The leader epoch of the last record that was read, or -1.
+    /// The leader epoch of the last consumed record, or -1.
     pub(crate) leader_epoch: i32,
-    /// What the client wants to find beside it.
+    /// An opaque string supplied by the client.
     pub(crate) metadata: String,
     pub(crate) committed_at: Timestamp,
-    /// When it is forgotten, if its client said so.
+    /// The expiry time, if the client requested its own retention.
     pub(crate) expires_at: Option<Timestamp>,
-    /// The topic that had the name then; zero if that is not known.
+    /// The id of the topic at commit time, or zero if unknown.
     pub(crate) topic: TopicId,
 }
 
@@ -42,42 +42,42 @@ pub(crate) struct CommittedOffset {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupMember {
     pub(crate) id: String,
-    /// Of a static member (KIP-345).
+    /// The `group.instance.id` of a static member (KIP-345).
     pub(crate) instance: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
-    /// What it said to the leader, in the protocol that was chosen.
+    /// The member's metadata for the selected protocol.
     pub(crate) subscription: Bytes,
     pub(crate) assignment: Bytes,
 }
 
-/// A generation of a group.
+/// The stored state of one generation of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupMetadata {
-    /// What kind of group it is: "consumer", "connect".
+    /// For example "consumer" or "connect".
     pub(crate) protocol_type: String,
     pub(crate) generation: i32,
-    /// The way to assign that was chosen; none without members.
+    /// The selected protocol. `None` if the group has no members.
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
-    /// Since when it is in this state.
+    /// When the group entered this state.
     pub(crate) since: Timestamp,
     pub(crate) members: Vec<GroupMember>,
 }
 
-/// A record of the topic.
+/// A record of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Record {
-    /// Where a group stands in a partition; none if that is forgotten.
+    /// A group's committed offset for one partition. A `None` value is a tombstone.
     Offset { group: String, topic: String, partition: i32, value: Option<CommittedOffset> },
-    /// The generation of a group; none if there is no such group any more.
+    /// A group's metadata. A `None` value is a tombstone.
     Group { group: String, value: Option<GroupMetadata> },
 }
 
 impl Record {
-    /// The group that it is about.
+    /// The consumer group that the record belongs to.
     pub(crate) fn group(&self) -> &str {
         let (Self::Offset { group, .. } | Self::Group { group, .. }) = self;
         group
@@ -109,11 +109,11 @@ impl Record {
         }
     }
 
-    /// The record in a key and a value.
+    /// Decodes a record from its key and value.
     ///
     /// # Errors
     ///
-    /// If they are none that is known here.
+    /// Fails if either is malformed or has an unknown version.
     pub(crate) fn read(key: &Bytes, value: Option<&Bytes>) -> Result<Self, Flaw> {
         let mut r = Reader::new(key.clone(), 0, false);
         let version: i16 = r.get()?;
@@ -252,13 +252,13 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn comes_back(record: &Record) {
+    fn assert_round_trip(record: &Record) {
         let (key, value) = (record.key(), record.value());
         assert_eq!(Record::read(&key, value.as_ref()).as_ref(), Ok(record));
     }
 
     #[test]
-    fn records_come_back() {
+    fn records_round_trip() {
         let offset = CommittedOffset {
             offset: 7,
             leader_epoch: 3,
@@ -271,7 +271,7 @@ mod tests {
         let expires = CommittedOffset { leader_epoch: -1, expires_at: Some(Timestamp(100)), ..without_id.clone() };
         let both = CommittedOffset { expires_at: Some(Timestamp(100)), ..offset.clone() };
         for value in [None, Some(offset), Some(without_id), Some(expires), Some(both)] {
-            comes_back(&Record::Offset { group: "g".into(), topic: "t".into(), partition: 2, value });
+            assert_round_trip(&Record::Offset { group: "g".into(), topic: "t".into(), partition: 2, value });
         }
         let member = GroupMember {
             id: "m-1".into(),
@@ -292,13 +292,13 @@ mod tests {
             members: vec![member.clone(), GroupMember { instance: Some("i".into()), ..member }],
         };
         for value in [None, Some(group)] {
-            comes_back(&Record::Group { group: "g".into(), value });
+            assert_round_trip(&Record::Group { group: "g".into(), value });
         }
     }
 
-    /// What Apache Kafka 4 wrote into its topic for a console consumer.
+    /// The expected bytes were written by Apache Kafka 4 for a console consumer.
     #[test]
-    fn the_bytes_are_kafkas() {
+    fn encoding_matches_kafka() {
         let value = CommittedOffset {
             offset: 3,
             leader_epoch: 0,
@@ -315,7 +315,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_record_or_an_error(key: Vec<u8>, value: Option<Vec<u8>>, version in 0_u8..6) {
+        fn arbitrary_bytes_never_panic(key: Vec<u8>, value: Option<Vec<u8>>, version in 0_u8..6) {
             let mut key = key;
             if let Some(byte) = key.get_mut(1) {
                 *byte = version;

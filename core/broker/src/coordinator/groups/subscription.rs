@@ -1,4 +1,5 @@
-//! What consumers say to the leader of their group: brokers only look for the topics in it, and pass everything on as it is.
+//! Extracts the subscribed topics from consumers' protocol metadata. The broker treats the rest of that metadata as
+//! opaque.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +8,14 @@ use bytes::Bytes;
 use super::records::GroupMetadata;
 use crate::kafka::wire::Reader;
 
-/// The groups whose members say what they subscribe to.
+/// The protocol type whose member metadata is a subscription.
 const CONSUMER: &str = "consumer";
 
-/// What the members of a group subscribe to.
+/// The topics that the members of a group subscribe to.
 #[derive(Default, Debug)]
 pub(crate) struct Subscribed {
     topics: BTreeSet<String>,
-    /// What one says can not be read: it may be about any.
+    /// A subscription could not be parsed, so every topic counts as subscribed.
     any: bool,
 }
 
@@ -24,10 +25,10 @@ impl Subscribed {
     }
 }
 
-/// What the members of a group of consumers subscribe to; nothing in any other group.
+/// Collects the subscriptions of all members. The result is empty for other protocol types.
 pub(crate) fn subscribed_by(group: &GroupMetadata) -> Subscribed {
     let mut all = Subscribed::default();
-    for member in group.members.iter().filter(|_| is_of_consumers(group)) {
+    for member in group.members.iter().filter(|_| is_consumer_protocol(group)) {
         match topics(&member.subscription) {
             Some(topics) => all.topics.extend(topics),
             None => all.any = true,
@@ -36,12 +37,12 @@ pub(crate) fn subscribed_by(group: &GroupMetadata) -> Subscribed {
     all
 }
 
-/// Whether it is a group of consumers: of any other nobody knows what it reads.
-pub(crate) fn is_of_consumers(group: &GroupMetadata) -> bool {
+/// Whether the group uses the consumer protocol. For other groups, the broker cannot determine which topics they read.
+pub(crate) fn is_consumer_protocol(group: &GroupMetadata) -> bool {
     group.protocol_type == CONSUMER
 }
 
-/// The topics of a subscription (Kafka: `ConsumerProtocolSubscription`, of which every version begins like the first).
+/// Parses the topic list of a `ConsumerProtocolSubscription`. All versions start with the same fields.
 fn topics(subscription: &Bytes) -> Option<Vec<String>> {
     let mut reader = Reader::new(subscription.clone(), 0, false);
     let _version: i16 = reader.get().ok()?;
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_are_found_in_any_version() {
+    fn topics_are_parsed_from_any_version() {
         let bytes = [0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 0, 9, 9];
         assert_eq!(topics(&Bytes::copy_from_slice(&bytes)), Some(vec!["t".to_owned()]));
         assert_eq!(topics(&Bytes::from_static(&[0, 3, 0, 0, 9])), None);

@@ -1,6 +1,5 @@
-//! FindCoordinator: which broker coordinates a group, and the topic whose partitions do, which is made at the first question.
-//!
-//! A coordinator is the leader of one partition of the topic. Does not know what groups are.
+//! FindCoordinator. The coordinator for a key is the leader of one partition of `__consumer_offsets`. The first request
+//! creates that topic.
 
 use std::collections::BTreeMap;
 
@@ -13,39 +12,39 @@ use crate::kafka::messages::{Coordinator, FindCoordinatorRequest, FindCoordinato
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::requests::pending::{Key, Table, Wait};
-use crate::requests::{Ask, Caller, Cx, Kind, Waiter};
+use crate::requests::{Action, Caller, Cx, Kind, Waiter};
 use crate::time::Duration;
 
-/// How long a question is held while the topic is made, or a leader is elected: clients ask again, some of them at once.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a request waits for the topic to be created or a leader to be elected. Some clients retry without backoff,
+/// so failing at once would make them spin.
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// How many replicas the topic has unless it is set, if there are so many brokers.
-const REPLICAS: usize = 3;
+/// The topic's replication factor unless one is configured. A smaller cluster uses all its brokers.
+const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
-/// There is one command to make the topic at a time.
-const CREATES: Waiter = Waiter { kind: Kind::Coordinator, key: Key(0), slot: 0 };
+/// Only one command to create the topic is in flight at a time, so its waiter is constant.
+const CREATE_WAITER: Waiter = Waiter { kind: Kind::Coordinator, key: Key(0), slot: 0 };
 
-/// The types of keys.
+/// Values of `key_type`.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// A request under way.
+/// A pending request.
 #[derive(Debug)]
 pub(in crate::requests) struct Find {
     caller: Caller,
     keys: Vec<String>,
 }
 
-/// The requests under way.
+/// The handler for FindCoordinator.
 #[derive(Debug, Default)]
 pub(in crate::requests) struct Finds {
     pub(in crate::requests) requests: Table<Find>,
-    /// The topic is being made.
-    creates: bool,
+    /// Whether a command to create the topic is in flight.
+    creating: bool,
 }
 
 impl Find {
-    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, _: Key) -> Vec<Wait> {
         vec![Wait::Image]
     }
@@ -54,28 +53,28 @@ impl Find {
         self.keys.iter().all(|key| find(cx, key).is_some())
     }
 
-    fn answer(self, cx: &mut Cx<'_>) {
+    fn respond(self, cx: &mut Cx<'_>) {
         let message = match cx.view.image().map(Image::level) {
             Some(level) if level < FeatureLevel::GROUPS => level.too_low_for("Consumer groups", FeatureLevel::GROUPS),
             _ => "The coordinator is not available.".to_owned(),
         };
-        let answers = self.keys.iter().map(|key| {
+        let results = self.keys.iter().map(|key| {
             let found = find(cx, key).ok_or((ErrorCode::CoordinatorNotAvailable, message.as_str()));
-            answer(key, found)
+            key_result(key, found)
         });
-        let answers = answers.collect();
-        respond(cx, &self.caller, answers);
+        let results = results.collect();
+        send_response(cx, &self.caller, results);
     }
 }
 
-/// The broker that coordinates a group, if it can be reached.
+/// The id, host and port of the group's coordinator, if it is known.
 fn find(cx: &Cx<'_>, group: &str) -> Option<(i32, String, i32)> {
     let leader = cx.view.leader(partition_of(cx.view, TopicKind::Offsets, group)?)?;
     let broker = cx.view.image()?.brokers().get(&leader.node)?;
     Some((i32::try_from(leader.node.0).ok()?, broker.host.clone(), i32::from(broker.port)))
 }
 
-fn answer(key: &str, found: Result<(i32, String, i32), (ErrorCode, &str)>) -> Coordinator {
+fn key_result(key: &str, found: Result<(i32, String, i32), (ErrorCode, &str)>) -> Coordinator {
     match found {
         Ok((node_id, host, port)) => Coordinator { key: key.to_owned(), node_id, host, port, ..Coordinator::default() },
         Err((error, message)) => Coordinator {
@@ -89,23 +88,23 @@ fn answer(key: &str, found: Result<(i32, String, i32), (ErrorCode, &str)>) -> Co
     }
 }
 
-/// Up to version 3 there is one key, and its answer is the whole.
-fn respond(cx: &mut Cx<'_>, caller: &Caller, mut coordinators: Vec<Coordinator>) {
+/// Sends the response. Up to version 3 a request has one key, whose result goes in the top-level fields.
+fn send_response(cx: &mut Cx<'_>, caller: &Caller, mut coordinators: Vec<Coordinator>) {
     let response = match caller.header.api_version {
         ..=3 => {
-            let one = coordinators.pop().unwrap_or_default();
+            let result = coordinators.pop().unwrap_or_default();
             FindCoordinatorResponse {
-                error_code: one.error_code,
-                error_message: one.error_message,
-                node_id: one.node_id,
-                host: one.host,
-                port: one.port,
+                error_code: result.error_code,
+                error_message: result.error_message,
+                node_id: result.node_id,
+                host: result.host,
+                port: result.port,
                 ..FindCoordinatorResponse::default()
             }
         }
         _ => FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() },
     };
-    cx.answer(caller, response);
+    cx.respond(caller, response);
 }
 
 impl Finds {
@@ -117,47 +116,48 @@ impl Finds {
         request: FindCoordinatorRequest,
     ) {
         let keys = if caller.header.api_version <= 3 { vec![request.key] } else { request.coordinator_keys };
-        let refused = match request.key_type {
+        let rejected = match request.key_type {
             GROUP => None,
-            // Transactions are not here yet: a code that every client takes for final.
+            // Transactions are not supported yet. Every client treats this error as fatal.
             TRANSACTION => Some((ErrorCode::TransactionalIdAuthorizationFailed, "There are no transactions yet.")),
             _ => Some((ErrorCode::InvalidRequest, "The type of the key is not known.")),
         };
-        if let Some(refused) = refused {
-            let answers = keys.iter().map(|key| answer(key, Err(refused))).collect();
-            return respond(cx, &caller, answers);
+        if let Some(rejected) = rejected {
+            let results = keys.iter().map(|key| key_result(key, Err(rejected))).collect();
+            return send_response(cx, &caller, results);
         }
         let find = Find { caller, keys };
         if find.is_complete(cx) {
-            return find.answer(cx);
+            return find.respond(cx);
         }
-        self.requests.insert(key, find, cx.now.mono + PATIENCE);
+        self.requests.insert(key, find, cx.now.mono + MAX_WAIT);
         self.create(cx);
     }
 
-    /// Has the topic made, if it is not there, and as many brokers are registered as are to hold it: never as many as happen to be up.
+    /// Creates the topic if it is missing and enough brokers have registered. The replication factor never depends on
+    /// how many brokers happen to be up.
     fn create(&mut self, cx: &mut Cx<'_>) {
         let Some(image) = cx.view.image() else { return };
         let Some(name) = coordinator::topic(TopicKind::Offsets) else { return };
         let settings = &cx.config.settings.groups;
         let replicas = match settings.offsets_replicas {
-            0 => image.controllers().len().clamp(1, REPLICAS),
+            0 => image.controllers().len().clamp(1, DEFAULT_REPLICATION_FACTOR),
             replicas => replicas.into(),
         };
-        let (known, registered) = (image.topic_named(name).is_some(), image.brokers().len());
-        let thin = cx.planted(Mutant::OffsetsTopicThin);
-        if known || !image.level().formats().groups || self.creates || (registered < replicas && !thin) {
+        let (exists, registered) = (image.topic_named(name).is_some(), image.brokers().len());
+        let under_replicated = cx.planted(Mutant::OffsetsTopicThin);
+        if exists || !image.level().formats().groups || self.creating || (registered < replicas && !under_replicated) {
             return;
         }
-        self.creates = true;
-        // As Kafka has it. Groups are forgotten one by one, never by age.
+        self.creating = true;
+        // The same configs as in Kafka: groups are removed by tombstones, never by time-based retention.
         let configs = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
         let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let command = Command::CreateTopic(CreateTopic {
-            origin: cx.numbers.origin(),
+            origin: cx.ids.next_origin(),
             name: name.to_owned(),
             partitions: settings.offsets_partitions,
-            replication_factor: i16::try_from(if thin { registered.min(replicas) } else { replicas })
+            replication_factor: i16::try_from(if under_replicated { registered.min(replicas) } else { replicas })
                 .unwrap_or(i16::MAX),
             assignment: Vec::new(),
             configs: if image.level().formats().retention { configs.into() } else { BTreeMap::new() },
@@ -166,16 +166,15 @@ impl Finds {
             kind: Some(TopicKind::Offsets),
         });
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
-        cx.asks.push(Ask::Command { waiter: CREATES, command, deadline });
+        cx.actions.push(Action::Command { waiter: CREATE_WAITER, command, deadline });
     }
 
-    /// The topic was made, or refused, or neither is known.
+    /// The create command succeeded, failed or timed out. In each case a later request may submit another.
     pub(in crate::requests) fn resume(&mut self) {
-        self.creates = false;
+        self.creating = false;
     }
 
-    /// Answers what is known by now.
-    pub(in crate::requests) fn image_moved(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::requests) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         let complete = self.requests.iter().filter(|(_, find)| find.is_complete(cx)).map(|(key, _)| key);
         for key in complete.collect::<Vec<_>>() {
             self.expire(cx, key);
@@ -187,12 +186,11 @@ impl Finds {
 
     pub(in crate::requests) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(find) = self.requests.remove(key) {
-            find.answer(cx);
+            find.respond(cx);
         }
     }
 
-    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, all: &mut Vec<Wait>) {
-        all.extend(self.creates.then_some(Wait::Command(CREATES)));
+        all.extend(self.creating.then_some(Wait::Command(CREATE_WAITER)));
     }
 }

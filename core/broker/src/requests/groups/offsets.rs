@@ -1,12 +1,13 @@
-//! OffsetCommit. A commit is answered when it is applied, and the fold decides: who is fenced there is fenced for ever.
+//! OffsetCommit. The response is sent when the write is applied. The group table validates the commit at that point, so
+//! a fenced member can never commit afterwards.
 
-use super::{Caller, Cx, Groups, Hears, Key, served};
+use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, TopicInfo};
 use crate::coordinator::groups::classic;
-use crate::coordinator::groups::part::{Guard, Identity, Part};
 use crate::coordinator::groups::records::{CommittedOffset, Record};
 use crate::coordinator::groups::table;
+use crate::coordinator::groups::write::{GroupWrite, Guard, Identity};
 use crate::id::{ConnId, RaftGroupId, TopicId};
 use crate::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -17,36 +18,36 @@ use crate::limits::{CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUP_POSITI
 use crate::mutants::Mutant;
 use crate::time::{Instant, Timestamp};
 
-/// The first version whose client understands that there is no such group; older ones are told of the generation (KIP-848).
-const NO_SUCH_GROUP: i16 = 9;
+/// The first version that may return GROUP_ID_NOT_FOUND (KIP-848). Older versions get ILLEGAL_GENERATION.
+const GROUP_NOT_FOUND_FROM: i16 = 9;
 
-/// An OffsetCommit that waits for its part.
+/// An OffsetCommit request whose write is pending.
 #[derive(Debug)]
 pub(super) struct Commit {
     caller: Caller,
     group: String,
     member: String,
-    /// What is answered if it is accepted.
+    /// The response to send if the write is accepted.
     response: OffsetCommitResponse,
-    /// When its client waits no longer.
+    /// When the request times out.
     until: Instant,
 }
 
-/// A record of a position has at most so many bytes beside its names and metadata.
+/// The maximum size of an offset record, excluding its names and metadata.
 pub(super) const RECORD_BYTES: usize = 100;
 
-/// What a commit may still add.
-struct Room<'a> {
+/// The limits that apply to the rest of a commit.
+struct CommitBudget<'a> {
     group: &'a str,
-    /// Bytes of metadata beside a position.
+    /// The maximum size of one offset's metadata, in bytes.
     metadata: usize,
-    /// Where the group stands, if it has as many positions as it may: it moves only those that it has.
+    /// Set if the commit could exceed the group's limit on offsets. It may then update only existing offsets.
     full: Option<&'a table::Groups>,
-    /// Bytes of records, each of which repeats the names.
-    left: usize,
+    /// The bytes left for records. Each record repeats the group and topic names.
+    remaining: usize,
 }
 
-impl Room<'_> {
+impl CommitBudget<'_> {
     fn take(&mut self, topic: &TopicInfo, partition: i32, metadata: &str) -> Result<(), ErrorCode> {
         if metadata.len() > self.metadata {
             return Err(ErrorCode::OffsetMetadataTooLarge);
@@ -55,16 +56,16 @@ impl Room<'_> {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
         let bytes = RECORD_BYTES + self.group.len() + topic.name.len() + metadata.len();
-        let stands = |fold: &table::Groups| fold.position(self.group, &topic.name, partition).is_some();
-        if bytes > self.left || !self.full.is_none_or(stands) {
+        let has_offset = |table: &table::Groups| table.offset_entry(self.group, &topic.name, partition).is_some();
+        if bytes > self.remaining || !self.full.is_none_or(has_offset) {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
-        self.left -= bytes;
+        self.remaining -= bytes;
         Ok(())
     }
 }
 
-/// The topic that a client means: newer versions give its id.
+/// Resolves a topic by id if the request has one, and by name otherwise.
 fn topic_of<'a>(image: Option<&'a Image>, topic: &OffsetCommitRequestTopic) -> Result<&'a TopicInfo, ErrorCode> {
     match topic.topic_id {
         TopicId::ZERO => {
@@ -74,54 +75,54 @@ fn topic_of<'a>(image: Option<&'a Image>, topic: &OffsetCommitRequestTopic) -> R
     }
 }
 
-/// Whether a position is committed in a topic that this broker has not heard of: its client may have heard of it from another.
-pub(super) fn is_ahead(cx: &Cx<'_>, request: &OffsetCommitRequest) -> bool {
+/// Whether the commit names a topic that is unknown here. The client may have newer metadata from another broker.
+pub(super) fn names_unknown_topic(cx: &Cx<'_>, request: &OffsetCommitRequest) -> bool {
     let image = cx.view.image();
-    let alone = image.is_some_and(|image| image.brokers().len() < 2);
-    !alone && request.topics.iter().any(|topic| topic_of(image, topic).is_err())
+    let single_broker = image.is_some_and(|image| image.brokers().len() < 2);
+    !single_broker && request.topics.iter().any(|topic| topic_of(image, topic).is_err())
 }
 
-impl Groups {
-    /// Has the positions committed that can be.
+impl GroupCoordinator {
+    /// Proposes the valid offsets of a commit. Invalid partitions get their own errors in the response.
     pub(super) fn commit(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: OffsetCommitRequest) {
         let OffsetCommitRequest { group_id: group, generation_id: generation, member_id, retention_time_ms, .. } =
             request;
-        let who = Identity { member: member_id, instance: request.group_instance_id };
+        let identity = Identity { member: member_id, instance: request.group_instance_id };
         let partition = served(cx.view, TopicKind::Offsets, &group).and_then(|partition| {
-            self.admits_commit(cx, &caller, partition, &group, &who, generation).map(|()| partition)
+            self.precheck_commit(cx, &caller, partition, &group, &identity, generation).map(|()| partition)
         });
         let now = cx.now.wall.max(partition.map_or(Timestamp(0), |partition| cx.view.group_time(partition)));
         let expires_at = (retention_time_ms >= 0).then(|| Timestamp(now.0.saturating_add(retention_time_ms)));
         let first = partition.ok().filter(|_| cx.planted(Mutant::CommitNotBoundToGroup));
-        let moves = first.and_then(|it| cx.view.groups(it)?.names().next()).unwrap_or(&group);
-        let fold = partition.ok().and_then(|partition| cx.view.groups(partition));
-        let asked: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-        let mut room = Room {
+        let target_group = first.and_then(|it| cx.view.groups(it)?.names().next()).unwrap_or(&group);
+        let table = partition.ok().and_then(|partition| cx.view.groups(partition));
+        let requested: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let mut budget = CommitBudget {
             group: &group,
             metadata: cx.config.settings.groups.metadata_bytes_max as usize,
-            full: fold.filter(|fold| fold.count(&group) + asked > GROUP_POSITIONS_MAX),
-            left: CONSUMER_GROUP_BYTES_MAX,
+            full: table.filter(|table| table.count(&group) + requested > GROUP_POSITIONS_MAX),
+            remaining: CONSUMER_GROUP_BYTES_MAX,
         };
         let (mut records, mut topics) = (Vec::new(), Vec::new());
         for topic in request.topics {
             let known = partition.and_then(|_| topic_of(cx.view.image(), &topic));
             let mut partitions = Vec::new();
-            for one in topic.partitions {
-                let (partition_index, metadata) = (one.partition_index, one.committed_metadata.unwrap_or_default());
-                let admitted = known.and_then(|topic| room.take(topic, partition_index, &metadata).map(|()| topic));
+            for item in topic.partitions {
+                let (partition_index, metadata) = (item.partition_index, item.committed_metadata.unwrap_or_default());
+                let admitted = known.and_then(|topic| budget.take(topic, partition_index, &metadata).map(|()| topic));
                 let error_code = admitted.err().unwrap_or(ErrorCode::None).code();
                 partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
                 if let Ok(topic) = admitted {
                     let value = CommittedOffset {
-                        offset: one.committed_offset,
-                        leader_epoch: one.committed_leader_epoch.max(-1),
+                        offset: item.committed_offset,
+                        leader_epoch: item.committed_leader_epoch.max(-1),
                         metadata,
                         committed_at: now,
                         expires_at,
                         topic: topic.id,
                     };
                     records.push(Record::Offset {
-                        group: moves.clone(),
+                        group: target_group.clone(),
                         topic: topic.name.clone(),
                         partition: partition_index,
                         value: Some(value),
@@ -131,64 +132,65 @@ impl Groups {
             topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
         }
         let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
-        let Some(leader) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.leaders.get_mut(&at))
-        else {
-            return cx.answer(&caller, response);
+        let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
+            return cx.respond(&caller, response);
         };
         let partition = partition.expect("it has a leader here");
-        let member = who.member.clone();
-        let part = Part::new(group.clone(), Guard::Commit { who, generation }, &records, now);
+        let member = identity.member.clone();
+        let write = GroupWrite::new(group.clone(), Guard::Commit { identity, generation }, &records, now);
         if cx.planted(Mutant::CommitAckedEarly) {
-            leader.flight.gather(part, Hears::Nobody);
-            cx.answer(&caller, response);
+            shard.batcher.enqueue(write, WriteWaiter::Detached);
+            cx.respond(&caller, response);
         } else {
-            leader.flight.gather(part, Hears::Commit(key));
+            shard.batcher.enqueue(write, WriteWaiter::Commit(key));
             let until = cx.now.mono + cx.config.settings.request_timeout;
             self.commits.insert(key, Commit { caller, group, member, response, until });
         }
-        self.depart(cx, partition);
+        self.propose_queued(cx, partition);
     }
 
-    /// Whether a client asks where a group stands, and what it committed before on the same connection is on its way.
-    pub(super) fn is_behind(&self, cx: &Cx<'_>, conn: ConnId, body: &RequestBody) -> bool {
-        let asks = matches!(body, RequestBody::OffsetFetch(_)) && !cx.planted(Mutant::FetchOvertakesCommit);
-        asks && self.commits.values().any(|commit| commit.caller.conn == conn)
+    /// Whether this is an OffsetFetch that must wait for an earlier commit on the same connection.
+    pub(super) fn is_behind_commit(&self, cx: &Cx<'_>, conn: ConnId, body: &RequestBody) -> bool {
+        let fetches_offsets = matches!(body, RequestBody::OffsetFetch(_)) && !cx.planted(Mutant::FetchOvertakesCommit);
+        fetches_offsets && self.commits.values().any(|commit| commit.caller.conn == conn)
     }
 
-    /// Whether this leader knows that there is no such group or member any more. The fold judges the rest.
-    fn admits_commit(
+    /// Rejects a commit early if the coordinator already knows that the group or member does not exist. The write's
+    /// guard checks the rest.
+    fn precheck_commit(
         &mut self,
         cx: &Cx<'_>,
         caller: &Caller,
         partition: RaftGroupId,
         group: &str,
-        who: &Identity,
+        identity: &Identity,
         generation: i32,
     ) -> Result<(), ErrorCode> {
         if group.len() > GROUP_NAME_BYTES_MAX {
             return Err(ErrorCode::InvalidGroupId);
         }
-        let leader = self.leaders.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
-        let known = leader.groups.contains_key(group) || cx.view.groups(partition).is_some_and(|it| it.knows(group));
-        if generation >= 0 && !known && caller.header.api_version >= NO_SUCH_GROUP {
+        let shard = self.shards.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
+        let known = shard.groups.contains_key(group) || cx.view.groups(partition).is_some_and(|it| it.contains(group));
+        if generation >= 0 && !known && caller.header.api_version >= GROUP_NOT_FOUND_FROM {
             return Err(ErrorCode::GroupIdNotFound);
         }
-        if let Some(group) = leader.groups.get(group).filter(|_| generation >= 0 || *who != Identity::default()) {
-            group.judge_commit(who)?;
+        if let Some(group) = shard.groups.get(group).filter(|_| generation >= 0 || *identity != Identity::default()) {
+            group.validate_commit(identity)?;
         }
         Ok(())
     }
 
-    /// Tells those who waited for long that nothing is known of their commits yet (Kafka: `offsets.commit.timeout.ms`), as on a full disk.
-    pub(super) fn give_up_commits(&mut self, cx: &mut Cx<'_>) {
-        let late = self.commits.iter().filter(|(_, commit)| commit.until <= cx.now.mono).map(|(key, _)| *key);
-        for key in late.collect::<Vec<_>>() {
-            self.committed(cx, RaftGroupId::CONTROLLER, key, Err(ErrorCode::CoordinatorNotAvailable));
+    /// Fails the commits that have been pending too long, for example on a full disk (Kafka's
+    /// `offsets.commit.timeout.ms`). They may still be applied.
+    pub(super) fn expire_commits(&mut self, cx: &mut Cx<'_>) {
+        let expired = self.commits.iter().filter(|(_, commit)| commit.until <= cx.now.mono).map(|(key, _)| *key);
+        for key in expired.collect::<Vec<_>>() {
+            self.finish_commit(cx, RaftGroupId::CONTROLLER, key, Err(ErrorCode::CoordinatorNotAvailable));
         }
     }
 
-    /// What came of a commit.
-    pub(super) fn committed(
+    /// Sends the response to a commit, and serves the requests that were held behind it.
+    pub(super) fn finish_commit(
         &mut self,
         cx: &mut Cx<'_>,
         partition: RaftGroupId,
@@ -197,14 +199,14 @@ impl Groups {
     ) {
         let Some(Commit { caller, group, member, mut response, until: _ }) = self.commits.remove(&key) else { return };
         let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        let proposed = partitions.filter(|one| one.error_code == 0);
+        let proposed = partitions.filter(|item| item.error_code == 0);
         match result {
-            Ok(()) => self.counted.commits += proposed.count() as u64,
-            Err(error) => proposed.for_each(|one| one.error_code = error.code()),
+            Ok(()) => self.counters.commits += proposed.count() as u64,
+            Err(error) => proposed.for_each(|item| item.error_code = error.code()),
         }
-        cx.answer(&caller, response);
+        cx.respond(&caller, response);
         if result.is_ok() && !member.is_empty() {
-            self.happen(cx, partition, &group, classic::Event::Committed { member });
+            self.deliver(cx, partition, &group, classic::Event::Committed { member });
         }
         if !self.held.is_empty() {
             self.serve_held(cx, Some(caller.conn));

@@ -1,7 +1,9 @@
-//! OffsetFetch, DescribeGroups and ListGroups: questions that the fold answers, as soon as its leaders are sure that they lead. So nobody is
-//! told less than was committed before he asked.
+//! OffsetFetch, DescribeGroups and ListGroups.
+//!
+//! These requests read the group table after a read barrier has confirmed leadership. A response therefore reflects
+//! every commit that completed before the request was sent.
 
-use super::{Caller, Cx, Groups, Key, Outcome, Wait, Waiter, partition_of, partitions, rules};
+use super::{Caller, Cx, GroupCoordinator, Key, Outcome, Wait, Waiter, group_config, partition_of, partitions};
 use crate::controller::command::TopicKind;
 use crate::controller::image::Image;
 use crate::coordinator::groups::classic::Group;
@@ -16,55 +18,59 @@ use crate::kafka::messages::{
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::mutants::Mutant;
 use crate::requests::pending::Table;
-use crate::requests::{Ask, Kind};
+use crate::requests::{Action, Kind};
 
-/// The first version of OffsetFetch that asks about several groups.
-const SEVERAL_GROUPS: i16 = 8;
-/// The first one whose answer has an error on top.
-const ERROR_ON_TOP: i16 = 2;
-/// The first version of DescribeGroups that says that there is no such group.
-const NO_SUCH_GROUP: i16 = 6;
-/// What a client may do with a group: read, delete and describe it, and its configuration; all, as there are no permissions.
+/// The first OffsetFetch version that takes several groups.
+const BATCH_FETCH_FROM: i16 = 8;
+/// The first OffsetFetch version with a top-level error code.
+const TOP_LEVEL_ERROR_FROM: i16 = 2;
+/// The first DescribeGroups version that may return GROUP_ID_NOT_FOUND.
+const GROUP_NOT_FOUND_FROM: i16 = 6;
+/// The authorized operations on a group: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS. All are allowed,
+/// because there are no ACLs.
 const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-const NOT_ASKED: i32 = i32::MIN;
-/// The type of groups whose members join by JoinGroup.
+const OPERATIONS_OMITTED: i32 = i32::MIN;
+/// The type of the groups that use JoinGroup and SyncGroup.
 const CLASSIC: &str = "classic";
 
-/// A question under way.
+/// A pending read-only request.
 #[derive(Debug)]
 pub(in crate::requests) struct Query {
     caller: Caller,
     body: RequestBody,
-    /// The partitions that know the answer, and whether this broker leads them, once that is known.
-    leads: Vec<(RaftGroupId, Option<bool>)>,
+    /// The partitions to read, each with whether this broker leads it. `None` while its read barrier is pending.
+    leadership: Vec<(RaftGroupId, Option<bool>)>,
 }
 
-/// The questions under way.
+/// The pending read-only requests.
 #[derive(Debug, Default)]
 pub(in crate::requests) struct Queries {
     pub(in crate::requests) requests: Table<Query>,
 }
 
 impl Query {
-    /// For checks: what is waited for.
     pub(in crate::requests) fn waits(&self, key: Key) -> Vec<Wait> {
-        let open = self.leads.iter().enumerate().filter(|(_, (_, leads))| leads.is_none());
+        let open = self.leadership.iter().enumerate().filter(|(_, (_, leadership))| leadership.is_none());
         open.map(|(at, (partition, _))| Wait::Group(Waiter::new(Kind::GroupsQuery, key, at), *partition)).collect()
     }
 
-    /// The groups of a partition, if this broker is sure to lead it.
+    /// The group table of a partition, if this broker's leadership was confirmed.
     fn groups<'a>(&self, cx: &Cx<'a>, partition: Option<RaftGroupId>) -> Result<&'a table::Groups, ErrorCode> {
-        let leads = self.leads.iter().any(|(of, leads)| Some(*of) == partition && *leads == Some(true));
-        partition.filter(|_| leads).and_then(|partition| cx.view.groups(partition)).ok_or(ErrorCode::NotCoordinator)
+        let leadership =
+            self.leadership.iter().any(|(of, leadership)| Some(*of) == partition && *leadership == Some(true));
+        partition
+            .filter(|_| leadership)
+            .and_then(|partition| cx.view.groups(partition))
+            .ok_or(ErrorCode::NotCoordinator)
     }
 }
 
-impl Groups {
-    /// Answers a question, when this broker is sure that it can.
-    pub(super) fn ask(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
+impl GroupCoordinator {
+    /// Starts a read barrier on each partition that the request needs.
+    pub(super) fn start_query(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
         let of = |group: &String| partition_of(cx.view, TopicKind::Offsets, group);
-        let mut asked: Vec<RaftGroupId> = match &body {
-            RequestBody::OffsetFetch(request) if caller.header.api_version < SEVERAL_GROUPS => {
+        let mut requested: Vec<RaftGroupId> = match &body {
+            RequestBody::OffsetFetch(request) if caller.header.api_version < BATCH_FETCH_FROM => {
                 of(&request.group_id).into_iter().collect()
             }
             RequestBody::OffsetFetch(request) => {
@@ -73,74 +79,75 @@ impl Groups {
             RequestBody::DescribeGroups(request) => request.groups.iter().filter_map(of).collect(),
             _ => partitions(cx.view),
         };
-        asked.sort_unstable();
-        asked.dedup();
+        requested.sort_unstable();
+        requested.dedup();
         let early = cx.planted(Mutant::ServeBeforeLoaded);
         let stale = early || cx.planted(Mutant::StaleCoordinatorRead);
-        let mut leads = Vec::new();
-        for partition in asked {
-            let here = cx.view.partition(partition).is_ok_and(|it| it.serves_in.is_ok() || (early && it.leading));
-            if here && !stale {
-                let waiter = Waiter::new(Kind::GroupsQuery, key, leads.len());
-                cx.asks.push(Ask::Barrier { group: partition, waiter });
+        let mut leadership = Vec::new();
+        for partition in requested {
+            let is_leader =
+                cx.view.partition(partition).is_ok_and(|it| it.serving_term.is_ok() || (early && it.leading));
+            if is_leader && !stale {
+                let waiter = Waiter::new(Kind::GroupsQuery, key, leadership.len());
+                cx.actions.push(Action::Barrier { group: partition, waiter });
             }
-            leads.push((partition, (!here || stale).then_some(here)));
+            leadership.push((partition, (!is_leader || stale).then_some(is_leader)));
         }
         let (conn, deadline) = (caller.conn, cx.now.mono + cx.config.settings.request_timeout);
-        self.queries.requests.insert_reader(key, Query { caller, body, leads }, deadline, conn);
-        self.answer_if_known(cx, key);
+        self.queries.requests.insert_reader(key, Query { caller, body, leadership }, deadline, conn);
+        self.finish_query_if_ready(cx, key);
     }
 
-    /// Whether the leader of a partition leads is known.
-    pub(in crate::requests) fn confirmed(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
+    /// Records the result of one read barrier.
+    pub(in crate::requests) fn resume_query(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
         let query = self.queries.requests.get_mut(waiter.key);
-        if let Some((_, leads)) = query.and_then(|query| query.leads.get_mut(waiter.at())) {
-            *leads = Some(matches!(outcome, Outcome::Confirmed(true)));
-            self.answer_if_known(cx, waiter.key);
+        if let Some((_, leadership)) = query.and_then(|query| query.leadership.get_mut(waiter.index())) {
+            *leadership = Some(matches!(outcome, Outcome::Confirmed(true)));
+            self.finish_query_if_ready(cx, waiter.key);
         }
     }
 
-    fn answer_if_known(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn finish_query_if_ready(&mut self, cx: &mut Cx<'_>, key: Key) {
         let query = self.queries.requests.get(key);
-        if query.is_some_and(|query| query.leads.iter().all(|(_, leads)| leads.is_some())) {
-            self.answer_query(cx, key);
+        if query.is_some_and(|query| query.leadership.iter().all(|(_, leadership)| leadership.is_some())) {
+            self.finish_query(cx, key);
         }
     }
 
-    /// Answers with what is known: a leader that cannot make sure in time is told to be none.
-    pub(in crate::requests) fn answer_query(&mut self, cx: &mut Cx<'_>, key: Key) {
+    /// Sends the response. A partition whose barrier is still pending is treated as led by another broker.
+    pub(in crate::requests) fn finish_query(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(query) = self.queries.requests.remove(key) else { return };
         match &query.body {
             RequestBody::OffsetFetch(request) => {
-                let response = fetched(cx, &query, request);
-                cx.answer(&query.caller, response);
+                let response = offset_fetch_response(cx, &query, request);
+                cx.respond(&query.caller, response);
             }
             RequestBody::DescribeGroups(request) => {
                 let response = self.described(cx, &query, request);
-                cx.answer(&query.caller, response);
+                cx.respond(&query.caller, response);
             }
             RequestBody::ListGroups(request) => {
                 let response = self.listed(cx, &query, request);
-                cx.answer(&query.caller, response);
+                cx.respond(&query.caller, response);
             }
             other => unreachable!("{:?} is no question about groups", other.api_key()),
         }
     }
 
-    /// The groups of a partition that have members, or will have some.
-    fn running(&self, partition: RaftGroupId) -> impl Iterator<Item = &String> {
-        let groups = self.leaders.get(&partition).into_iter().flat_map(|leader| &leader.groups);
+    /// The groups of a partition that have members in memory, including members that are still joining.
+    fn active(&self, partition: RaftGroupId) -> impl Iterator<Item = &String> {
+        let groups = self.shards.get(&partition).into_iter().flat_map(|shard| &shard.groups);
         groups.filter(|(_, group)| !group.is_empty()).map(|(name, _)| name)
     }
 
-    /// Looks at a group as its leader runs it, or would.
-    fn peek<T>(&self, cx: &Cx<'_>, partition: RaftGroupId, name: &str, look: impl FnOnce(&Group) -> T) -> T {
-        let running = self.leaders.get(&partition).and_then(|leader| leader.groups.get(name));
-        match running {
-            Some(group) => look(group),
+    /// Calls `inspect` with the group's state machine, or with a temporary one loaded from the group table.
+    fn peek<T>(&self, cx: &Cx<'_>, partition: RaftGroupId, name: &str, inspect: impl FnOnce(&Group) -> T) -> T {
+        let active = self.shards.get(&partition).and_then(|shard| shard.groups.get(name));
+        match active {
+            Some(group) => inspect(group),
             None => {
-                let fold = cx.view.groups(partition).and_then(|groups| groups.generation(name));
-                look(&Group::new(fold, rules(cx), cx.now.mono))
+                let table = cx.view.groups(partition).and_then(|groups| groups.generation(name));
+                inspect(&Group::new(table, group_config(cx), cx.now.mono))
             }
         }
     }
@@ -148,7 +155,8 @@ impl Groups {
     fn described(&self, cx: &Cx<'_>, query: &Query, request: &DescribeGroupsRequest) -> DescribeGroupsResponse {
         let version = query.caller.header.api_version;
         let groups = request.groups.iter().map(|name| {
-            let authorized_operations = if request.include_authorized_operations { OPERATIONS } else { NOT_ASKED };
+            let authorized_operations =
+                if request.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
             let described = DescribedGroup {
                 group_id: name.clone(),
                 group_state: "Dead".to_owned(),
@@ -156,16 +164,16 @@ impl Groups {
                 ..DescribedGroup::default()
             };
             let partition = partition_of(cx.view, TopicKind::Offsets, name);
-            let (partition, fold) = match query.groups(cx, partition).map(|groups| (partition, groups)) {
+            let (partition, table) = match query.groups(cx, partition).map(|groups| (partition, groups)) {
                 Ok((Some(partition), groups)) => (partition, groups),
                 Ok((None, _)) | Err(_) => {
                     let (error_code, group_state) = (ErrorCode::NotCoordinator.code(), String::new());
                     return DescribedGroup { error_code, group_state, ..described };
                 }
             };
-            let runs = self.running(partition).any(|running| running == name);
-            if !runs && !fold.names().any(|known| known == name) {
-                let error = if version >= NO_SUCH_GROUP { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
+            let is_active = self.active(partition).any(|active| active == name);
+            if !is_active && !table.names().any(|known| known == name) {
+                let error = if version >= GROUP_NOT_FOUND_FROM { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
                 let message = (error != ErrorCode::None).then(|| format!("Group {name} not found."));
                 return DescribedGroup { error_code: error.code(), error_message: message, ..described };
             }
@@ -173,11 +181,11 @@ impl Groups {
                 let (protocol_type, protocol) = group.protocol();
                 let stable = group.state() == "Stable";
                 let members = group.members().into_iter().map(|member| DescribedGroupMember {
-                    member_id: member.who.member,
-                    group_instance_id: member.who.instance,
+                    member_id: member.identity.member,
+                    group_instance_id: member.identity.instance,
                     client_id: member.client_id,
                     client_host: member.client_host,
-                    // What was said in the generation before means nothing in the next.
+                    // During a rebalance, the metadata and assignment of the previous generation are obsolete.
                     member_metadata: if stable { member.subscription } else { bytes::Bytes::new() },
                     member_assignment: if stable { member.assignment } else { bytes::Bytes::new() },
                 });
@@ -198,9 +206,9 @@ impl Groups {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
         let mut groups = Vec::new();
-        for partition in query.leads.iter().map(|(partition, _)| *partition) {
-            let Ok(fold) = query.groups(cx, Some(partition)) else { continue };
-            let mut names: Vec<&String> = fold.names().chain(self.running(partition)).collect();
+        for partition in query.leadership.iter().map(|(partition, _)| *partition) {
+            let Ok(table) = query.groups(cx, Some(partition)) else { continue };
+            let mut names: Vec<&String> = table.names().chain(self.active(partition)).collect();
             names.sort_unstable();
             names.dedup();
             for name in names {
@@ -219,64 +227,78 @@ impl Groups {
     }
 }
 
-/// Partitions of a topic, as a client names it.
+/// A topic and its partitions, as named in an OffsetFetch request.
 #[derive(Clone, Debug)]
-struct Wanted {
+struct RequestedTopic {
     name: String,
     id: TopicId,
     partitions: Vec<i32>,
-    /// There is none with the id.
+    /// No topic has this id.
     unknown: bool,
 }
 
-/// Where a group stands in partitions of a topic; nothing where it has no position.
-type Found = Vec<(Wanted, Vec<(i32, Option<CommittedOffset>)>)>;
+/// The committed offset, if any, of each partition, grouped by topic.
+type TopicOffsets = Vec<(RequestedTopic, Vec<(i32, Option<CommittedOffset>)>)>;
 
-/// Where a group stands. A topic that was made again under its name has no position yet; one that this broker has not heard of may have some.
-fn positions(cx: &Cx<'_>, groups: &table::Groups, group: &str, wanted: Option<Vec<Wanted>>) -> Found {
+/// Looks up a group's committed offsets, or all of them if `wanted` is `None`.
+///
+/// Offsets of deleted topics are hidden, so a recreated topic starts without any. Offsets of topics that this broker
+/// has not seen yet are returned.
+fn committed_offsets(
+    cx: &Cx<'_>,
+    groups: &table::Groups,
+    group: &str,
+    wanted: Option<Vec<RequestedTopic>>,
+) -> TopicOffsets {
     let image: Option<&Image> = cx.view.image();
-    let forgets = !cx.planted(Mutant::OffsetsOutliveTopic);
-    let valid = |offset: &CommittedOffset| !(forgets && image.is_some_and(|image| image.has_deleted(offset.topic)));
+    let hides_deleted = !cx.planted(Mutant::OffsetsOutliveTopic);
+    let valid =
+        |offset: &CommittedOffset| !(hides_deleted && image.is_some_and(|image| image.has_deleted(offset.topic)));
     let Some(wanted) = wanted else {
-        let mut found: Found = Vec::new();
-        for (topic, partition, position) in groups.positions(group).filter(|it| valid(&it.2.offset)) {
-            let entry = (partition, Some(position.offset.clone()));
+        let mut found: TopicOffsets = Vec::new();
+        for (topic, partition, entry) in groups.offsets(group).filter(|it| valid(&it.2.offset)) {
+            let item = (partition, Some(entry.offset.clone()));
             match found.last_mut().filter(|last| last.0.name == topic) {
-                Some(last) => last.1.push(entry),
+                Some(last) => last.1.push(item),
                 None => {
-                    let (name, id) = (topic.to_owned(), position.offset.topic);
-                    found.push((Wanted { name, id, partitions: Vec::new(), unknown: false }, vec![entry]));
+                    let (name, id) = (topic.to_owned(), entry.offset.topic);
+                    found.push((RequestedTopic { name, id, partitions: Vec::new(), unknown: false }, vec![item]));
                 }
             }
         }
         return found;
     };
     let one = |topic: &str, partition: i32| {
-        let position = groups.position(group, topic, partition).filter(|position| valid(&position.offset));
-        (partition, position.map(|position| position.offset.clone()))
+        let entry = groups.offset_entry(group, topic, partition).filter(|entry| valid(&entry.offset));
+        (partition, entry.map(|entry| entry.offset.clone()))
     };
     let all = wanted.into_iter().map(|wanted| {
         let named = match wanted.id {
             TopicId::ZERO => Some(wanted.name.clone()),
             id => image.and_then(|image| image.topic(id)).map(|topic| topic.name.clone()),
         };
-        let stands = |partition: &i32| named.as_ref().map_or((*partition, None), |name| one(name, *partition));
-        let found = wanted.partitions.iter().map(stands).collect();
-        (Wanted { unknown: named.is_none(), ..wanted }, found)
+        let lookup = |partition: &i32| named.as_ref().map_or((*partition, None), |name| one(name, *partition));
+        let found = wanted.partitions.iter().map(lookup).collect();
+        (RequestedTopic { unknown: named.is_none(), ..wanted }, found)
     });
     all.collect()
 }
 
-/// Where a group stands, as the query found it.
-fn find(cx: &Cx<'_>, query: &Query, group: &str, wanted: Option<Vec<Wanted>>) -> Result<Found, ErrorCode> {
+/// Looks up a group's committed offsets, provided that leadership of its partition was confirmed.
+fn find(
+    cx: &Cx<'_>,
+    query: &Query,
+    group: &str,
+    wanted: Option<Vec<RequestedTopic>>,
+) -> Result<TopicOffsets, ErrorCode> {
     let partition = partition_of(cx.view, TopicKind::Offsets, group);
-    query.groups(cx, partition).map(|groups| positions(cx, groups, group, wanted))
+    query.groups(cx, partition).map(|groups| committed_offsets(cx, groups, group, wanted))
 }
 
-fn fetched_of_several(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-    let groups = request.groups.iter().map(|asked| {
-        let wanted = asked.topics.as_ref().map(|topics| {
-            let wanted = topics.iter().map(|topic| Wanted {
+fn batch_offset_fetch_response(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
+    let groups = request.groups.iter().map(|requested| {
+        let wanted = requested.topics.as_ref().map(|topics| {
+            let wanted = topics.iter().map(|topic| RequestedTopic {
                 name: topic.name.clone(),
                 id: topic.topic_id,
                 partitions: topic.partition_indexes.clone(),
@@ -284,7 +306,7 @@ fn fetched_of_several(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) 
             });
             wanted.collect()
         });
-        let (topics, error) = match find(cx, query, &asked.group_id, wanted) {
+        let (topics, error) = match find(cx, query, &requested.group_id, wanted) {
             Ok(found) => (found, ErrorCode::None),
             Err(error) => (Vec::new(), error),
         };
@@ -303,7 +325,7 @@ fn fetched_of_several(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) 
                 .collect(),
         });
         OffsetFetchResponseGroup {
-            group_id: asked.group_id.clone(),
+            group_id: requested.group_id.clone(),
             topics: topics.collect(),
             error_code: error.code(),
         }
@@ -311,13 +333,13 @@ fn fetched_of_several(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) 
     OffsetFetchResponse { groups: groups.collect(), ..OffsetFetchResponse::default() }
 }
 
-fn fetched(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
+fn offset_fetch_response(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
     let version = query.caller.header.api_version;
-    if version >= SEVERAL_GROUPS {
-        return fetched_of_several(cx, query, request);
+    if version >= BATCH_FETCH_FROM {
+        return batch_offset_fetch_response(cx, query, request);
     }
-    let wanted: Option<Vec<Wanted>> = request.topics.as_ref().map(|topics| {
-        let wanted = topics.iter().map(|topic| Wanted {
+    let wanted: Option<Vec<RequestedTopic>> = request.topics.as_ref().map(|topics| {
+        let wanted = topics.iter().map(|topic| RequestedTopic {
             name: topic.name.clone(),
             id: TopicId::ZERO,
             partitions: topic.partition_indexes.clone(),
@@ -327,9 +349,9 @@ fn fetched(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFe
     });
     let (found, error) = match find(cx, query, &request.group_id, wanted.clone()) {
         Ok(found) => (found, ErrorCode::None),
-        // Version 1 has no other place for it than beside each partition.
-        Err(error) if version < ERROR_ON_TOP => {
-            let none = |topic: Wanted| {
+        // Version 1 can report an error only per partition.
+        Err(error) if version < TOP_LEVEL_ERROR_FROM => {
+            let none = |topic: RequestedTopic| {
                 let partitions = topic.partitions.iter().map(|partition| (*partition, None)).collect();
                 (topic, partitions)
             };
@@ -337,7 +359,7 @@ fn fetched(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFe
         }
         Err(error) => (Vec::new(), error),
     };
-    let beside = if version < ERROR_ON_TOP { error.code() } else { 0 };
+    let partition_error = if version < TOP_LEVEL_ERROR_FROM { error.code() } else { 0 };
     let topics = found.into_iter().map(|(topic, found)| OffsetFetchResponseTopic {
         name: topic.name,
         partitions: found
@@ -347,7 +369,7 @@ fn fetched(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFe
                 committed_offset: offset.as_ref().map_or(-1, |offset| offset.offset),
                 committed_leader_epoch: offset.as_ref().map_or(-1, |offset| offset.leader_epoch),
                 metadata: Some(offset.map(|offset| offset.metadata).unwrap_or_default()),
-                error_code: beside,
+                error_code: partition_error,
             })
             .collect(),
     });

@@ -1,11 +1,11 @@
-//! One group in the protocol of JoinGroup, SyncGroup, Heartbeat and LeaveGroup, as the leader of its partition runs it.
+//! The state machine of one consumer group under the classic protocol (JoinGroup, SyncGroup, Heartbeat and LeaveGroup).
+//! It runs only on the group's coordinator.
 //!
-//! A **generation** is durable before any member hears its number, and so is an assignment: the group says what it wants to become
-//! ([`Change`]), and goes on when that was applied. Meanwhile what happens waits in its inbox, so the group never stands between two
-//! states.
+//! A generation or an assignment is durable before any member receives it. The group emits a [`Change`] and resumes in
+//! [`Group::applied`]. Events that arrive in between are queued, so none of them sees a half-finished transition.
 //!
-//! Promises that each [`Ticket`] of a request is answered once, or forgotten when its connection closes; and that a group which waits for
-//! something has a deadline. Does not know connections, versions of messages, Raft, or other groups.
+//! Every [`Ticket`] gets exactly one reply, unless its connection closes first. A group that waits for its members
+//! always has a deadline. This module is independent of connections, message versions, Raft and other groups.
 
 mod join;
 #[cfg(test)]
@@ -15,85 +15,85 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::part::Identity;
 use super::records::{GroupMember, GroupMetadata};
-use super::table::{Generation, judge_identity};
+use super::table::{Generation, validate_identity};
+use super::write::Identity;
 use crate::event::Missed;
 use crate::kafka::ErrorCode;
 use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant, Timestamp};
 
-/// After an assignment that was too large, the next round begins so much later.
-const ROUND_AGAIN: Duration = Duration::from_secs(1);
+/// The delay before the next rebalance completes, after the group leader sent an oversized assignment.
+const REBALANCE_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A request that waits for its answer.
+/// Identifies a request that awaits a [`Reply`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Ticket(pub(crate) u64);
 
-/// What the broker is set to.
+/// The broker settings that apply to a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Rules {
-    /// How long a group without members waits for more than the first (Kafka: `group.initial.rebalance.delay.ms`).
+pub(crate) struct GroupConfig {
+    /// How long an empty group waits for more members after the first one joins (`group.initial.rebalance.delay.ms`).
     pub(crate) delay: Duration,
-    /// The most members, those that were only given an id included (Kafka: `group.max.size`).
+    /// The maximum number of members (`group.max.size`). The same limit applies to pending member ids.
     pub(crate) size_max: usize,
     pub(crate) mutants: Mutants,
 }
 
-/// What a consumer says when it joins.
+/// A JoinGroup request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Join {
-    pub(crate) who: Identity,
-    /// The id that it is given if it has none.
-    pub(crate) fresh: String,
-    /// Whether it joins only once it knows its id (KIP-394).
-    pub(crate) told_first: bool,
-    /// Whether it can be told that there is nothing to assign (KIP-814).
-    pub(crate) may_skip: bool,
+    pub(crate) identity: Identity,
+    /// The member id to assign if the request has none.
+    pub(crate) new_member_id: String,
+    /// Whether the consumer must obtain a member id before it can join (KIP-394).
+    pub(crate) requires_member_id: bool,
+    /// Whether the consumer understands `skip_assignment` (KIP-814).
+    pub(crate) supports_skip_assignment: bool,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
-    pub(crate) session: Duration,
-    pub(crate) rebalance: Duration,
+    pub(crate) session_timeout: Duration,
+    pub(crate) rebalance_timeout: Duration,
     pub(crate) protocol_type: String,
-    /// The ways to assign that it knows, the preferred one first, and what it says to the leader in each.
+    /// The supported protocols in order of preference, each with its metadata for the group leader.
     pub(crate) protocols: Vec<(String, Bytes)>,
 }
 
-/// What a member says when it wants its assignment.
+/// A SyncGroup request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sync {
-    pub(crate) who: Identity,
+    pub(crate) identity: Identity,
     pub(crate) generation: i32,
-    /// What kind of group it takes it for, and the way to assign that it was told; none if its version does not say.
+    /// The protocol type and protocol name that the member expects. Old request versions carry neither.
     pub(crate) protocol: (Option<String>, Option<String>),
-    /// Of the leader, the assignments of all.
+    /// The assignment of each member. Only the group leader sends these.
     pub(crate) assignments: Vec<(String, Bytes)>,
 }
 
-/// What happens to a group.
+/// An input to the state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Event {
     Join(Ticket, Box<Join>),
     Sync(Ticket, Box<Sync>),
     Heartbeat {
         ticket: Ticket,
-        who: Identity,
+        identity: Identity,
         generation: i32,
     },
     Leave {
         ticket: Ticket,
         members: Vec<Identity>,
     },
-    /// A member committed: it lives.
+    /// A member committed offsets, which renews its session.
     Committed {
         member: String,
     },
-    /// The connection of a request is gone.
+    /// The connection of a parked request closed.
     Closed(Ticket),
 }
 
-/// The generation, as a member that joined is told of it.
+/// The result of a successful JoinGroup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Joined {
     pub(crate) member: String,
@@ -101,75 +101,76 @@ pub(crate) struct Joined {
     pub(crate) protocol_type: String,
     pub(crate) protocol: String,
     pub(crate) leader: String,
-    /// For the leader: every member, and what it says.
+    /// Every member with its protocol metadata. Filled in only for the group leader.
     pub(crate) members: Vec<(Identity, Bytes)>,
-    /// Whether the leader has nothing to assign.
-    pub(crate) skips: bool,
+    /// Whether the group leader must skip computing an assignment (KIP-814).
+    pub(crate) skip_assignment: bool,
 }
 
-/// How a request is answered.
+/// The reply to a request, independent of the message version.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Reply {
-    /// To a join.
+    /// JoinGroup succeeded.
     Joined(Box<Joined>),
-    /// To a join: come again with this id.
+    /// The consumer must send JoinGroup again with this member id.
     IdRequired(String),
-    /// To a sync.
+    /// SyncGroup succeeded.
     Assigned {
         protocol_type: String,
         protocol: String,
         assignment: Bytes,
     },
-    /// To a heartbeat.
-    Alive,
-    /// To a leave: what came of each.
+    /// Heartbeat succeeded.
+    HeartbeatOk,
+    /// The LeaveGroup result for each member.
     Left(Vec<(Identity, ErrorCode)>),
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
-/// What a group wants to become.
+/// Group metadata that must be replicated before the group can proceed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Change {
     pub(crate) metadata: GroupMetadata,
     pub(crate) awaits_sync: bool,
 }
 
-/// What came of an event.
+/// The effects of an input, for the caller to carry out.
 #[derive(Default, Debug)]
 pub(crate) struct Output {
     pub(crate) replies: Vec<(Ticket, Reply)>,
-    /// [`Group::applied`] follows.
+    /// The caller must call [`Group::applied`] once this change is applied.
     pub(crate) change: Option<Change>,
-    /// Members that are removed although they did not leave, and whether they are static.
+    /// The members removed after a timeout: member id, whether it was static, and which timeout it missed.
     pub(crate) removed: Vec<(String, bool, Missed)>,
 }
 
 impl Output {
-    fn refuse(&mut self, ticket: Ticket, error: ErrorCode) {
-        self.replies.push((ticket, Reply::Refused(error)));
+    fn reject(&mut self, ticket: Ticket, error: ErrorCode) {
+        self.replies.push((ticket, Reply::Rejected(error)));
     }
 }
 
-/// The states of Apache Kafka, by the names that it tells: `Dead` is a group that there is not.
+/// Kafka's group states. `Dead` needs no variant, because it means that the group does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     Empty,
-    /// Members join the next generation: until all have, but not before `earliest`, nor after `until`.
+    /// Members are rejoining. The phase ends when all have rejoined, but no sooner than `earliest` and no later than
+    /// `until`.
     PreparingRebalance {
         earliest: Instant,
         until: Instant,
     },
-    /// The leader of the generation has yet to assign.
+    /// The group is waiting for its leader's assignment.
     CompletingRebalance,
     Stable,
 }
 
-/// What is on its way to the fold.
+/// The kind of [`Change`] that is being replicated.
 #[derive(Debug)]
-enum Becoming {
+enum PendingChange {
     Generation,
     Assignment,
-    /// A static member came back under another id, and nothing else changes.
+    /// A static member rejoined under a new member id, without a rebalance.
     Replacement(Ticket, Box<Joined>),
 }
 
@@ -178,53 +179,53 @@ struct Member {
     instance: Option<String>,
     client_id: String,
     client_host: String,
-    session: Duration,
-    rebalance: Duration,
+    session_timeout: Duration,
+    rebalance_timeout: Duration,
     protocols: Vec<(String, Bytes)>,
     assignment: Bytes,
-    joins: Option<Ticket>,
-    syncs: Option<Ticket>,
-    /// Without another word it is removed then.
+    join_ticket: Option<Ticket>,
+    sync_ticket: Option<Ticket>,
+    /// When the session expires, unless it is renewed.
     expires: Instant,
-    /// Whether it knows its id.
-    told: bool,
-    /// Whether it asked for its assignment, or does not know of this generation yet.
+    /// Whether the consumer has been sent its member id.
+    knows_id: bool,
+    /// False from the JoinGroup response until the member sends SyncGroup.
     synced: bool,
 }
 
-/// A member, as DescribeGroups tells of it.
+/// A member, as reported by DescribeGroups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DescribedMember {
-    pub(crate) who: Identity,
+    pub(crate) identity: Identity,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(crate) subscription: Bytes,
     pub(crate) assignment: Bytes,
 }
 
-/// See the module.
+/// One consumer group on its coordinator.
 #[derive(Debug)]
 pub(crate) struct Group {
-    rules: Rules,
+    config: GroupConfig,
     protocol_type: String,
     generation: i32,
     protocol: Option<String>,
     leader: Option<String>,
     members: BTreeMap<String, Member>,
-    /// Ids that were given to consumers that have not come again, and until when.
+    /// Member ids issued with MEMBER_ID_REQUIRED and not used yet, each with its expiry time.
     pending: BTreeMap<String, Instant>,
     phase: Phase,
-    /// Until when members are to ask for their assignment.
+    /// The deadline for members to send SyncGroup.
     sync_until: Instant,
-    becoming: Option<Becoming>,
+    pending_change: Option<PendingChange>,
     inbox: VecDeque<Event>,
 }
 
 impl Group {
-    /// A group that its leader finds in the fold, or a new one. Sessions begin again.
-    pub(crate) fn new(generation: Option<&Generation>, rules: Rules, now: Instant) -> Self {
+    /// Loads a group from its stored generation, or creates an empty one. All session timers restart at `now`.
+    pub(crate) fn new(generation: Option<&Generation>, config: GroupConfig, now: Instant) -> Self {
         let mut group = Self {
-            rules,
+            config,
             protocol_type: String::new(),
             generation: 0,
             protocol: None,
@@ -233,7 +234,7 @@ impl Group {
             pending: BTreeMap::new(),
             phase: Phase::Empty,
             sync_until: now,
-            becoming: None,
+            pending_change: None,
             inbox: VecDeque::new(),
         };
         let Some(Generation { metadata, awaits_sync, .. }) = generation else { return group };
@@ -243,19 +244,19 @@ impl Group {
         group.leader.clone_from(&metadata.leader);
         let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         for member in &metadata.members {
-            let session = millis(member.session_timeout_ms);
+            let session_timeout = millis(member.session_timeout_ms);
             let known = Member {
                 instance: member.instance.clone(),
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
-                session,
-                rebalance: millis(member.rebalance_timeout_ms),
+                session_timeout,
+                rebalance_timeout: millis(member.rebalance_timeout_ms),
                 protocols: metadata.protocol.iter().map(|name| (name.clone(), member.subscription.clone())).collect(),
                 assignment: member.assignment.clone(),
-                joins: None,
-                syncs: None,
-                expires: now + session,
-                told: true,
+                join_ticket: None,
+                sync_ticket: None,
+                expires: now + session_timeout,
+                knows_id: true,
                 synced: !awaits_sync,
             };
             group.members.insert(member.id.clone(), known);
@@ -269,35 +270,35 @@ impl Group {
         group
     }
 
-    /// Whether nothing would be lost with it.
+    /// Whether the group can be dropped from memory without losing state.
     pub(crate) fn is_idle(&self) -> bool {
-        let rests = self.phase == Phase::Empty && self.becoming.is_none() && self.inbox.is_empty();
-        rests && self.members.is_empty() && self.pending.is_empty()
+        let is_settled = self.phase == Phase::Empty && self.pending_change.is_none() && self.inbox.is_empty();
+        is_settled && self.members.is_empty() && self.pending.is_empty()
     }
 
-    /// Whether it has no members. That the last one left may not be in the fold yet.
+    /// Whether the group has no members. The group table may still list the last member that left.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Whether its members are those of its last generation, and have their assignments.
+    /// Whether the group is in the `Stable` state.
     pub(crate) fn is_stable(&self) -> bool {
         self.phase == Phase::Stable
     }
 
-    /// The state of a group without members, by the name that Kafka tells.
+    /// Kafka's name for the state of a group without members.
     pub(crate) const EMPTY: &str = "Empty";
 
-    /// How many members it has.
+    /// The number of members.
     pub(crate) fn size(&self) -> usize {
         self.members.len()
     }
 
-    /// Its state, by the name that Kafka tells.
+    /// Kafka's name for the current state.
     pub(crate) fn state(&self) -> &'static str {
         match self.phase {
             Phase::Empty => Self::EMPTY,
-            // The last one has left, and that is being written.
+            // The last member has left, and the empty generation is being replicated.
             Phase::PreparingRebalance { .. } if self.members.is_empty() => Self::EMPTY,
             Phase::PreparingRebalance { .. } => "PreparingRebalance",
             Phase::CompletingRebalance => "CompletingRebalance",
@@ -305,36 +306,37 @@ impl Group {
         }
     }
 
-    /// What kind of group it is, and the way to assign that was chosen.
+    /// The protocol type and the selected protocol.
     pub(crate) fn protocol(&self) -> (&str, Option<&str>) {
         (&self.protocol_type, self.protocol.as_deref())
     }
 
-    /// Its members, by id.
+    /// The members, sorted by id.
     pub(crate) fn members(&self) -> Vec<DescribedMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let described = |(id, member): (&String, &Member)| DescribedMember {
-            who: Identity { member: id.clone(), instance: member.instance.clone() },
+            identity: Identity { member: id.clone(), instance: member.instance.clone() },
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            subscription: member.says(protocol).cloned().unwrap_or_default(),
+            subscription: member.protocol_metadata(protocol).cloned().unwrap_or_default(),
             assignment: member.assignment.clone(),
         };
         self.members.iter().map(described).collect()
     }
 
-    /// Whether a commit can come from a member, as far as is known here: one that left or was replaced may still be in the fold.
-    pub(crate) fn judge_commit(&self, who: &Identity) -> Result<(), ErrorCode> {
-        if self.is_empty() { Ok(()) } else { judge_identity(self.identities(), who) }
+    /// Checks that an offset commit comes from a current member. The group table may still list a member that has left
+    /// or was replaced.
+    pub(crate) fn validate_commit(&self, identity: &Identity) -> Result<(), ErrorCode> {
+        if self.is_empty() { Ok(()) } else { validate_identity(self.identities(), identity) }
     }
 
     fn identities(&self) -> impl Iterator<Item = (&str, Option<&str>)> + Clone {
         self.members.iter().map(|(id, member)| (id.as_str(), member.instance.as_deref()))
     }
 
-    /// When time alone brings something.
+    /// The next time at which [`Group::proceed`] must be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        if self.becoming.is_some() {
+        if self.pending_change.is_some() {
             return None;
         }
         let sessions = self.members.values().filter(|member| !member.is_parked()).map(|member| member.expires);
@@ -346,26 +348,26 @@ impl Group {
         sessions.chain(self.pending.values().copied()).chain(phase).min()
     }
 
-    /// Takes what happens; while a change is on its way it waits.
+    /// Handles an event, or queues it while a change is pending.
     pub(crate) fn handle(&mut self, now: Instant, wall: Timestamp, event: Event, out: &mut Output) {
         self.inbox.push_back(event);
         self.proceed(now, wall, out);
     }
 
-    /// The change was applied. What was asked meanwhile goes on.
+    /// Completes the pending change, then handles the events that were queued behind it.
     pub(crate) fn applied(&mut self, now: Instant, wall: Timestamp, out: &mut Output) {
-        match self.becoming.take().expect("a change was on its way") {
-            Becoming::Generation if self.members.is_empty() => self.phase = Phase::Empty,
-            Becoming::Generation => self.begun(now, out),
-            Becoming::Assignment => self.assigned(now, out),
-            Becoming::Replacement(ticket, joined) => out.replies.push((ticket, Reply::Joined(joined))),
+        match self.pending_change.take().expect("a change was on its way") {
+            PendingChange::Generation if self.members.is_empty() => self.phase = Phase::Empty,
+            PendingChange::Generation => self.on_generation_applied(now, out),
+            PendingChange::Assignment => self.on_assignment_applied(now, out),
+            PendingChange::Replacement(ticket, joined) => out.replies.push((ticket, Reply::Joined(joined))),
         }
         self.proceed(now, wall, out);
     }
 
-    /// Does what is due, and what waits.
+    /// Handles queued events and expired timers until none is left or a change is pending.
     pub(crate) fn proceed(&mut self, now: Instant, wall: Timestamp, out: &mut Output) {
-        while self.becoming.is_none() {
+        while self.pending_change.is_none() {
             if let Some(event) = self.inbox.pop_front() {
                 self.event(now, wall, event, out);
             } else if !self.expire(now, out) {
@@ -374,7 +376,7 @@ impl Group {
         }
     }
 
-    /// Deadlines move: nothing was read for so long, so what members said meanwhile is yet to be heard.
+    /// Extends the deadlines after a broker pause, during which the members' requests went unread.
     pub(crate) fn postpone(&mut self, by: Duration) {
         self.members.values_mut().for_each(|member| member.expires = member.expires + by);
         self.pending.values_mut().for_each(|until| *until = *until + by);
@@ -384,88 +386,90 @@ impl Group {
         }
     }
 
-    /// This broker leads the partition no longer: every request is told so.
-    pub(crate) fn depose(&mut self, out: &mut Output) {
-        let parked =
-            self.members.values_mut().flat_map(|member| member.joins.take().into_iter().chain(member.syncs.take()));
-        let replaced = self.becoming.take().and_then(|becoming| match becoming {
-            Becoming::Replacement(ticket, _) => Some(ticket),
-            Becoming::Generation | Becoming::Assignment => None,
+    /// Fails all waiting requests with NOT_COORDINATOR. The caller then drops the group.
+    pub(crate) fn resign(&mut self, out: &mut Output) {
+        let parked = self
+            .members
+            .values_mut()
+            .flat_map(|member| member.join_ticket.take().into_iter().chain(member.sync_ticket.take()));
+        let replaced = self.pending_change.take().and_then(|pending_change| match pending_change {
+            PendingChange::Replacement(ticket, _) => Some(ticket),
+            PendingChange::Generation | PendingChange::Assignment => None,
         });
-        let waits = self.inbox.drain(..).filter_map(|event| match event {
+        let queued = self.inbox.drain(..).filter_map(|event| match event {
             Event::Join(ticket, _)
             | Event::Sync(ticket, _)
             | Event::Heartbeat { ticket, .. }
             | Event::Leave { ticket, .. } => Some(ticket),
             Event::Committed { .. } | Event::Closed(_) => None,
         });
-        let tickets = parked.chain(replaced).chain(waits);
-        out.replies.extend(tickets.map(|ticket| (ticket, Reply::Refused(ErrorCode::NotCoordinator))));
+        let tickets = parked.chain(replaced).chain(queued);
+        out.replies.extend(tickets.map(|ticket| (ticket, Reply::Rejected(ErrorCode::NotCoordinator))));
     }
 
     fn event(&mut self, now: Instant, wall: Timestamp, event: Event, out: &mut Output) {
         match event {
             Event::Join(ticket, join) => self.join(now, wall, ticket, *join, out),
-            Event::Sync(ticket, sync) => match self.admits_sync(now, &sync) {
+            Event::Sync(ticket, sync) => match self.validate_sync(now, &sync) {
                 Ok(()) => self.sync(now, wall, ticket, *sync, out),
-                Err(error) => out.refuse(ticket, error),
+                Err(error) => out.reject(ticket, error),
             },
-            Event::Heartbeat { ticket, who, generation } => {
-                let reply = match self.hears(now, &who, generation) {
-                    Err(error) => Reply::Refused(error),
+            Event::Heartbeat { ticket, identity, generation } => {
+                let reply = match self.accept_heartbeat(now, &identity, generation) {
+                    Err(error) => Reply::Rejected(error),
                     Ok(()) if matches!(self.phase, Phase::PreparingRebalance { .. }) => {
-                        Reply::Refused(ErrorCode::RebalanceInProgress)
+                        Reply::Rejected(ErrorCode::RebalanceInProgress)
                     }
-                    Ok(()) => Reply::Alive,
+                    Ok(()) => Reply::HeartbeatOk,
                 };
                 out.replies.push((ticket, reply));
             }
             Event::Leave { ticket, members } => {
-                let left = members.into_iter().map(|who| {
-                    let error = self.leave(now, &who, out).err().unwrap_or(ErrorCode::None);
-                    (who, error)
+                let left = members.into_iter().map(|identity| {
+                    let error = self.leave(now, &identity, out).err().unwrap_or(ErrorCode::None);
+                    (identity, error)
                 });
                 let left = left.collect();
                 out.replies.push((ticket, Reply::Left(left)));
             }
             Event::Committed { member } => {
-                if !self.rules.mutants.planted(Mutant::SessionNotRearmedByCommit) {
-                    self.hear(now, &member);
+                if !self.config.mutants.planted(Mutant::SessionNotRearmedByCommit) {
+                    self.renew_session(now, &member);
                 }
             }
             Event::Closed(ticket) => self.closed(now, ticket, out),
         }
     }
 
-    /// A member says something.
-    fn hear(&mut self, now: Instant, member: &str) {
+    fn renew_session(&mut self, now: Instant, member: &str) {
         if let Some(member) = self.members.get_mut(member) {
-            member.expires = now + member.session;
+            member.expires = now + member.session_timeout;
         }
     }
 
-    /// A member speaks, and says which generation it knows. One that knows another is as good as silent: it does not do its part here.
-    fn hears(&mut self, now: Instant, who: &Identity, generation: i32) -> Result<(), ErrorCode> {
-        judge_identity(self.identities(), who)?;
+    /// Validates a member's identity and generation, then renews its session. A member with the wrong generation is not
+    /// taking part in the group, so its session is left to expire.
+    fn accept_heartbeat(&mut self, now: Instant, identity: &Identity, generation: i32) -> Result<(), ErrorCode> {
+        validate_identity(self.identities(), identity)?;
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.hear(now, &who.member);
+        self.renew_session(now, &identity.member);
         Ok(())
     }
 
-    /// A member leaves. An operator names a static one by its instance alone.
-    fn leave(&mut self, now: Instant, who: &Identity, out: &mut Output) -> Result<(), ErrorCode> {
-        if self.pending.remove(&who.member).is_some() {
+    /// Removes a member on request. Admin clients identify a static member by its instance id alone.
+    fn leave(&mut self, now: Instant, identity: &Identity, out: &mut Output) -> Result<(), ErrorCode> {
+        if self.pending.remove(&identity.member).is_some() {
             return Ok(());
         }
-        let id = match &who.instance {
-            Some(instance) if who.member.is_empty() => {
+        let id = match &identity.instance {
+            Some(instance) if identity.member.is_empty() => {
                 self.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?.to_owned()
             }
             Some(_) | None => {
-                judge_identity(self.identities(), who)?;
-                who.member.clone()
+                validate_identity(self.identities(), identity)?;
+                identity.member.clone()
             }
         };
         self.remove(now, &id, out);
@@ -477,15 +481,15 @@ impl Group {
     }
 
     fn longest_rebalance(&self) -> Duration {
-        self.members.values().map(|member| member.rebalance).max().unwrap_or(Duration(0))
+        self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or(Duration(0))
     }
 
     fn awaits_syncs(&self) -> bool {
-        !self.rules.mutants.planted(Mutant::NoSyncDeadline) && self.members.values().any(|member| !member.synced)
+        !self.config.mutants.planted(Mutant::NoSyncDeadline) && self.members.values().any(|member| !member.synced)
     }
 
-    fn change(&mut self, becoming: Becoming, wall: Timestamp, out: &mut Output) {
-        let awaits_sync = matches!(becoming, Becoming::Generation) && !self.members.is_empty();
+    fn change(&mut self, pending_change: PendingChange, wall: Timestamp, out: &mut Output) {
+        let awaits_sync = matches!(pending_change, PendingChange::Generation) && !self.members.is_empty();
         let protocol = self.protocol.clone().unwrap_or_default();
         let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
         let member = |(id, member): (&String, &Member)| GroupMember {
@@ -493,9 +497,9 @@ impl Group {
             instance: member.instance.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            rebalance_timeout_ms: millis(member.rebalance),
-            session_timeout_ms: millis(member.session),
-            subscription: member.says(&protocol).cloned().unwrap_or_default(),
+            rebalance_timeout_ms: millis(member.rebalance_timeout),
+            session_timeout_ms: millis(member.session_timeout),
+            subscription: member.protocol_metadata(&protocol).cloned().unwrap_or_default(),
             assignment: member.assignment.clone(),
         };
         let metadata = GroupMetadata {
@@ -506,30 +510,29 @@ impl Group {
             since: wall,
             members: self.members.iter().map(member).collect(),
         };
-        self.becoming = Some(becoming);
+        self.pending_change = Some(pending_change);
         out.change = Some(Change { metadata, awaits_sync });
     }
 
-    /// The generation is durable: its members hear of it.
-    fn begun(&mut self, now: Instant, out: &mut Output) {
+    /// Replies to the parked JoinGroup requests, now that the generation is durable.
+    fn on_generation_applied(&mut self, now: Instant, out: &mut Output) {
         self.phase = Phase::CompletingRebalance;
         self.sync_until = now + self.longest_rebalance();
         let joined: Vec<(String, Ticket)> =
-            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.joins.take()?))).collect();
+            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.join_ticket.take()?))).collect();
         for (id, ticket) in joined {
-            let told = Reply::Joined(Box::new(self.joined(&id)));
+            let reply = Reply::Joined(Box::new(self.joined(&id)));
             let member = self.members.get_mut(&id).expect("it is a member");
-            (member.expires, member.told, member.synced) = (now + member.session, true, false);
-            out.replies.push((ticket, told));
+            (member.expires, member.knows_id, member.synced) = (now + member.session_timeout, true, false);
+            out.replies.push((ticket, reply));
         }
     }
 
-    /// Whether a member may ask for its assignment.
-    fn admits_sync(&mut self, now: Instant, sync: &Sync) -> Result<(), ErrorCode> {
-        self.hears(now, &sync.who, sync.generation)?;
+    fn validate_sync(&mut self, now: Instant, sync: &Sync) -> Result<(), ErrorCode> {
+        self.accept_heartbeat(now, &sync.identity, sync.generation)?;
         let (protocol_type, protocol) = &sync.protocol;
-        let other_type = protocol_type.as_ref().is_some_and(|theirs| *theirs != self.protocol_type);
-        if other_type || protocol.as_ref().is_some_and(|theirs| Some(theirs) != self.protocol.as_ref()) {
+        let other_type = protocol_type.as_ref().is_some_and(|claimed| *claimed != self.protocol_type);
+        if other_type || protocol.as_ref().is_some_and(|claimed| Some(claimed) != self.protocol.as_ref()) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         match self.phase {
@@ -539,38 +542,38 @@ impl Group {
     }
 
     fn sync(&mut self, now: Instant, wall: Timestamp, ticket: Ticket, sync: Sync, out: &mut Output) {
-        let id = sync.who.member;
+        let id = sync.identity.member;
         let member = self.members.get_mut(&id).expect("it is known");
         member.synced = true;
         if self.phase == Phase::Stable {
-            let assigned = self.assignment(&id);
-            return out.replies.push((ticket, assigned));
+            let assignment_reply = self.assignment(&id);
+            return out.replies.push((ticket, assignment_reply));
         }
-        if let Some(earlier) = member.syncs.replace(ticket) {
-            out.refuse(earlier, ErrorCode::RebalanceInProgress);
+        if let Some(earlier) = member.sync_ticket.replace(ticket) {
+            out.reject(earlier, ErrorCode::RebalanceInProgress);
         }
         if self.leader.as_ref() != Some(&id) {
             return;
         }
         let bytes: usize = sync.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
         if bytes > CONSUMER_GROUP_BYTES_MAX {
-            // It could not be written. The others join again, and perhaps it finds a shorter one.
-            if let Some(ticket) = self.members.get_mut(&id).and_then(|member| member.syncs.take()) {
-                out.refuse(ticket, ErrorCode::UnknownServerError);
+            // The assignment is too large to write. Rebalance, in case the next one is smaller.
+            if let Some(ticket) = self.members.get_mut(&id).and_then(|member| member.sync_ticket.take()) {
+                out.reject(ticket, ErrorCode::UnknownServerError);
             }
             self.prepare_rebalance(now, out);
             if let Phase::PreparingRebalance { earliest, .. } = &mut self.phase {
-                *earliest = now + ROUND_AGAIN;
+                *earliest = now + REBALANCE_BACKOFF;
             }
             return;
         }
         for (id, assignment) in sync.assignments {
             if let Some(member) = self.members.get_mut(&id) {
-                // A slice of a request would keep all of it in memory.
+                // Copy the bytes: a slice would keep the whole request buffer alive.
                 member.assignment = Bytes::copy_from_slice(&assignment);
             }
         }
-        self.change(Becoming::Assignment, wall, out);
+        self.change(PendingChange::Assignment, wall, out);
     }
 
     fn assignment(&self, id: &str) -> Reply {
@@ -581,58 +584,58 @@ impl Group {
         }
     }
 
-    /// The assignment is durable: whoever asked has it.
-    fn assigned(&mut self, now: Instant, out: &mut Output) {
+    /// Replies to the parked SyncGroup requests, now that the assignment is durable.
+    fn on_assignment_applied(&mut self, now: Instant, out: &mut Output) {
         self.phase = Phase::Stable;
-        let asked: Vec<(String, Ticket)> =
-            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.syncs.take()?))).collect();
-        for (id, ticket) in asked {
-            self.hear(now, &id);
-            let assigned = self.assignment(&id);
-            out.replies.push((ticket, assigned));
+        let waiting: Vec<(String, Ticket)> =
+            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.sync_ticket.take()?))).collect();
+        for (id, ticket) in waiting {
+            self.renew_session(now, &id);
+            let assignment_reply = self.assignment(&id);
+            out.replies.push((ticket, assignment_reply));
         }
     }
 
-    /// Removes a member, if it is one. The others share its work.
+    /// Removes a member, if it exists, and starts a rebalance.
     fn remove(&mut self, now: Instant, id: &str, out: &mut Output) {
         let Some(member) = self.members.remove(id) else { return };
-        let parked = member.joins.into_iter().chain(member.syncs);
-        if !self.rules.mutants.planted(Mutant::TicketDropped) {
-            parked.for_each(|ticket| out.refuse(ticket, ErrorCode::UnknownMemberId));
+        let parked = member.join_ticket.into_iter().chain(member.sync_ticket);
+        if !self.config.mutants.planted(Mutant::TicketDropped) {
+            parked.for_each(|ticket| out.reject(ticket, ErrorCode::UnknownMemberId));
         }
         self.prepare_rebalance(now, out);
     }
 
     fn closed(&mut self, now: Instant, ticket: Ticket, out: &mut Output) {
-        let waits = |member: &Member| member.joins == Some(ticket) || member.syncs == Some(ticket);
-        let Some((id, member)) = self.members.iter_mut().find(|(_, member)| waits(member)) else { return };
-        if member.joins == Some(ticket) {
-            member.joins = None;
+        let holds_ticket = |member: &Member| member.join_ticket == Some(ticket) || member.sync_ticket == Some(ticket);
+        let Some((id, member)) = self.members.iter_mut().find(|(_, member)| holds_ticket(member)) else { return };
+        if member.join_ticket == Some(ticket) {
+            member.join_ticket = None;
         } else {
-            member.syncs = None;
+            member.sync_ticket = None;
         }
-        member.expires = now + member.session;
-        // Nobody can come again under an id that was never told.
-        if !member.told && member.instance.is_none() && !self.rules.mutants.planted(Mutant::GhostJoins) {
+        member.expires = now + member.session_timeout;
+        // A dynamic member that never received its id cannot rejoin with it.
+        if !member.knows_id && member.instance.is_none() && !self.config.mutants.planted(Mutant::GhostJoins) {
             let id = id.clone();
             self.remove(now, &id, out);
         }
     }
 
-    /// Removes those that were not heard of for too long, or never asked for their assignment. False if there is none.
+    /// Removes one member whose session expired or that missed the SyncGroup deadline. Returns whether there was one.
     fn expire(&mut self, now: Instant, out: &mut Output) -> bool {
         self.pending.retain(|_, until| *until > now);
-        let syncs = matches!(self.phase, Phase::CompletingRebalance | Phase::Stable);
-        let late = syncs && self.sync_until <= now && self.awaits_syncs();
+        let in_generation = matches!(self.phase, Phase::CompletingRebalance | Phase::Stable);
+        let sync_overdue = in_generation && self.sync_until <= now && self.awaits_syncs();
         let missed = |member: &Member| match member {
             _ if !member.is_parked() && member.expires <= now => Some(Missed::Session),
-            _ if late && !member.synced => Some(Missed::Assignment),
+            _ if sync_overdue && !member.synced => Some(Missed::Assignment),
             _ => None,
         };
         let mut members = self.members.iter();
         let found = members.find_map(|(id, member)| Some((id.clone(), member.instance.is_some(), missed(member)?)));
-        if let Some((id, named, missed)) = &found {
-            out.removed.push((id.clone(), *named, *missed));
+        if let Some((id, is_static, missed)) = &found {
+            out.removed.push((id.clone(), *is_static, *missed));
             self.remove(now, id, out);
         }
         found.is_some()
@@ -640,13 +643,13 @@ impl Group {
 }
 
 impl Member {
-    /// A request of it waits: its connection shows that it lives.
+    /// Whether a request of this member is parked. Its open connection then counts as proof of liveness.
     fn is_parked(&self) -> bool {
-        self.joins.is_some() || self.syncs.is_some()
+        self.join_ticket.is_some() || self.sync_ticket.is_some()
     }
 
-    /// What it says to the leader in a protocol, if it knows that.
-    fn says(&self, protocol: &str) -> Option<&Bytes> {
-        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, says)| says)
+    /// The member's metadata for `protocol`, if it supports that protocol.
+    fn protocol_metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, data)| data)
     }
 }

@@ -1,9 +1,9 @@
-//! Records that a topic does not take: whose time cannot be (`message.timestamp.before.max.ms`, `message.timestamp.after.max.ms`), or that have no
-//! key where compaction needs one.
+//! Validates produced records against the topic's configuration: timestamps must be within
+//! `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`, and compacted topics require keys.
 //!
-//! Each record is judged and not the batch, by the leader and before the batch is proposed: what is in the log was judged once, and no replica needs a
-//! clock to apply it. Only timestamps that producers gave are judged; a record without one (-1) passes. The words, and what stands in the answer, are
-//! Apache Kafka's (4.3.1 was asked).
+//! The leader validates each record before it proposes the batch, so replicas need no clock to apply it. Only
+//! producer-supplied timestamps are checked, and a missing timestamp (-1) is accepted. The messages and response fields
+//! match those of Apache Kafka 4.3.1.
 
 use crate::controller::configs::{TimestampType, TopicConfig};
 use crate::id::Offset;
@@ -13,37 +13,39 @@ use crate::kafka::messages::{BatchIndexAndErrorMessage, PartitionProduceResponse
 use crate::limits::{RECORD_ERRORS_MAX, RECORD_ERRORS_UNFOLDED_BYTES_MAX};
 use crate::time::Timestamp;
 
-/// A batch with records that the topic does not take.
+/// The error details for a batch with invalid records.
 #[derive(Clone, Debug)]
-pub(super) struct RefusedRecords {
+pub(super) struct RejectedRecords {
     pub(super) error: ErrorCode,
-    /// The records at fault and what is wrong with each: the first [`RECORD_ERRORS_MAX`]; none if the batch unfolds to too much.
+    /// The first [`RECORD_ERRORS_MAX`] invalid records, each with its error. Empty if the batch is too large to
+    /// decompress.
     records: Vec<BatchIndexAndErrorMessage>,
     message: String,
     log_start: Offset,
 }
 
-/// Judges the keys of a batch that a client sent to a partition.
-pub(super) fn judge_keys(
+/// Rejects a batch for a compacted topic if any record has no key.
+pub(super) fn validate_keys(
     batch: &Batch,
     config: &TopicConfig,
     (topic, partition): (&str, i32),
     log_start: Offset,
-) -> Result<(), RefusedRecords> {
+) -> Result<(), RejectedRecords> {
     if !config.compacts || !batch.lacks_keys() {
         return Ok(());
     }
     let text = format!("Compacted topic cannot accept message without key in topic partition {topic}-{partition}");
     let keyless = batch.records_without_key(RECORD_ERRORS_UNFOLDED_BYTES_MAX, RECORD_ERRORS_MAX);
-    let record = |at| BatchIndexAndErrorMessage { batch_index: at, batch_index_error_message: Some(text.clone()) };
-    let first = keyless.iter().take(3).map(|at| format!("RecordError(batchIndex={at}, message='{text}')"));
+    let record =
+        |index| BatchIndexAndErrorMessage { batch_index: index, batch_index_error_message: Some(text.clone()) };
+    let first = keyless.iter().take(3).map(|index| format!("RecordError(batchIndex={index}, message='{text}')"));
     let message = format!(
         "One or more records have been rejected due to {} record errors in total, and only showing the first three errors at \
          most: [{}]",
         keyless.len(),
         first.collect::<Vec<_>>().join(", ")
     );
-    Err(RefusedRecords {
+    Err(RejectedRecords {
         error: ErrorCode::InvalidRecord,
         message,
         records: keyless.into_iter().map(record).collect(),
@@ -51,13 +53,13 @@ pub(super) fn judge_keys(
     })
 }
 
-/// Judges the times of a batch that a client sent at the time `now` of the leader.
-pub(super) fn judge_timestamps(
+/// Rejects a batch if any record's timestamp is too far from `now`, the leader's wall-clock time.
+pub(super) fn validate_timestamps(
     batch: &Batch,
     config: &TopicConfig,
     now: Timestamp,
     log_start: Offset,
-) -> Result<(), RefusedRecords> {
+) -> Result<(), RejectedRecords> {
     match config.timestamp_type {
         TimestampType::LogAppendTime => return Ok(()),
         TimestampType::CreateTime => {}
@@ -70,14 +72,14 @@ pub(super) fn judge_timestamps(
     }
     let outside =
         batch.records_outside(Timestamp(first), Timestamp(last), RECORD_ERRORS_UNFOLDED_BYTES_MAX, RECORD_ERRORS_MAX);
-    let record = |(at, timestamp): (i32, Timestamp)| BatchIndexAndErrorMessage {
-        batch_index: at,
+    let record = |(index, timestamp): (i32, Timestamp)| BatchIndexAndErrorMessage {
+        batch_index: index,
         batch_index_error_message: Some(format!(
-            "Timestamp {} of message with offset {at} is out of range. The timestamp should be within [{first}, {last}]",
+            "Timestamp {} of message with offset {index} is out of range. The timestamp should be within [{first}, {last}]",
             timestamp.0
         )),
     };
-    Err(RefusedRecords {
+    Err(RejectedRecords {
         error: ErrorCode::InvalidTimestamp,
         records: outside.into_iter().map(record).collect(),
         message: "One or more records have been rejected due to invalid timestamp".to_owned(),
@@ -85,8 +87,8 @@ pub(super) fn judge_timestamps(
     })
 }
 
-impl RefusedRecords {
-    pub(super) fn answer(self, partition: i32) -> PartitionProduceResponse {
+impl RejectedRecords {
+    pub(super) fn into_response(self, partition: i32) -> PartitionProduceResponse {
         PartitionProduceResponse {
             index: partition,
             error_code: self.error.code(),

@@ -1,0 +1,205 @@
+//! The writes that a coordinator proposes to a partition of `__consumer_offsets`. Each is a batch of records for one
+//! consumer group, with a guard (a precondition).
+//!
+//! The guard is checked at apply time, in log order and against the group table alone. Every replica therefore reaches
+//! the same result, even if the proposing leader has since lost leadership. A rejected write changes nothing and gets
+//! no offset.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::records::Record;
+use crate::halt::{Unreadable, whole};
+use crate::id::Index;
+use crate::kafka::batch::{Batch, Builder, Check, views};
+use crate::time::Timestamp;
+
+const VERSION: u32 = 1;
+
+/// Uniquely identifies a write by its Raft entry and its ordinal within that entry. Guards use it as a version number.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct WriteId {
+    pub(crate) index: Index,
+    pub(crate) ordinal: u32,
+}
+
+/// A member id, assigned by the coordinator, and the `group.instance.id` of a static member (KIP-345).
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Identity {
+    /// Empty if the consumer has no id yet, or is not a member.
+    pub(crate) member: String,
+    pub(crate) instance: Option<String>,
+}
+
+/// The precondition that must hold when a write is applied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Guard {
+    /// The sender is a member of `generation`. A standalone consumer passes -1, which requires a group without members.
+    Commit { identity: Identity, generation: i32 },
+    /// The group's metadata was last written by `from` (`None`: the group does not exist). The write stores a new
+    /// generation or an assignment. `awaits_sync` is set if the group leader has yet to send the assignment.
+    Membership { from: Option<WriteId>, awaits_sync: bool },
+    /// The group's metadata and the offsets being deleted were last written by these writes, so they have not changed
+    /// since the coordinator read them. If `all` is set, the group must have no other offsets.
+    Unchanged { generation: Option<WriteId>, offsets: Vec<WriteId>, all: bool },
+}
+
+/// A batch of records for one consumer group, applied only if its guard holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct GroupWrite {
+    pub(crate) group: String,
+    pub(crate) guard: Guard,
+    /// One uncompressed batch without a producer id.
+    pub(crate) batch: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireWrites {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(message, repeated, tag = "2")]
+    writes: Vec<WireWrite>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireWrite {
+    #[prost(string, tag = "1")]
+    group: String,
+    /// 1: `Commit`, 2: `Membership`, 3: `Unchanged`.
+    #[prost(uint32, tag = "2")]
+    guard: u32,
+    #[prost(string, tag = "3")]
+    member: String,
+    #[prost(string, optional, tag = "4")]
+    instance: Option<String>,
+    #[prost(sint32, tag = "5")]
+    generation: i32,
+    #[prost(message, optional, tag = "6")]
+    from: Option<WireWriteId>,
+    #[prost(bool, tag = "7")]
+    awaits_sync: bool,
+    #[prost(message, repeated, tag = "8")]
+    offsets: Vec<WireWriteId>,
+    #[prost(bool, tag = "9")]
+    all: bool,
+    #[prost(bytes = "bytes", tag = "10")]
+    batch: Bytes,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct WireWriteId {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    #[prost(uint32, tag = "2")]
+    ordinal: u32,
+}
+
+impl From<WriteId> for WireWriteId {
+    fn from(write_id: WriteId) -> Self {
+        Self { index: write_id.index.0, ordinal: write_id.ordinal }
+    }
+}
+
+impl From<WireWriteId> for WriteId {
+    fn from(wire: WireWriteId) -> Self {
+        Self { index: Index(wire.index), ordinal: wire.ordinal }
+    }
+}
+
+impl GroupWrite {
+    /// Builds a write. `records` must not be empty, and all of them must belong to `group`.
+    pub(crate) fn new(group: String, guard: Guard, records: &[Record], now: Timestamp) -> Self {
+        let mut batch = Builder::new();
+        for record in records {
+            batch.push(now, Some(&record.key()), record.value().as_deref(), &[]);
+        }
+        Self { group, guard, batch: batch.build() }
+    }
+
+    /// Parses the batch and its records. Returns `None` for a malformed batch, which a correct leader never proposes.
+    pub(super) fn parse_batch(&self) -> Option<(Batch, Vec<Record>)> {
+        let batch = Batch::parse(self.batch.clone()).ok()?;
+        let mut records = Vec::new();
+        for view in views(self.batch.clone(), Check::Header) {
+            for record in view.ok()?.records().ok()? {
+                records.push(Record::read(&record.key?, record.value.as_ref()).ok()?);
+            }
+        }
+        Some((batch, records))
+    }
+
+    /// Encodes writes as the payload of one Raft entry.
+    pub(crate) fn encode(writes: &[&Self]) -> Bytes {
+        let writes = writes.iter().map(|write| {
+            let wire = WireWrite { group: write.group.clone(), batch: write.batch.clone(), ..WireWrite::default() };
+            match &write.guard {
+                Guard::Commit { identity: Identity { member, instance }, generation } => {
+                    let (member, instance) = (member.clone(), instance.clone());
+                    WireWrite { guard: 1, member, instance, generation: *generation, ..wire }
+                }
+                Guard::Membership { from, awaits_sync } => {
+                    WireWrite { guard: 2, from: from.map(WireWriteId::from), awaits_sync: *awaits_sync, ..wire }
+                }
+                Guard::Unchanged { generation, offsets, all } => {
+                    let offsets = offsets.iter().copied().map(WireWriteId::from).collect();
+                    WireWrite { guard: 3, from: generation.map(WireWriteId::from), offsets, all: *all, ..wire }
+                }
+            }
+        });
+        WireWrites { version: VERSION, writes: writes.collect() }.encode_to_vec().into()
+    }
+
+    /// The inverse of [`Self::encode`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if the data has an unsupported version, or an unknown field or guard type.
+    pub(crate) fn decode(data: Bytes) -> Result<Vec<Self>, Unreadable> {
+        let wire: WireWrites = whole(data)?;
+        Unreadable::version(wire.version, VERSION)?;
+        let write = |write: WireWrite| {
+            let from = write.from.map(WriteId::from);
+            let guard = match write.guard {
+                1 => Guard::Commit {
+                    identity: Identity { member: write.member, instance: write.instance },
+                    generation: write.generation,
+                },
+                2 => Guard::Membership { from, awaits_sync: write.awaits_sync },
+                3 => Guard::Unchanged {
+                    generation: from,
+                    offsets: write.offsets.into_iter().map(WriteId::from).collect(),
+                    all: write.all,
+                },
+                other => return Err(Unreadable::Newer(format!("a part is guarded in a way {other}"))),
+            };
+            Ok(Self { group: write.group, guard, batch: write.batch })
+        };
+        wire.writes.into_iter().map(write).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_round_trip() {
+        let records = [Record::Group { group: "g".into(), value: None }];
+        let write_id = WriteId { index: Index(7), ordinal: 2 };
+        let identity = Identity { member: "m".into(), instance: Some("i".into()) };
+        let guards = [
+            Guard::Commit { identity, generation: 3 },
+            Guard::Commit { identity: Identity::default(), generation: -1 },
+            Guard::Membership { from: None, awaits_sync: true },
+            Guard::Membership { from: Some(write_id), awaits_sync: false },
+            Guard::Unchanged { generation: None, offsets: vec![write_id], all: true },
+        ];
+        let writes: Vec<GroupWrite> =
+            guards.into_iter().map(|guard| GroupWrite::new("g".into(), guard, &records, Timestamp(5))).collect();
+        assert_eq!(
+            GroupWrite::decode(GroupWrite::encode(&writes.iter().collect::<Vec<_>>())).ok(),
+            Some(writes.clone())
+        );
+        assert_eq!(writes[0].parse_batch().map(|read| read.1), Some(records.to_vec()));
+    }
+}
