@@ -3,6 +3,7 @@
 //! Each topic in a request becomes one controller command. The response is sent once this broker has applied the
 //! commands and any new partitions have leaders.
 
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
@@ -15,6 +16,7 @@ use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
+use crate::time::Instant;
 
 /// The timeout for requests that carry none. It equals the default request timeout of Kafka's clients.
 const TIMEOUT_MS: i32 = 30_000;
@@ -38,14 +40,14 @@ struct Part {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct Alteration {
+struct Alteration {
     caller: Caller,
     api: Api,
     parts: Vec<Part>,
 }
 
 impl Alteration {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.result {
             Some(_) => Wait::Image,
             None => Wait::Command(Waiter::new(Kind::Alterations, key, slot)),
@@ -81,7 +83,7 @@ impl Alteration {
 /// The handler for AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
 #[derive(Debug, Default)]
 pub(super) struct Alterations {
-    pub(super) requests: Table<Alteration>,
+    requests: Table<Alteration>,
 }
 
 impl Alterations {
@@ -148,10 +150,12 @@ impl Alterations {
         let parts = resources.into_iter().zip(steps).enumerate().map(part).collect();
         self.requests.insert(key, Alteration { caller, api, parts }, deadline);
     }
+}
 
-    pub(super) fn resume(&mut self, waiter: Waiter, outcome: &Outcome) {
+impl Handler for Alterations {
+    fn resume(&mut self, _: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         // A command that timed out is left to `expire`, because the request has the same deadline.
-        let Outcome::CommandApplied(result) = outcome else { return };
+        let Outcome::CommandApplied(result) = &outcome else { return };
         let Some(request) = self.requests.get_mut(waiter.key) else { return };
         let grows = request.api == Api::CreatePartitions;
         if let Some(part) = request.parts.get_mut(waiter.index()) {
@@ -163,16 +167,25 @@ impl Alterations {
         }
     }
 
-    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if let Some(request) = self.requests.remove(key) {
+            request.respond(cx);
+        }
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         let complete = self.requests.iter().filter(|(_, request)| request.is_complete(cx)).map(|(key, _)| key);
         for key in complete.collect::<Vec<_>>() {
             self.expire(cx, key);
         }
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if let Some(request) = self.requests.remove(key) {
-            request.respond(cx);
-        }
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, Alteration::waits, all);
     }
 }

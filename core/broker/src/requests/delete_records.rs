@@ -1,5 +1,6 @@
 //! DeleteRecords (KIP-107): the leader proposes the new log start offset, and responds once that entry is applied.
 
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::view::View;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
@@ -9,6 +10,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
+use crate::time::Instant;
 
 /// Some clients send a zero timeout, because Kafka completes at once with a single replica. tidelog always has to
 /// commit an entry first.
@@ -34,14 +36,14 @@ struct Part {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct Deletion {
+struct Deletion {
     caller: Caller,
     /// In request order.
     parts: Vec<Part>,
 }
 
 impl Deletion {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.state {
             State::Proposed(group) => Some(Wait::Group(Waiter::new(Kind::DeleteRecords, key, slot), group)),
             State::Done(_) => None,
@@ -71,7 +73,7 @@ impl Deletion {
 /// The handler for DeleteRecords.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    pub(super) requests: Table<Deletion>,
+    requests: Table<Deletion>,
 }
 
 impl Deletions {
@@ -95,10 +97,18 @@ impl Deletions {
         self.finish_if_complete(cx, key);
     }
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
+    fn finish_if_complete(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if self.requests.get(key).is_some_and(|deletion| deletion.waits(key).is_empty()) {
+            self.expire(cx, key);
+        }
+    }
+}
+
+impl Handler for Deletions {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let result = match outcome {
-            Outcome::LogStartApplied(offset) => Ok(*offset),
-            Outcome::Applied { result: Err(error), .. } => Err(*error),
+            Outcome::LogStartApplied(offset) => Ok(offset),
+            Outcome::Applied { result: Err(error), .. } => Err(error),
             _ => return,
         };
         let Some(deletion) = self.requests.get_mut(waiter.key) else { return };
@@ -108,16 +118,19 @@ impl Deletions {
         self.finish_if_complete(cx, waiter.key);
     }
 
-    fn finish_if_complete(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if self.requests.get(key).is_some_and(|deletion| deletion.waits(key).is_empty()) {
-            self.expire(cx, key);
-        }
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(deletion) = self.requests.remove(key) {
             deletion.respond(cx);
         }
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, Deletion::waits, all);
     }
 }
 

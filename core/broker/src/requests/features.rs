@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{Command, RaiseLevel};
@@ -44,15 +45,10 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
 /// The handler for UpdateFeatures.
 #[derive(Debug, Default)]
 pub(super) struct Upgrades {
-    pub(super) requests: Table<Caller>,
+    requests: Table<Caller>,
 }
 
 impl Upgrades {
-    pub(super) fn check(&self, now: Instant, waits: &mut Vec<Wait>) {
-        let wait = |_: &Caller, key| vec![Wait::Command(Waiter::new(Kind::Upgrade, key, 0))];
-        self.requests.check(now, wait, waits);
-    }
-
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &UpdateFeaturesRequest) {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
@@ -67,8 +63,10 @@ impl Upgrades {
         let command = Command::RaiseLevel(RaiseLevel { origin: cx.ids.next_origin(), level });
         cx.actions.push(Action::Command { waiter: Waiter::new(Kind::Upgrade, key, 0), command, deadline });
     }
+}
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+impl Handler for Upgrades {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         // A command that timed out is left to `expire`, because the request has the same deadline.
         let Outcome::CommandApplied(result) = outcome else { return };
         if let Some(caller) = self.requests.remove(waiter.key) {
@@ -76,11 +74,21 @@ impl Upgrades {
         }
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(caller) = self.requests.remove(key) {
             let message = "The controller did not answer in time.";
             respond(cx, &caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
         }
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        let wait = |_: &Caller, key| vec![Wait::Command(Waiter::new(Kind::Upgrade, key, 0))];
+        self.requests.check(now, wait, all);
     }
 }
 

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::connections::Reply;
+use super::handler::Handler;
 use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
 use super::view::{PartitionView, View};
@@ -73,7 +74,7 @@ struct Round {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct Fetch {
+struct Fetch {
     caller: Caller,
     min_bytes: u64,
     /// 1 for `read_committed`, 0 for `read_uncommitted`.
@@ -120,7 +121,7 @@ impl Fetch {
 /// The handler for Fetch.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
-    pub(super) requests: Table<Fetch>,
+    requests: Table<Fetch>,
     /// The fetches to wake when a partition advances.
     watchers: BTreeMap<RaftGroupId, BTreeSet<Key>>,
     /// The memory held by responses, and the fetches queued behind an earlier one on their connection.
@@ -224,46 +225,6 @@ impl Fetches {
         self.progress(cx, key);
     }
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        let key = waiter.key;
-        let Some(fetch) = self.requests.get_mut(key) else { return };
-        let Some(part) = fetch.parts.get_mut(waiter.index()) else { return };
-        match outcome {
-            Outcome::Read(read) if part.state == State::Requested => {
-                let taken = self.on_read(cx, waiter, read);
-                let Some(fetch) = self.requests.get_mut(key) else { return };
-                fetch.round.taken += taken;
-                self.memory.set(fetch.caller.conn, fetch.round.taken);
-                self.continue_round(cx, key);
-            }
-            Outcome::ReadDone(read, result) if part.state == State::Reading(read) => {
-                part.state = State::Done;
-                match result {
-                    Ok(records) => {
-                        part.set_records(cx, records);
-                        cx.out.event(Event::Sometimes(coverage::FETCHED_FROM_DISK));
-                    }
-                    Err(error) => part.error = read_error(&error),
-                }
-                self.progress(cx, key);
-            }
-            Outcome::PartitionGone => {
-                (part.state, part.error) = (State::Done, ErrorCode::UnknownTopicOrPartition);
-                self.progress(cx, key);
-            }
-            Outcome::Confirmed(is_leader) if part.state == State::Barrier => {
-                part.state = State::Done;
-                if is_leader {
-                    (part.confirmed, fetch.confirmed) = (true, true);
-                } else {
-                    part.error = ErrorCode::NotLeaderOrFollower;
-                }
-                self.progress(cx, key);
-            }
-            _ => {}
-        }
-    }
-
     /// Handles the immediate result of a read. Returns the bytes used, or an estimate if the read goes to disk.
     fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read) -> u64 {
         let Some(fetch) = self.requests.get_mut(waiter.key) else { return 0 };
@@ -338,29 +299,6 @@ impl Fetches {
         fetch.advanced = true;
     }
 
-    /// Responds with the records read so far. Disk reads in progress are allowed to finish first.
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
-        self.requests.expired(key);
-        let Some(fetch) = self.requests.get_mut(key) else { return };
-        if fetch.waiting {
-            return self.finish(cx, key);
-        }
-        for part in &mut fetch.parts {
-            // The barrier timed out, so another broker may be the leader.
-            if part.state == State::Barrier {
-                (part.state, part.error) = (State::Done, ErrorCode::NotLeaderOrFollower);
-            }
-        }
-        self.progress(cx, key);
-    }
-
-    pub(super) fn closed(&mut self, conn: ConnId) {
-        for (key, fetch) in self.requests.closed(conn) {
-            self.unwatch(key, &fetch);
-        }
-        self.memory.release(conn);
-    }
-
     fn unwatch(&mut self, key: Key, fetch: &Fetch) {
         for group in fetch.groups() {
             if let Entry::Occupied(mut waiting) = self.watchers.entry(group) {
@@ -382,8 +320,78 @@ impl Fetches {
         }
         fetch.respond(cx, hold_until_flushed);
     }
+}
 
-    pub(super) fn check(&self, now: Instant, all: &mut Vec<Wait>) {
+impl Handler for Fetches {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+        let key = waiter.key;
+        let Some(fetch) = self.requests.get_mut(key) else { return };
+        let Some(part) = fetch.parts.get_mut(waiter.index()) else { return };
+        match outcome {
+            Outcome::Read(read) if part.state == State::Requested => {
+                let taken = self.on_read(cx, waiter, read);
+                let Some(fetch) = self.requests.get_mut(key) else { return };
+                fetch.round.taken += taken;
+                self.memory.set(fetch.caller.conn, fetch.round.taken);
+                self.continue_round(cx, key);
+            }
+            Outcome::ReadDone(read, result) if part.state == State::Reading(read) => {
+                part.state = State::Done;
+                match result {
+                    Ok(records) => {
+                        part.set_records(cx, records);
+                        cx.out.event(Event::Sometimes(coverage::FETCHED_FROM_DISK));
+                    }
+                    Err(error) => part.error = read_error(&error),
+                }
+                self.progress(cx, key);
+            }
+            Outcome::PartitionGone => {
+                (part.state, part.error) = (State::Done, ErrorCode::UnknownTopicOrPartition);
+                self.progress(cx, key);
+            }
+            Outcome::Confirmed(is_leader) if part.state == State::Barrier => {
+                part.state = State::Done;
+                if is_leader {
+                    (part.confirmed, fetch.confirmed) = (true, true);
+                } else {
+                    part.error = ErrorCode::NotLeaderOrFollower;
+                }
+                self.progress(cx, key);
+            }
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    /// Responds with the records read so far. Disk reads in progress are allowed to finish first.
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        self.requests.expired(key);
+        let Some(fetch) = self.requests.get_mut(key) else { return };
+        if fetch.waiting {
+            return self.finish(cx, key);
+        }
+        for part in &mut fetch.parts {
+            // The barrier timed out, so another broker may be the leader.
+            if part.state == State::Barrier {
+                (part.state, part.error) = (State::Done, ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        self.progress(cx, key);
+    }
+
+    fn closed(&mut self, conn: ConnId) {
+        for (key, fetch) in self.requests.closed(conn) {
+            self.unwatch(key, &fetch);
+        }
+        self.memory.release(conn);
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Fetch::waits, all);
         let active: BTreeSet<ConnId> = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect();
         assert_eq!(active.len(), self.requests.iter().count(), "a connection has one fetch at a time under way");

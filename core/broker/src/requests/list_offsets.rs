@@ -2,10 +2,11 @@
 //! an offset.
 
 use super::fetch::read_error;
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Search, Waiter};
 use crate::compute::{Job, Output};
-use crate::id::{Offset, RaftGroupId};
+use crate::id::{ConnId, Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Header;
 use crate::kafka::messages::{
@@ -15,7 +16,7 @@ use crate::kafka::messages::{
 };
 use crate::log::{Candidate, Lookup, ReadId};
 use crate::mutants::Mutant;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 /// Special timestamps of ListOffsets (KIP-734, KIP-405, KIP-1005).
 const LATEST: i64 = -1;
@@ -70,7 +71,7 @@ struct Part {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct OffsetLookup {
+struct OffsetLookup {
     caller: Caller,
     /// True for OffsetForLeaderEpoch, false for ListOffsets.
     epochs: bool,
@@ -80,7 +81,7 @@ pub(super) struct OffsetLookup {
 }
 
 impl OffsetLookup {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| {
             let waiter = Waiter::new(Kind::ListOffsets, key, slot);
             match part.state {
@@ -97,7 +98,7 @@ impl OffsetLookup {
 /// The handler for ListOffsets and OffsetForLeaderEpoch.
 #[derive(Debug, Default)]
 pub(super) struct OffsetLookups {
-    pub(super) requests: Table<OffsetLookup>,
+    requests: Table<OffsetLookup>,
 }
 
 /// The lookup for one partition, with the client's current leader epoch.
@@ -165,38 +166,6 @@ impl OffsetLookups {
         let (conn, deadline) = (lookup.caller.conn, cx.now.mono + cx.config.settings.request_timeout);
         self.requests.insert_reader(key, lookup, deadline, conn);
         self.progress(cx, key);
-    }
-
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        let Some(part) = self.requests.get(waiter.key).and_then(|lookup| lookup.parts.get(waiter.index())) else {
-            return;
-        };
-        let (group, query, state) = (part.group, part.query, part.state.clone());
-        let state = match (outcome, state) {
-            (Outcome::Confirmed(is_leader), State::Barrier) => match group {
-                Some(group) if is_leader => look_up(cx, waiter, group, query),
-                Some(_) | None => State::Done(Err(ErrorCode::NotLeaderOrFollower)),
-            },
-            (Outcome::Found(Lookup::Found(candidate)), State::Searching) => self.search_batch(cx, waiter, candidate),
-            (Outcome::Found(Lookup::None), State::Searching) => State::Done(Ok(part.best)),
-            (Outcome::Found(Lookup::Pending(read)), State::Searching) => State::Reading(read),
-            (Outcome::FindDone(read, result), State::Reading(of)) if read == of => match result {
-                Ok(Some(candidate)) => self.search_batch(cx, waiter, candidate),
-                Ok(None) => State::Done(Ok(part.best)),
-                Err(error) => State::Done(Err(read_error(&error))),
-            },
-            (Outcome::Computed(output), State::Computing(next, header_max)) => {
-                match (Self::on_batch_searched(cx, waiter, (group, query), next, output), query) {
-                    (State::Done(Ok(found)), Query::At(MAX_TIMESTAMP)) => {
-                        self.update_max_timestamp(cx, waiter, found, (next, header_max))
-                    }
-                    (state, _) => state,
-                }
-            }
-            (Outcome::PartitionGone, _) => State::Done(Err(ErrorCode::UnknownTopicOrPartition)),
-            _ => return,
-        };
-        self.set_state(cx, waiter, state);
     }
 
     fn set_state(&mut self, cx: &mut Cx<'_>, waiter: Waiter, state: State) {
@@ -280,8 +249,56 @@ impl OffsetLookups {
         }
     }
 
+    fn progress(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(lookup) = self.requests.get(key) else { return };
+        if lookup.open == 0
+            && let Some(lookup) = self.requests.remove(key)
+        {
+            lookup.respond(cx);
+        }
+    }
+}
+
+impl Handler for OffsetLookups {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+        let Some(part) = self.requests.get(waiter.key).and_then(|lookup| lookup.parts.get(waiter.index())) else {
+            return;
+        };
+        let (group, query, state) = (part.group, part.query, part.state.clone());
+        let state = match (outcome, state) {
+            (Outcome::Confirmed(is_leader), State::Barrier) => match group {
+                Some(group) if is_leader => look_up(cx, waiter, group, query),
+                Some(_) | None => State::Done(Err(ErrorCode::NotLeaderOrFollower)),
+            },
+            (Outcome::Found(Lookup::Found(candidate)), State::Searching) => self.search_batch(cx, waiter, candidate),
+            (Outcome::Found(Lookup::None), State::Searching) => State::Done(Ok(part.best)),
+            (Outcome::Found(Lookup::Pending(read)), State::Searching) => State::Reading(read),
+            (Outcome::FindDone(read, result), State::Reading(of)) if read == of => match result {
+                Ok(Some(candidate)) => self.search_batch(cx, waiter, candidate),
+                Ok(None) => State::Done(Ok(part.best)),
+                Err(error) => State::Done(Err(read_error(&error))),
+            },
+            (Outcome::Computed(output), State::Computing(next, header_max)) => {
+                match (Self::on_batch_searched(cx, waiter, (group, query), next, output), query) {
+                    (State::Done(Ok(found)), Query::At(MAX_TIMESTAMP)) => {
+                        self.update_max_timestamp(cx, waiter, found, (next, header_max))
+                    }
+                    (state, _) => state,
+                }
+            }
+            (Outcome::PartitionGone, _) => State::Done(Err(ErrorCode::UnknownTopicOrPartition)),
+            _ => return,
+        };
+        self.set_state(cx, waiter, state);
+    }
+
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
     /// The lookup timed out, so another broker may be the leader.
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         self.requests.expired(key);
         let Some(lookup) = self.requests.get_mut(key) else { return };
         for part in lookup.parts.iter_mut().filter(|part| !matches!(part.state, State::Done(_))) {
@@ -291,13 +308,12 @@ impl OffsetLookups {
         self.progress(cx, key);
     }
 
-    fn progress(&mut self, cx: &mut Cx<'_>, key: Key) {
-        let Some(lookup) = self.requests.get(key) else { return };
-        if lookup.open == 0
-            && let Some(lookup) = self.requests.remove(key)
-        {
-            lookup.respond(cx);
-        }
+    fn closed(&mut self, conn: ConnId) {
+        self.requests.closed(conn);
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, OffsetLookup::waits, all);
     }
 }
 

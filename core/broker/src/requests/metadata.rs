@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::handler::Handler;
 use super::pending::{Key, Wait};
-use super::{Action, Caller, Cx, Kind, Waiter, features};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, features};
 use crate::controller::answers;
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::describe::{self, BrokerSettings};
@@ -12,6 +13,7 @@ use crate::id::RaftGroupId;
 use crate::kafka::messages::{DescribeClusterRequest, DescribeConfigsRequest, MetadataRequest};
 use crate::kafka::{ErrorCode, api_versions_response};
 use crate::mutants::Mutant;
+use crate::time::Instant;
 
 /// The topics being created because a Metadata request named them (`auto.create.topics.enable`). The request does not
 /// wait: the client gets LEADER_NOT_AVAILABLE and retries.
@@ -63,13 +65,22 @@ impl AutoCreates {
         cx.actions.push(Action::Command { waiter, command, deadline });
         self.0.insert(name, waiter);
     }
+}
 
+impl Handler for AutoCreates {
     /// The create command succeeded, failed or timed out. In each case a later request may submit another.
-    pub(super) fn resume(&mut self, waiter: Waiter) {
+    fn resume(&mut self, _: &mut Cx<'_>, waiter: Waiter, _: Outcome) {
         self.0.retain(|_, other| *other != waiter);
     }
 
-    pub(super) fn waits(&self, all: &mut Vec<Wait>) {
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        None
+    }
+
+    fn expire(&mut self, _: &mut Cx<'_>, _: Key) {}
+
+    fn waits(&self, _: Instant, all: &mut Vec<Wait>) {
         all.extend(self.0.values().copied().map(Wait::Command));
     }
 }

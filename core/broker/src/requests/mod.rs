@@ -3,6 +3,15 @@
 //! A handler reads broker state through a [`View`], responds on the client's connection, and requests all other work as
 //! [`Action`]s. The result of an action comes back as an [`Outcome`] with the same [`Waiter`]. Handlers have no access
 //! to replicas, disks, the journal or peers.
+//!
+//! # Adding a request
+//!
+//! 1. Write a module with a function that starts the request, and add an arm for it to [`Requests::start`]. A request
+//!    that responds at once needs nothing more.
+//! 2. If the request waits, keep it in a [`Table`](pending::Table) inside a struct that implements [`Handler`].
+//!    [`delete_records`] is a short example.
+//! 3. Add a line for that struct at the end of `register_handlers!` below, with the next unused tag. This defines the
+//!    [`Kind`] to put in the request's waiters.
 
 mod alterations;
 pub(crate) mod connections;
@@ -11,6 +20,7 @@ mod delete_records;
 mod features;
 mod fetch;
 mod groups;
+mod handler;
 mod list_offsets;
 mod memory_pool;
 mod metadata;
@@ -44,8 +54,26 @@ use crate::partition::state_machine::Placed;
 use crate::raft::Token;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use connections::{Connections, Reply};
+use handler::{Handler, register_handlers};
 pub(crate) use pending::{Key, Wait};
 use view::View;
+
+// Hooks run in the order of these lines, and the tags end up in Raft tokens. Reordering the lines reorders effects,
+// which changes the simulator's traces.
+register_handlers! {
+    produces: produce::Produces => Produce = 1;
+    fetches: fetch::Fetches => Fetch = 2;
+    offsets: list_offsets::OffsetLookups => ListOffsets = 3;
+    topics: topics::Topics => Topics = 4;
+    alterations: alterations::Alterations => Alterations = 12;
+    deletions: delete_records::Deletions => DeleteRecords = 13;
+    voters: quorum::AddVoters => AddVoter = 7;
+    upgrades: features::Upgrades => Upgrade = 8;
+    auto_creates: metadata::AutoCreates => AutoCreate = 5;
+    finds: coordinator::find::Finds => Coordinator = 9;
+    groups: groups::GroupCoordinator => Groups = 10, GroupsQuery = 11;
+    producer_ids: producer_ids::ProducerIds => ProducerIds = 6;
+}
 
 /// Identifies a client request, so that its response can be encoded and routed.
 #[derive(Clone, Debug)]
@@ -54,43 +82,6 @@ pub(crate) struct Caller {
     pub(crate) id: RequestId,
     pub(crate) header: RequestHeader,
 }
-
-/// Identifies the handler that owns a [`Waiter`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum Kind {
-    /// A proposal by the broker itself, which no request waits for.
-    Nothing,
-    Produce,
-    Fetch,
-    ListOffsets,
-    Topics,
-    AutoCreate,
-    ProducerIds,
-    AddVoter,
-    Upgrade,
-    Coordinator,
-    Groups,
-    GroupsQuery,
-    Alterations,
-    DeleteRecords,
-}
-
-const KINDS: [Kind; 14] = [
-    Kind::Nothing,
-    Kind::Produce,
-    Kind::Fetch,
-    Kind::ListOffsets,
-    Kind::Topics,
-    Kind::AutoCreate,
-    Kind::ProducerIds,
-    Kind::AddVoter,
-    Kind::Upgrade,
-    Kind::Coordinator,
-    Kind::Groups,
-    Kind::GroupsQuery,
-    Kind::Alterations,
-    Kind::DeleteRecords,
-];
 
 /// Identifies the part of a request that awaits an [`Outcome`]. Lower layers carry it as an opaque [`Token`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -122,7 +113,7 @@ impl From<Waiter> for Token {
 
 impl From<Token> for Waiter {
     fn from(token: Token) -> Self {
-        let kind = KINDS[(token.0 >> 96) as usize];
+        let kind = Kind::from_tag(token.0 >> 96).expect("every token is built from a waiter");
         Self { kind, key: Key(token.0 as u64), slot: (token.0 >> 64) as u32 }
     }
 }
@@ -258,18 +249,7 @@ const CLIENT_WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     last_key: u64,
-    produces: produce::Produces,
-    fetches: fetch::Fetches,
-    offsets: list_offsets::OffsetLookups,
-    topics: topics::Topics,
-    auto_creates: metadata::AutoCreates,
-    producer_ids: producer_ids::ProducerIds,
-    voters: quorum::AddVoters,
-    upgrades: features::Upgrades,
-    finds: coordinator::find::Finds,
-    groups: groups::GroupCoordinator,
-    alterations: alterations::Alterations,
-    deletions: delete_records::Deletions,
+    handlers: Handlers,
     /// Set when the metadata or a leader may have changed. The broker must then call [`Self::metadata_changed`].
     pub(crate) changed: bool,
 }
@@ -289,37 +269,38 @@ impl Requests {
         batches: Vec<Result<Batch, ErrorCode>>,
     ) {
         let key = self.key();
+        let handlers = &mut self.handlers;
         match body {
-            RequestBody::Produce(request) => self.produces.start(cx, key, caller, request, batches),
-            RequestBody::Fetch(request) => self.fetches.start(cx, key, caller, request),
-            RequestBody::ListOffsets(request) => self.offsets.list(cx, key, caller, request),
-            RequestBody::OffsetForLeaderEpoch(request) => self.offsets.epoch_ends(cx, key, caller, request),
-            RequestBody::Metadata(request) => self.auto_creates.metadata(cx, key, &caller, &request),
+            RequestBody::Produce(request) => handlers.produces.start(cx, key, caller, request, batches),
+            RequestBody::Fetch(request) => handlers.fetches.start(cx, key, caller, request),
+            RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request),
+            RequestBody::OffsetForLeaderEpoch(request) => handlers.offsets.epoch_ends(cx, key, caller, request),
+            RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
             RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
             RequestBody::DescribeConfigs(request) => metadata::describe_configs(cx, &caller, &request),
             RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),
             RequestBody::CreateTopics(request) => {
-                self.topics.create(cx, key, caller, &request);
+                handlers.topics.create(cx, key, caller, &request);
                 self.changed = true;
             }
             RequestBody::DeleteTopics(request) => {
-                self.topics.delete(cx, key, caller, &request);
+                handlers.topics.delete(cx, key, caller, &request);
                 self.changed = true;
             }
             RequestBody::AlterConfigs(request) => {
-                self.alterations.alter(cx, key, caller, &request);
+                handlers.alterations.alter(cx, key, caller, &request);
                 self.changed = true;
             }
             RequestBody::IncrementalAlterConfigs(request) => {
-                self.alterations.alter_incrementally(cx, key, caller, &request);
+                handlers.alterations.alter_incrementally(cx, key, caller, &request);
                 self.changed = true;
             }
             RequestBody::CreatePartitions(request) => {
-                self.alterations.create_partitions(cx, key, caller, &request);
+                handlers.alterations.create_partitions(cx, key, caller, &request);
                 self.changed = true;
             }
-            RequestBody::DeleteRecords(request) => self.deletions.start(cx, key, caller, request),
+            RequestBody::DeleteRecords(request) => handlers.deletions.start(cx, key, caller, request),
             RequestBody::DescribeLogDirs(request) => replicas::describe_log_dirs(cx, &caller, &request),
             RequestBody::DescribeProducers(request) => replicas::describe_producers(cx, &caller, request),
             RequestBody::DescribeAcls(_) => unsupported::describe_acls(cx, &caller),
@@ -328,11 +309,11 @@ impl Requests {
                 unsupported::describe_credentials(cx, &caller, request)
             }
             RequestBody::ListPartitionReassignments(_) => unsupported::list_partition_reassignments(cx, &caller),
-            RequestBody::InitProducerId(request) => self.producer_ids.start(cx, caller, &request),
+            RequestBody::InitProducerId(request) => handlers.producer_ids.start(cx, caller, &request),
             RequestBody::DescribeQuorum(request) => quorum::describe_quorum(cx, &caller, &request),
-            RequestBody::AddRaftVoter(request) => self.voters.start(cx, key, caller, &request),
-            RequestBody::UpdateFeatures(request) => self.upgrades.start(cx, key, caller, &request),
-            RequestBody::FindCoordinator(request) => self.finds.start(cx, key, caller, request),
+            RequestBody::AddRaftVoter(request) => handlers.voters.start(cx, key, caller, &request),
+            RequestBody::UpdateFeatures(request) => handlers.upgrades.start(cx, key, caller, &request),
+            RequestBody::FindCoordinator(request) => handlers.finds.start(cx, key, caller, request),
             body @ (RequestBody::JoinGroup(_)
             | RequestBody::SyncGroup(_)
             | RequestBody::Heartbeat(_)
@@ -342,149 +323,88 @@ impl Requests {
             | RequestBody::DescribeGroups(_)
             | RequestBody::ListGroups(_)
             | RequestBody::DeleteGroups(_)
-            | RequestBody::OffsetDelete(_)) => self.groups.start(cx, key, caller, body),
+            | RequestBody::OffsetDelete(_)) => handlers.groups.start(cx, key, caller, body),
         }
     }
 
     /// Delivers the outcome of an action to the handler that requested it.
     pub(crate) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         self.changed |= matches!(outcome, Outcome::CommandApplied(_));
-        match waiter.kind {
-            Kind::Nothing => {}
-            Kind::Produce => self.produces.resume(cx, waiter, outcome),
-            Kind::Fetch => self.fetches.resume(cx, waiter, outcome),
-            Kind::ListOffsets => self.offsets.resume(cx, waiter, outcome),
-            Kind::Topics => self.topics.resume(cx, waiter, &outcome),
-            Kind::AutoCreate => self.auto_creates.resume(waiter),
-            Kind::ProducerIds => self.producer_ids.resume(cx, &outcome),
-            Kind::AddVoter => self.voters.resume(waiter, outcome),
-            Kind::Upgrade => self.upgrades.resume(cx, waiter, outcome),
-            Kind::Coordinator => self.finds.resume(),
-            Kind::Groups => self.groups.resume(cx, waiter, outcome),
-            Kind::GroupsQuery => self.groups.resume_query(cx, waiter, &outcome),
-            Kind::Alterations => self.alterations.resume(waiter, &outcome),
-            Kind::DeleteRecords => self.deletions.resume(cx, waiter, &outcome),
+        if let Some(handler) = self.handlers.owner(waiter.kind) {
+            handler.resume(cx, waiter, outcome);
         }
     }
 
     /// The earliest deadline of any pending request. The broker calls this on every step.
     pub(crate) fn first_deadline(&self) -> Option<Instant> {
-        self.deadlines().iter().flatten().map(|(at, _)| *at).min()
-    }
-
-    fn deadlines(&self) -> [Option<(Instant, Key)>; 10] {
-        [
-            self.produces.requests.first_deadline(),
-            self.fetches.requests.first_deadline(),
-            self.offsets.requests.first_deadline(),
-            self.topics.requests.first_deadline(),
-            self.voters.requests.first_deadline(),
-            self.upgrades.requests.first_deadline(),
-            self.finds.requests.first_deadline(),
-            self.alterations.requests.first_deadline(),
-            self.deletions.requests.first_deadline(),
-            self.groups.queries.requests.first_deadline(),
-        ]
+        self.handlers.first_deadline()
     }
 
     /// Expires the request with the earliest deadline, if that has passed. Returns whether it did.
     pub(crate) fn expire_next(&mut self, cx: &mut Cx<'_>) -> bool {
-        let now = cx.now.mono;
-        let deadlines = self.deadlines();
-        let [produce, fetch, offsets, topics, voters, upgrade, find, alteration, deletion, _] = deadlines;
-        let Some(first) = deadlines.into_iter().flatten().min() else { return false };
-        let (at, key) = first;
-        if at > now {
+        // Keys are unique and ascending, so the older request wins a tie.
+        let deadlines = self.handlers.iter_mut().filter_map(|handler| Some((handler.first_deadline()?, handler)));
+        let Some(((at, key), handler)) = deadlines.min_by_key(|(deadline, _)| *deadline) else { return false };
+        if at > cx.now.mono {
             return false;
         }
-        match Some(first) {
-            due if due == produce => self.produces.expire(cx, key),
-            due if due == fetch => self.fetches.expire(cx, key),
-            due if due == offsets => self.offsets.expire(cx, key),
-            due if due == topics => self.topics.expire(cx, key),
-            due if due == voters => self.voters.expire(cx, key),
-            due if due == upgrade => self.upgrades.expire(cx, key),
-            due if due == find => self.finds.expire(cx, key),
-            due if due == alteration => self.alterations.expire(cx, key),
-            due if due == deletion => self.deletions.expire(cx, key),
-            _ => self.groups.finish_query(cx, key),
-        }
+        handler.expire(cx, key);
         true
     }
 
     /// Handles the host's notification that a [`Reply::Flush`] response was written.
     pub(crate) fn flushed(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
         cx.connections.flushed(conn);
-        self.fetches.flushed(cx, conn);
+        self.handlers.fetches.flushed(cx, conn);
     }
 
     /// Reports that the broker took no step for `gap`, so client requests may be waiting unread.
     pub(crate) fn paused(&mut self, gap: Duration) {
-        self.groups.paused(gap);
+        self.handlers.groups.paused(gap);
     }
 
     /// Drops the read-only requests of a closed connection.
     pub(crate) fn closed(&mut self, conn: ConnId) {
-        self.fetches.closed(conn);
-        self.offsets.requests.closed(conn);
-        self.groups.closed(conn);
+        self.handlers.iter_mut().for_each(|handler| handler.closed(conn));
     }
 
     /// Removes and returns the fetches that are watching a partition that has advanced. The caller must pass each one
     /// to [`Self::wake`].
     pub(crate) fn take_watchers(&mut self, group: RaftGroupId) -> Vec<Key> {
-        self.fetches.take_watchers(group)
+        self.handlers.fetches.take_watchers(group)
     }
 
     /// Makes a fetch read its partitions again.
     pub(crate) fn wake(&mut self, cx: &mut Cx<'_>, fetch: Key) {
-        self.fetches.wake(cx, fetch);
+        self.handlers.fetches.wake(cx, fetch);
     }
 
     /// Whether any Produce request is waiting for more replicas than a majority.
     pub(crate) fn awaits_replicas(&self) -> bool {
-        self.produces.awaits_replicas()
+        self.handlers.produces.awaits_replicas()
     }
 
     /// Rechecks the Produce requests that are waiting for more replicas than a majority.
     pub(crate) fn replication_advanced(&mut self, cx: &mut Cx<'_>) {
-        self.produces.replication_advanced(cx);
+        self.handlers.produces.replication_advanced(cx);
     }
 
     /// Rechecks the requests that are waiting for a metadata or leader change. Also called on every tick.
     pub(crate) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
-        self.topics.metadata_changed(cx);
-        self.alterations.metadata_changed(cx);
-        self.voters.metadata_changed(cx);
-        self.finds.metadata_changed(cx);
-        self.groups.poll(cx);
-        self.producer_ids.serve_waiting(cx);
+        self.handlers.iter_mut().for_each(|handler| handler.metadata_changed(cx));
     }
 
     /// Statistics on the consumer groups that this broker coordinates.
     pub(crate) fn consumer_groups(&self, view: &dyn View) -> ConsumerGroups {
-        self.groups.stats(view)
+        self.handlers.groups.stats(view)
     }
 
     /// Lists what each pending request is waiting for, for invariant checks. Panics if a request has nothing to wait
     /// for, or no deadline.
     pub(crate) fn waits(&self, now: Instant) -> Vec<Wait> {
         let mut waits = Vec::new();
-        self.produces.requests.check(now, produce::Produce::waits, &mut waits);
-        self.fetches.check(now, &mut waits);
-        self.offsets.requests.check(now, list_offsets::OffsetLookup::waits, &mut waits);
-        self.topics.requests.check(now, topics::TopicsRequest::waits, &mut waits);
-        self.alterations.requests.check(now, alterations::Alteration::waits, &mut waits);
-        self.deletions.requests.check(now, delete_records::Deletion::waits, &mut waits);
-        self.voters.requests.check(now, quorum::AddVoter::waits, &mut waits);
-        self.upgrades.check(now, &mut waits);
-        self.auto_creates.waits(&mut waits);
-        self.finds.requests.check(now, coordinator::find::Find::waits, &mut waits);
-        self.finds.waits(&mut waits);
-        self.groups.queries.requests.check(now, groups::Query::waits, &mut waits);
-        self.groups.waits(&mut waits);
-        self.producer_ids.waits(&mut waits);
-        self.produces.check();
+        self.handlers.iter().for_each(|handler| handler.waits(now, &mut waits));
+        self.handlers.iter().for_each(Handler::check);
         waits
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::connections::Reply;
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::record_validation::{self, RejectedRecords};
 use super::sequence_gaps::{Behind, Sequence};
@@ -19,7 +20,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Placed;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 const ACKS_NONE: i16 = 0;
 const ACKS_LEADER: i16 = 1;
@@ -90,7 +91,7 @@ struct Part {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct Produce {
+struct Produce {
     caller: Caller,
     acks: i16,
     /// In request order.
@@ -100,7 +101,7 @@ pub(super) struct Produce {
 }
 
 impl Produce {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.slot {
             Slot::Proposed { group, .. } => Some(Wait::Group(Waiter::new(Kind::Produce, key, slot), group)),
             Slot::AwaitingReplicas { .. } => Some(Wait::Replicas),
@@ -113,7 +114,7 @@ impl Produce {
 /// The handler for Produce.
 #[derive(Debug, Default)]
 pub(super) struct Produces {
-    pub(super) requests: Table<Produce>,
+    requests: Table<Produce>,
     /// The requests with a batch that is waiting for more replicas than a majority.
     awaiting_replicas: BTreeSet<Key>,
 }
@@ -159,7 +160,39 @@ impl Produces {
         self.finish_if_complete(cx, key);
     }
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+    pub(super) fn awaits_replicas(&self) -> bool {
+        !self.awaiting_replicas.is_empty()
+    }
+
+    /// Rechecks the batches that are waiting for more replicas.
+    pub(super) fn replication_advanced(&mut self, cx: &mut Cx<'_>) {
+        for key in std::mem::take(&mut self.awaiting_replicas) {
+            let Some(produce) = self.requests.get_mut(key) else { continue };
+            for part in produce.parts.iter_mut().filter(|part| matches!(part.slot, Slot::AwaitingReplicas { .. })) {
+                if part.slot.count_replicas(cx) {
+                    self.awaiting_replicas.insert(key);
+                }
+                produce.open -= usize::from(!part.slot.is_open());
+            }
+            self.finish_if_complete(cx, key);
+        }
+    }
+
+    fn finish_if_complete(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if self.requests.get(key).is_some_and(|produce| produce.open == 0) {
+            self.finish(cx, key);
+        }
+    }
+
+    fn finish(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if let Some(produce) = self.requests.remove(key) {
+            produce.respond(cx);
+        }
+    }
+}
+
+impl Handler for Produces {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let Outcome::Applied { index, result } = outcome else { return };
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
         let (conn, acks) = (produce.caller.conn, produce.acks);
@@ -188,32 +221,13 @@ impl Produces {
         self.finish_if_complete(cx, waiter.key);
     }
 
-    pub(super) fn awaits_replicas(&self) -> bool {
-        !self.awaiting_replicas.is_empty()
-    }
-
-    /// Rechecks the batches that are waiting for more replicas.
-    pub(super) fn replication_advanced(&mut self, cx: &mut Cx<'_>) {
-        for key in std::mem::take(&mut self.awaiting_replicas) {
-            let Some(produce) = self.requests.get_mut(key) else { continue };
-            for part in produce.parts.iter_mut().filter(|part| matches!(part.slot, Slot::AwaitingReplicas { .. })) {
-                if part.slot.count_replicas(cx) {
-                    self.awaiting_replicas.insert(key);
-                }
-                produce.open -= usize::from(!part.slot.is_open());
-            }
-            self.finish_if_complete(cx, key);
-        }
-    }
-
-    fn finish_if_complete(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if self.requests.get(key).is_some_and(|produce| produce.open == 0) {
-            self.finish(cx, key);
-        }
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
     }
 
     /// Fails the unfinished batches and responds. A proposed batch may still be applied afterwards.
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(produce) = self.requests.get_mut(key) else { return };
         let conn = produce.caller.conn;
         for Part { topic, partition, slot, .. } in &mut produce.parts {
@@ -232,13 +246,11 @@ impl Produces {
         self.finish(cx, key);
     }
 
-    fn finish(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if let Some(produce) = self.requests.remove(key) {
-            produce.respond(cx);
-        }
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, Produce::waits, all);
     }
 
-    pub(super) fn check(&self) {
+    fn check(&self) {
         let waits = |(key, produce): (Key, &Produce)| produce.waits(key).contains(&Wait::Replicas).then_some(key);
         let untracked = self.requests.iter().filter_map(waits).find(|key| !self.awaiting_replicas.contains(key));
         assert_eq!(untracked, None, "what waits for replicas is looked at when they move");

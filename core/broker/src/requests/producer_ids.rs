@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::handler::Handler;
 use super::pending::{Key, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AllocateProducerIds, Command};
@@ -52,17 +53,9 @@ impl ProducerIds {
         self.serve_waiting(cx);
     }
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, outcome: &Outcome) {
-        self.block_requested = matches!(outcome, Outcome::CommandTimedOut) && cx.planted(Mutant::IdsAskedOnce);
-        if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = outcome {
-            (self.next, self.remaining) = (*first, *count);
-        }
-        self.serve_waiting(cx);
-    }
-
     /// Issues ids to waiting requests and fails those that have timed out. Requests another block if any are still
     /// waiting.
-    pub(super) fn serve_waiting(&mut self, cx: &mut Cx<'_>) {
+    fn serve_waiting(&mut self, cx: &mut Cx<'_>) {
         let never_times_out = cx.planted(Mutant::IdsAwaited);
         while let Some((deadline, caller)) = self.waiting.pop_front() {
             if self.remaining > 0 {
@@ -82,8 +75,30 @@ impl ProducerIds {
             cx.actions.push(Action::Command { waiter: WAITER, command, deadline });
         }
     }
+}
 
-    pub(super) fn waits(&self, all: &mut Vec<Wait>) {
+impl Handler for ProducerIds {
+    fn resume(&mut self, cx: &mut Cx<'_>, _: Waiter, outcome: Outcome) {
+        self.block_requested = matches!(outcome, Outcome::CommandTimedOut) && cx.planted(Mutant::IdsAskedOnce);
+        if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = outcome {
+            (self.next, self.remaining) = (first, count);
+        }
+        self.serve_waiting(cx);
+    }
+
+    /// Requests time out in `serve_waiting` instead, which runs on every tick.
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        None
+    }
+
+    fn expire(&mut self, _: &mut Cx<'_>, _: Key) {}
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        self.serve_waiting(cx);
+    }
+
+    fn waits(&self, _: Instant, all: &mut Vec<Wait>) {
         let in_order = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
         assert!(
             in_order && (self.waiting.is_empty() || (self.remaining == 0 && self.block_requested)),

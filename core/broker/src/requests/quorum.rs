@@ -4,6 +4,7 @@
 //! Admission is an ordinary controller command. It binds the broker to its data directory under new replica ids. Each
 //! leader then reconfigures its Raft group to match the metadata image.
 
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AdmitBroker, Command};
@@ -16,6 +17,7 @@ use crate::kafka::messages::{
     DescribeQuorumTopicState,
 };
 use crate::mutants::Mutant;
+use crate::time::Instant;
 
 /// Kafka's name for the controller's log.
 const TOPIC: &str = "__cluster_metadata";
@@ -89,14 +91,14 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
 
 /// A pending AddRaftVoter request.
 #[derive(Debug)]
-pub(super) struct AddVoter {
+struct AddVoter {
     caller: Caller,
     node: NodeId,
     result: Option<Result<Applied, Rejection>>,
 }
 
 impl AddVoter {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let command = Wait::Command(Waiter::new(Kind::AddVoter, key, 0));
         vec![if self.result.is_some() { Wait::Registration(self.node) } else { command }]
     }
@@ -118,7 +120,7 @@ impl AddVoter {
 /// The handler for AddRaftVoter.
 #[derive(Debug, Default)]
 pub(super) struct AddVoters {
-    pub(super) requests: Table<AddVoter>,
+    requests: Table<AddVoter>,
 }
 
 impl AddVoters {
@@ -150,24 +152,21 @@ impl AddVoters {
         let command = Command::AdmitBroker(AdmitBroker { origin: cx.ids.next_origin(), node, directory });
         cx.actions.push(Action::Command { waiter: Waiter::new(Kind::AddVoter, key, 0), command, deadline });
     }
+}
 
-    pub(super) fn resume(&mut self, waiter: Waiter, outcome: Outcome) {
+impl Handler for AddVoters {
+    fn resume(&mut self, _: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         if let (Outcome::CommandApplied(result), Some(request)) = (outcome, self.requests.get_mut(waiter.key)) {
             request.result = Some(result);
         }
     }
 
-    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
-        if cx.planted(Mutant::AdmissionWaitsOut) {
-            return;
-        }
-        let complete = self.requests.iter().filter(|(_, request)| request.is_complete(cx)).map(|(key, _)| key);
-        for key in complete.collect::<Vec<_>>() {
-            self.expire(cx, key);
-        }
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(request) = self.requests.remove(key) else { return };
         let timed_out = |message: &str| (ErrorCode::RequestTimedOut, Some(message.to_owned()));
         let (error, message) = match &request.result {
@@ -177,6 +176,20 @@ impl AddVoters {
             None => timed_out("The controller did not answer in time."),
         };
         cx.respond(&request.caller, response(error, message));
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        if cx.planted(Mutant::AdmissionWaitsOut) {
+            return;
+        }
+        let complete = self.requests.iter().filter(|(_, request)| request.is_complete(cx)).map(|(key, _)| key);
+        for key in complete.collect::<Vec<_>>() {
+            self.expire(cx, key);
+        }
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, AddVoter::waits, all);
     }
 }
 

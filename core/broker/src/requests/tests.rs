@@ -331,6 +331,18 @@ fn waiter_round_trips_through_a_token() {
 }
 
 #[test]
+fn older_request_expires_first_when_deadlines_are_equal() {
+    let mut harness = Harness::new();
+    let action = harness.fetch(100, 1_000).action();
+    let Action::Read { waiter, .. } = action else { panic!("{action:?}") };
+    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    // Produce is registered before Fetch, but this request arrives later.
+    proposed(harness.produce(1, 0));
+    assert_eq!(harness.advance(1_000).fetched(), (0, 0));
+    assert_eq!(harness.advance(0).produced(), (ErrorCode::RequestTimedOut.code(), -1));
+}
+
+#[test]
 fn produce_responds_when_its_batch_is_applied() {
     let mut harness = Harness::new();
     let waiter = proposed(harness.produce(1, 0));

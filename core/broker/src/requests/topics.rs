@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{Command, TopicKind, TopicRef};
@@ -18,6 +19,7 @@ use crate::kafka::messages::{
     DeleteTopicsResponse,
 };
 use crate::mutants::Mutant;
+use crate::time::Instant;
 
 pub(super) const CONTROLLER_TIMEOUT_MESSAGE: &str = "The controller did not answer in time.";
 
@@ -45,13 +47,13 @@ enum Parts {
 
 /// A pending request.
 #[derive(Debug)]
-pub(super) struct TopicsRequest {
+struct TopicsRequest {
     caller: Caller,
     parts: Parts,
 }
 
 impl TopicsRequest {
-    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
+    fn waits(&self, key: Key) -> Vec<Wait> {
         let command = |slot| Wait::Command(Waiter::new(Kind::Topics, key, slot));
         match &self.parts {
             Parts::Create(topics) => {
@@ -116,7 +118,7 @@ pub(super) fn has_leaders(cx: &Cx<'_>, topic: TopicId) -> bool {
 /// The handler for CreateTopics and DeleteTopics.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    pub(super) requests: Table<TopicsRequest>,
+    requests: Table<TopicsRequest>,
 }
 
 impl Topics {
@@ -170,10 +172,12 @@ impl Topics {
         }
         self.requests.insert(key, TopicsRequest { caller, parts: Parts::Delete(parts) }, deadline);
     }
+}
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
+impl Handler for Topics {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         // A command that timed out is left to `expire`, because the request has the same deadline.
-        let Outcome::CommandApplied(result) = outcome else { return };
+        let Outcome::CommandApplied(result) = &outcome else { return };
         let Some(request) = self.requests.get_mut(waiter.key) else { return };
         match &mut request.parts {
             Parts::Create(topics) => {
@@ -197,7 +201,18 @@ impl Topics {
         }
     }
 
-    pub(super) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if let Some(request) = self.requests.remove(key) {
+            request.respond(cx);
+        }
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         if cx.planted(Mutant::CreateWaitsOut) {
             return;
         }
@@ -207,9 +222,7 @@ impl Topics {
         }
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if let Some(request) = self.requests.remove(key) {
-            request.respond(cx);
-        }
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, TopicsRequest::waits, all);
     }
 }

@@ -11,9 +11,10 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
+use crate::requests::handler::Handler;
 use crate::requests::pending::{Key, Table, Wait};
-use crate::requests::{Action, Caller, Cx, Kind, Waiter};
-use crate::time::Duration;
+use crate::requests::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::time::{Duration, Instant};
 
 /// How long a request waits for the topic to be created or a leader to be elected. Some clients retry without backoff,
 /// so failing at once would make them spin.
@@ -31,7 +32,7 @@ const TRANSACTION: i8 = 1;
 
 /// A pending request.
 #[derive(Debug)]
-pub(in crate::requests) struct Find {
+struct Find {
     caller: Caller,
     keys: Vec<String>,
 }
@@ -39,13 +40,13 @@ pub(in crate::requests) struct Find {
 /// The handler for FindCoordinator.
 #[derive(Debug, Default)]
 pub(in crate::requests) struct Finds {
-    pub(in crate::requests) requests: Table<Find>,
+    requests: Table<Find>,
     /// Whether a command to create the topic is in flight.
     creating: bool,
 }
 
 impl Find {
-    pub(in crate::requests) fn waits(&self, _: Key) -> Vec<Wait> {
+    fn waits(&self, _: Key) -> Vec<Wait> {
         vec![Wait::Image]
     }
 
@@ -168,13 +169,26 @@ impl Finds {
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
         cx.actions.push(Action::Command { waiter: CREATE_WAITER, command, deadline });
     }
+}
 
+impl Handler for Finds {
     /// The create command succeeded, failed or timed out. In each case a later request may submit another.
-    pub(in crate::requests) fn resume(&mut self) {
+    fn resume(&mut self, _: &mut Cx<'_>, _: Waiter, _: Outcome) {
         self.creating = false;
     }
 
-    pub(in crate::requests) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        if let Some(find) = self.requests.remove(key) {
+            find.respond(cx);
+        }
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         let complete = self.requests.iter().filter(|(_, find)| find.is_complete(cx)).map(|(key, _)| key);
         for key in complete.collect::<Vec<_>>() {
             self.expire(cx, key);
@@ -184,13 +198,8 @@ impl Finds {
         }
     }
 
-    pub(in crate::requests) fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if let Some(find) = self.requests.remove(key) {
-            find.respond(cx);
-        }
-    }
-
-    pub(in crate::requests) fn waits(&self, all: &mut Vec<Wait>) {
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, Find::waits, all);
         all.extend(self.creating.then_some(Wait::Command(CREATE_WAITER)));
     }
 }

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::coordinator::batcher::ProposalBatcher;
 use super::coordinator::{partition_of, served};
-use super::pending::{Key, Wait};
+use super::handler::Handler;
+use super::pending::{Key, Table, Wait};
 use super::view::View;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
@@ -29,7 +30,7 @@ use crate::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Timestamp};
 use membership::{MembershipApi, reject, respond};
-pub(super) use queries::Query;
+use queries::Query;
 
 /// How long a request is held for a new leader to become ready, or for an unknown topic to appear in the metadata,
 /// before it fails with a retriable error.
@@ -88,7 +89,7 @@ pub(super) struct GroupCoordinator {
     parked: BTreeMap<Ticket, Parked>,
     held: Vec<Held>,
     commits: BTreeMap<Key, offsets::Commit>,
-    pub(super) queries: queries::Queries,
+    queries: Table<Query>,
     removals: BTreeMap<Key, removals::Removal>,
     /// The connections that have closed since the last poll.
     closed: BTreeSet<ConnId>,
@@ -250,7 +251,8 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+    /// Handles the outcome of a shard's proposal.
+    fn resume_proposal(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         let partition = RaftGroupId(waiter.key.0);
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         if shard.waiter(partition) != waiter {
@@ -332,14 +334,8 @@ impl GroupCoordinator {
         self.shards.values_mut().for_each(|shard| shard.postpone(gap));
     }
 
-    /// Drops the connection's queries now, and its held and parked requests at the next poll.
-    pub(super) fn closed(&mut self, conn: ConnId) {
-        self.queries.requests.closed(conn);
-        self.closed.insert(conn);
-    }
-
     /// Runs all work that is due. Called on every tick, and whenever the metadata or a leader changes.
-    pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
+    fn poll(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now.mono;
         self.update_leadership(cx);
         self.drop_closed_requests(cx);
@@ -413,8 +409,38 @@ impl GroupCoordinator {
         }
         counters
     }
+}
 
-    pub(super) fn waits(&self, all: &mut Vec<Wait>) {
+impl Handler for GroupCoordinator {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+        match waiter.kind {
+            Kind::GroupsQuery => self.resume_query(cx, waiter, &outcome),
+            _ => self.resume_proposal(cx, waiter, outcome),
+        }
+    }
+
+    /// Only queries have exact deadlines. All other timers are checked by `poll`, on every tick.
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.queries.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        self.finish_query(cx, key);
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        self.poll(cx);
+    }
+
+    /// Drops the connection's queries now, and its held and parked requests at the next poll.
+    fn closed(&mut self, conn: ConnId) {
+        self.queries.closed(conn);
+        self.closed.insert(conn);
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.queries.check(now, Query::waits, all);
         for (partition, shard) in &self.shards {
             shard.check();
             all.extend(shard.batcher.is_in_flight().then(|| Wait::Group(shard.waiter(*partition), *partition)));

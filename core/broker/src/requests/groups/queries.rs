@@ -17,7 +17,6 @@ use crate::kafka::messages::{
 };
 use crate::kafka::{ErrorCode, RequestBody};
 use crate::mutants::Mutant;
-use crate::requests::pending::Table;
 use crate::requests::{Action, Kind};
 
 /// The first OffsetFetch version that takes several groups.
@@ -35,21 +34,15 @@ const CLASSIC: &str = "classic";
 
 /// A pending read-only request.
 #[derive(Debug)]
-pub(in crate::requests) struct Query {
+pub(super) struct Query {
     caller: Caller,
     body: RequestBody,
     /// The partitions to read, each with whether this broker leads it. `None` while its read barrier is pending.
     leadership: Vec<(RaftGroupId, Option<bool>)>,
 }
 
-/// The pending read-only requests.
-#[derive(Debug, Default)]
-pub(in crate::requests) struct Queries {
-    pub(in crate::requests) requests: Table<Query>,
-}
-
 impl Query {
-    pub(in crate::requests) fn waits(&self, key: Key) -> Vec<Wait> {
+    pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
         let open = self.leadership.iter().enumerate().filter(|(_, (_, leadership))| leadership.is_none());
         open.map(|(at, (partition, _))| Wait::Group(Waiter::new(Kind::GroupsQuery, key, at), *partition)).collect()
     }
@@ -94,13 +87,13 @@ impl GroupCoordinator {
             leadership.push((partition, (!is_leader || stale).then_some(is_leader)));
         }
         let (conn, deadline) = (caller.conn, cx.now.mono + cx.config.settings.request_timeout);
-        self.queries.requests.insert_reader(key, Query { caller, body, leadership }, deadline, conn);
+        self.queries.insert_reader(key, Query { caller, body, leadership }, deadline, conn);
         self.finish_query_if_ready(cx, key);
     }
 
     /// Records the result of one read barrier.
-    pub(in crate::requests) fn resume_query(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
-        let query = self.queries.requests.get_mut(waiter.key);
+    pub(super) fn resume_query(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
+        let query = self.queries.get_mut(waiter.key);
         if let Some((_, leadership)) = query.and_then(|query| query.leadership.get_mut(waiter.index())) {
             *leadership = Some(matches!(outcome, Outcome::Confirmed(true)));
             self.finish_query_if_ready(cx, waiter.key);
@@ -108,15 +101,15 @@ impl GroupCoordinator {
     }
 
     fn finish_query_if_ready(&mut self, cx: &mut Cx<'_>, key: Key) {
-        let query = self.queries.requests.get(key);
+        let query = self.queries.get(key);
         if query.is_some_and(|query| query.leadership.iter().all(|(_, leadership)| leadership.is_some())) {
             self.finish_query(cx, key);
         }
     }
 
     /// Sends the response. A partition whose barrier is still pending is treated as led by another broker.
-    pub(in crate::requests) fn finish_query(&mut self, cx: &mut Cx<'_>, key: Key) {
-        let Some(query) = self.queries.requests.remove(key) else { return };
+    pub(super) fn finish_query(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(query) = self.queries.remove(key) else { return };
         match &query.body {
             RequestBody::OffsetFetch(request) => {
                 let response = offset_fetch_response(cx, &query, request);
