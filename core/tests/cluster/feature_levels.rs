@@ -108,7 +108,7 @@ fn a_version_is_replaced_broker_by_broker_and_back_until_the_level_is_raised() {
         if nth < 2 {
             let (error, message) = upgrade(&mut house);
             assert_eq!(error, ErrorCode::InvalidUpdateVersion);
-            assert!(message.contains("start it with a newer one first"), "{message}");
+            assert!(message.contains("Restart it with a newer version"), "{message}");
         }
     }
     replace(&mut house, NODES[1], older);
@@ -146,7 +146,7 @@ fn the_level_is_not_raised_while_a_broker_is_away() {
     house.pass(Duration::from_secs(1));
     let (error, message) = upgrade(&mut house);
     assert_eq!(error, ErrorCode::InvalidUpdateVersion);
-    assert!(message.contains(&format!("Broker {away} does not answer")), "{message}");
+    assert!(message.contains(&format!("Broker {away} is unreachable")), "{message}");
     house.bring_back(away, home);
     house.ready();
     assert_eq!(upgrade(&mut house).0, ErrorCode::None);

@@ -81,7 +81,7 @@ impl Connections {
     pub(crate) fn opened(&mut self, conn: ConnId, peer: &str) {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host).to_owned();
         let before = self.open.insert(conn, Connection { host, ..Connection::default() });
-        assert!(before.is_none(), "a connection is opened once");
+        assert!(before.is_none(), "connection {conn:?} was opened twice");
     }
 
     /// The client's address in Kafka's format, such as `/127.0.0.1`.
@@ -159,10 +159,10 @@ impl Connections {
             return;
         };
         let Some(in_flight) = connection.in_flight.iter_mut().find(|in_flight| in_flight.id == id) else {
-            assert!(connection.closing, "a request is answered once");
+            assert!(connection.closing, "request {id:?} was completed twice");
             return;
         };
-        assert!(in_flight.reply.is_none(), "a request is answered once");
+        assert!(in_flight.reply.is_none(), "request {id:?} was completed twice");
         connection.flushing |= matches!(reply, Reply::Flush(_));
         in_flight.reply = Some(reply);
         while connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some()) {
@@ -249,19 +249,23 @@ impl Connections {
     }
 
     pub(crate) fn check(&self) {
-        assert!(self.throttled.iter().all(|conn| self.open.contains_key(conn)), "a throttled connection is open");
+        assert!(self.throttled.iter().all(|conn| self.open.contains_key(conn)), "a throttled connection must be open");
         let gaps: usize = self.open.values().map(|connection| connection.gaps.len()).sum();
-        assert_eq!(gaps, self.gaps, "refusals are counted");
+        assert_eq!(gaps, self.gaps, "the count of tracked rejections must match the connections");
         for (conn, connection) in &self.open {
-            assert_eq!(connection.throttled, self.throttled.contains(conn), "every throttled connection is released");
+            assert_eq!(
+                connection.throttled,
+                self.throttled.contains(conn),
+                "the throttled set must match the connections' flags"
+            );
             let bytes: u64 = connection.in_flight.iter().map(|in_flight| in_flight.bytes).sum();
-            assert_eq!(connection.bytes, bytes, "bytes of a connection add up");
+            assert_eq!(connection.bytes, bytes, "a connection's byte count must match its requests in flight");
             let due = connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some());
-            assert!(!due, "an answer that is next in line has left");
+            assert!(!due, "a completed request at the head of the queue must have been sent");
             let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
-            assert!(connection.muted || !full, "a connection with too much unanswered is muted");
+            assert!(connection.muted || !full, "a connection at its in-flight limit must be muted");
             let muted = connection.muted && connection.is_below_low_watermark();
-            assert!(!muted || connection.closing, "a muted connection has much unanswered");
+            assert!(!muted || connection.closing, "a connection below its low watermark must not stay muted");
         }
     }
 }
@@ -352,6 +356,6 @@ mod tests {
         assert_eq!(fixture.reply(0, Reply::Close(String::new())).take_effects(), "mute close");
         assert_eq!(fixture.reply(1, Reply::NoResponse).release().take_effects(), "");
         assert!(!fixture.throttle() && !fixture.enqueue(2, 1));
-        assert!(fixture.0.is_flushing(CONN), "the host will say that it is closed");
+        assert!(fixture.0.is_flushing(CONN), "the host is due to report the close");
     }
 }

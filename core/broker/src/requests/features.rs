@@ -81,7 +81,7 @@ impl Handler for Upgrades {
 
     fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         if let Some(caller) = self.requests.remove(key) {
-            let message = "The controller did not answer in time.";
+            let message = "Timed out waiting for the controller.";
             respond(cx, &caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
         }
     }
@@ -96,19 +96,19 @@ impl Handler for Upgrades {
 fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result<FeatureLevel, Rejection> {
     let reject = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
     if cx.view.controller().is_none_or(|controller| !controller.serving) {
-        return Err(Rejection::new(ErrorCode::NotController, "This broker does not lead the controller."));
+        return Err(Rejection::new(ErrorCode::NotController, "This broker is not the controller leader."));
     }
     let [update] = &request.feature_updates[..] else {
-        let message = format!("{FEATURE} is the one feature that can be updated.");
+        let message = format!("The request must update exactly one feature, {FEATURE}.");
         return Err(Rejection::new(ErrorCode::InvalidRequest, message));
     };
     let FeatureUpdateKey { feature, max_version_level, upgrade_type, allow_downgrade } = update;
     if feature != FEATURE {
-        return reject(format!("This cluster has no feature {feature}, only {FEATURE}."));
+        return reject(format!("Unknown feature {feature}. The only supported feature is {FEATURE}."));
     }
     let level = u32::try_from(*max_version_level).map(FeatureLevel).unwrap_or_default();
     if *max_version_level < 0 || level < image.level() || *upgrade_type != UPGRADE || *allow_downgrade {
-        let message = format!("The cluster is at level {}, and nothing lowers that.", image.level());
+        let message = format!("The cluster is at feature level {}, and downgrades are not supported.", image.level());
         return reject(message);
     }
     // Include the controller's members: any of them, even the leader, may not have registered yet.
@@ -119,7 +119,8 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
             None => return reject(unreachable_message(*node)),
             Some(newest) if newest < level => {
                 return reject(format!(
-                    "Broker {node} runs a version that knows levels up to {newest}: start it with a newer one first."
+                    "Broker {node} supports feature levels only up to {newest}. Restart it with a newer \
+                         version of tidelog first."
                 ));
             }
             Some(_) => {}
@@ -130,7 +131,8 @@ fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) 
 
 fn unreachable_message(node: NodeId) -> String {
     format!(
-        "Broker {node} does not answer, and every broker has to say that its version knows the level: start it first."
+        "Broker {node} is unreachable, and every broker must confirm that it supports the new level. Start it \
+             first."
     )
 }
 

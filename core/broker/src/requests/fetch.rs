@@ -249,7 +249,7 @@ impl Fetches {
             }
             Read::OutOfRange => {
                 part.state = State::Barrier;
-                let group = part.group.expect("what was read is a partition");
+                let group = part.group.expect("a partition that was read has a Raft group");
                 cx.actions.push(Action::Barrier { group, waiter });
                 // The barrier may take longer than the client's `max_wait_ms`.
                 self.requests.set_deadline(waiter.key, cx.now.mono + cx.config.settings.request_timeout);
@@ -394,21 +394,21 @@ impl Handler for Fetches {
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Fetch::waits, all);
         let active: BTreeSet<ConnId> = self.requests.iter().map(|(_, fetch)| fetch.caller.conn).collect();
-        assert_eq!(active.len(), self.requests.iter().count(), "a connection has one fetch at a time under way");
+        assert_eq!(active.len(), self.requests.iter().count(), "a connection must have at most one active fetch");
         let shares = self.memory.check();
-        assert!(active.is_subset(&shares), "what a fetch reads counts");
+        assert!(active.is_subset(&shares), "an active fetch must hold a share of the memory pool");
         all.extend(shares.difference(&active).map(|conn| Wait::Flush(*conn)));
-        assert!(self.watchers.values().all(|keys| !keys.is_empty()), "a group that nobody waits for is forgotten");
+        assert!(self.watchers.values().all(|keys| !keys.is_empty()), "empty watcher sets must be removed");
         let gone = self.watchers.values().flatten().find(|key| self.requests.get(**key).is_none());
-        assert_eq!(gone, None, "a fetch that was answered waits for no group");
+        assert_eq!(gone, None, "a completed fetch must not watch any partition");
         for (key, fetch) in self.requests.iter().filter(|(_, fetch)| fetch.waiting) {
             assert_eq!(
                 self.requests.deadline_of(key),
                 Some(fetch.deadline),
-                "{key:?} waits as long as its client wants"
+                "waiting fetch {key:?} must use the client's deadline"
             );
             let watched = |group| self.watchers.get(&group).is_some_and(|waiting| waiting.contains(&key));
-            assert!(fetch.groups().all(watched), "{key:?} looks again when a partition moves");
+            assert!(fetch.groups().all(watched), "waiting fetch {key:?} must watch all its partitions");
         }
     }
 }

@@ -183,7 +183,7 @@ impl OffsetLookups {
     /// for the broker's step.
     fn search_batch(&self, cx: &mut Cx<'_>, waiter: Waiter, candidate: Candidate) -> State {
         let part = self.requests.get(waiter.key).and_then(|lookup| lookup.parts.get(waiter.index()));
-        let part = part.expect("a batch was found for a request");
+        let part = part.expect("a candidate batch belongs to a pending request");
         let batches = candidate.batch;
         let header_max = Timestamp(Header::read(&batches).map_or(NOT_FOUND.timestamp, |header| header.max_timestamp));
         let partition = part.group.and_then(|group| cx.view.partition(group).ok());
@@ -208,7 +208,7 @@ impl OffsetLookups {
         (next, header_max): (Offset, Timestamp),
     ) -> State {
         let part = self.requests.get_mut(waiter.key).and_then(|lookup| lookup.parts.get_mut(waiter.index()));
-        let part = part.expect("a batch was looked into for a request");
+        let part = part.expect("a scanned batch belongs to a pending request");
         if found.timestamp > part.best.timestamp {
             part.best = found;
         }
@@ -231,7 +231,7 @@ impl OffsetLookups {
         output: Output,
     ) -> State {
         let (Output::FoundTimestamp(found), (group, query)) = (output, part) else {
-            unreachable!("a timestamp was looked for")
+            unreachable!("a timestamp job returns a timestamp result")
         };
         let partition = group.and_then(|group| Some((group, cx.view.partition(group).ok()?)));
         match (found, query, partition) {
@@ -369,7 +369,7 @@ impl OffsetLookup {
         let results = self.parts.into_iter().map(|part| match part.state {
             State::Done(result) => (part.topic, part.partition, result),
             State::Barrier | State::Searching | State::Reading(_) | State::Computing(..) => {
-                unreachable!("every part is done")
+                unreachable!("all parts are done before the response is built")
             }
         });
         if self.epochs {

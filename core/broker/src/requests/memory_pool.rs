@@ -86,7 +86,7 @@ impl<T> MemoryPool<T> {
     /// Panics if `bytes` is not the sum of the shares. Returns the connections that hold one.
     pub(super) fn check(&self) -> BTreeSet<ConnId> {
         let bytes: u64 = self.shares.values().map(|share| share.bytes).sum();
-        assert_eq!(self.bytes, bytes, "what fetches take adds up");
+        assert_eq!(self.bytes, bytes, "the pool's byte count must equal the sum of its shares");
         self.shares.keys().copied().collect()
     }
 }

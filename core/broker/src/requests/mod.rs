@@ -97,7 +97,7 @@ impl Waiter {
     pub(crate) const NOTHING: Self = Self { kind: Kind::Nothing, key: Key(0), slot: 0 };
 
     fn new(kind: Kind, key: Key, slot: usize) -> Self {
-        Self { kind, key, slot: u32::try_from(slot).expect("a request has fewer parts than bytes") }
+        Self { kind, key, slot: u32::try_from(slot).expect("a request has fewer than 2^32 parts") }
     }
 
     fn index(self) -> usize {

@@ -143,21 +143,24 @@ impl<T: Debug> Table<T> {
     pub(super) fn check(&self, now: Instant, waits_of: impl Fn(&T, Key) -> Vec<Wait>, all: &mut Vec<Wait>) {
         for (deadline, key) in &self.deadlines {
             let own = self.open.get(key).and_then(|pending| pending.deadline);
-            assert_eq!(own, Some(*deadline), "a deadline belongs to a request");
+            assert_eq!(own, Some(*deadline), "a scheduled deadline must belong to a pending request");
         }
         for (conn, keys) in &self.readers {
             let reads = |key| self.open.get(key).is_some_and(|pending| pending.reader_conn == Some(*conn));
-            assert!(!keys.is_empty() && keys.iter().all(reads), "what ends with {conn:?} is under way");
+            assert!(!keys.is_empty() && keys.iter().all(reads), "the read-only requests of {conn:?} must be pending");
         }
         for (key, pending) in &self.open {
             let waits = waits_of(&pending.request, *key);
-            assert!(!waits.is_empty(), "{key:?} waits for something: {pending:?}");
+            assert!(!waits.is_empty(), "{key:?} has nothing to wait for: {pending:?}");
             // Only disk reads that are already in progress may outlast the deadline.
             let at_disk = waits.iter().all(|wait| matches!(wait, Wait::Disk(..)));
             let overdue = at_disk && pending.deadline.is_some_and(|deadline| deadline <= now);
-            assert!(self.deadline_of(*key).is_some() || overdue, "the time of {key:?} ends: {pending:?}");
+            assert!(self.deadline_of(*key).is_some() || overdue, "{key:?} has no deadline: {pending:?}");
             if let Some(conn) = pending.reader_conn {
-                assert!(self.readers.get(&conn).is_some_and(|reads| reads.contains(key)), "{key:?} ends with {conn:?}");
+                assert!(
+                    self.readers.get(&conn).is_some_and(|reads| reads.contains(key)),
+                    "{key:?} must be listed under {conn:?}"
+                );
             }
             all.extend(waits);
         }

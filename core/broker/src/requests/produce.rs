@@ -253,7 +253,7 @@ impl Handler for Produces {
     fn check(&self) {
         let waits = |(key, produce): (Key, &Produce)| produce.waits(key).contains(&Wait::Replicas).then_some(key);
         let untracked = self.requests.iter().filter_map(waits).find(|key| !self.awaiting_replicas.contains(key));
-        assert_eq!(untracked, None, "what waits for replicas is looked at when they move");
+        assert_eq!(untracked, None, "a request that waits for replicas must be in awaiting_replicas");
     }
 }
 
@@ -338,7 +338,7 @@ impl Produce {
                     Slot::Rejected(rejected) => &rejected.error,
                     Slot::Done(Ok(_)) | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => return None,
                 };
-                Some(format!("a batch for {topic}-{partition} with acks=0 failed: {error}"))
+                Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });
             let reply = failed.map_or(Reply::NoResponse, Reply::Close);
             return cx.connections.reply(caller.conn, caller.id, reply, cx.out);
@@ -362,7 +362,9 @@ impl Produce {
                     ..PartitionProduceResponse::default()
                 },
                 Slot::Rejected(rejected) => rejected.into_response(partition),
-                Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => unreachable!("a finished request is complete"),
+                Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
+                    unreachable!("all batches are done before the response is built")
+                }
             };
             match response.responses.last_mut().filter(|last| (last.topic_id, &last.name) == (id, &topic)) {
                 Some(last) => last.partition_responses.push(result),

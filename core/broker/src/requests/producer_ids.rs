@@ -102,7 +102,7 @@ impl Handler for ProducerIds {
         let in_order = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
         assert!(
             in_order && (self.waiting.is_empty() || (self.remaining == 0 && self.block_requested)),
-            "ids are given in line: {self:?}"
+            "requests must wait in order, and only while a new block is being allocated: {self:?}"
         );
         all.extend(self.block_requested.then_some(Wait::Command(WAITER)));
     }

@@ -31,7 +31,7 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
     };
     if request.topics.len() != 1 || request.topics[0].partitions.len() != 1 || !known {
         let error = ErrorCode::UnknownTopicOrPartition;
-        let message = format!("Ask about partition 0 of {TOPIC}.");
+        let message = format!("DescribeQuorum supports only partition 0 of {TOPIC}.");
         let response = DescribeQuorumResponse {
             error_code: error.code(),
             error_message: Some(message),
@@ -130,11 +130,11 @@ impl AddVoters {
         };
         let cluster = image.cluster().to_string();
         if request.cluster_id.as_ref().is_some_and(|requested| *requested != cluster) {
-            let message = format!("This is cluster {cluster}.");
+            let message = format!("The request's cluster id does not match this cluster, {cluster}.");
             return cx.respond(&caller, response(ErrorCode::InconsistentClusterId, Some(message)));
         }
         let Some(node) = u32::try_from(request.voter_id).ok().filter(|node| *node > 0).map(NodeId) else {
-            let message = "Brokers are numbered from 1.".into();
+            let message = "Invalid voter id: broker ids start at 1.".into();
             return cx.respond(&caller, response(ErrorCode::InvalidRequest, Some(message)));
         };
         let directory = DirectoryId(request.voter_directory_id.0);
@@ -144,7 +144,10 @@ impl AddVoters {
             // Admission requests go to all configured voters, which include the controller leader.
             let is_leader = cx.view.controller().is_some_and(|controller| controller.serving);
             let error = if is_leader { ErrorCode::InvalidRequest } else { ErrorCode::NotController };
-            let message = format!("Broker {node} with directory {directory} has not asked this broker to be admitted.");
+            let message = format!(
+                "This broker has no admission request from broker {node} with directory {directory}. Check that \
+                 broker {node} is running."
+            );
             return cx.respond(&caller, response(error, Some(message)));
         }
         let deadline = cx.deadline(request.timeout_ms);
@@ -171,9 +174,11 @@ impl Handler for AddVoters {
         let timed_out = |message: &str| (ErrorCode::RequestTimedOut, Some(message.to_owned()));
         let (error, message) = match &request.result {
             Some(Ok(_)) if request.is_complete(cx) => (ErrorCode::None, None),
-            Some(Ok(_)) => timed_out("It is admitted, but has not been heard of yet."),
+            Some(Ok(_)) => {
+                timed_out("The broker was admitted, but has not registered yet. Check `tidelog cluster status`.")
+            }
             Some(Err(rejection)) => (rejection.error, Some(rejection.message.clone())),
-            None => timed_out("The controller did not answer in time."),
+            None => timed_out("Timed out waiting for the controller."),
         };
         cx.respond(&request.caller, response(error, message));
     }

@@ -130,7 +130,7 @@ impl Harness {
         let directory = DirectoryId([1; 16]);
         let mut image = Image::new(ClusterId([7; 16]));
         let register = RegisterBroker { node: HERE, host: "a".into(), port: 9092, rack: None, directory, boot: 1 };
-        image.apply(Index(1), Command::RegisterBroker(register)).expect("it is registered");
+        image.apply(Index(1), Command::RegisterBroker(register)).expect("the broker registers");
         let create = CreateTopic {
             origin: Origin { node: HERE, boot: 1, sequence: 1 },
             name: "t".into(),
@@ -142,7 +142,7 @@ impl Harness {
             heirs: true,
             kind: None,
         };
-        image.apply(Index(2), Command::CreateTopic(create)).expect("it is created");
+        image.apply(Index(2), Command::CreateTopic(create)).expect("the topic is created");
         let partition = PartitionView {
             config: TopicConfig::default(),
             term: Term(4),
@@ -154,7 +154,7 @@ impl Harness {
             last_stable: Offset(90),
             full: false,
         };
-        let group = image.topic_named("t").expect("it was created").partitions[0].group;
+        let group = image.topic_named("t").expect("the topic exists").partitions[0].group;
         let config = Config {
             node: HERE,
             directory,
@@ -188,11 +188,11 @@ impl Harness {
     }
 
     fn group(&self) -> RaftGroupId {
-        *self.view.partitions.keys().next().expect("there is one")
+        *self.view.partitions.keys().next().expect("the view has a partition")
     }
 
     fn partition(&mut self) -> &mut PartitionView {
-        self.view.partitions.values_mut().next().expect("there is one")
+        self.view.partitions.values_mut().next().expect("the view has a partition")
     }
 
     fn with(&mut self, work: impl FnOnce(&mut Requests, &mut Cx<'_>)) -> Output {
@@ -241,7 +241,7 @@ impl Harness {
     fn produce(&mut self, acks: i16, sequence: i32) -> Output {
         let mut builder = Builder::new().producer(crate::id::ProducerId(7), 0, sequence);
         builder.push(WALL, None, Some(b"value"), &[]);
-        let batch = validate(Some(builder.build())).expect("a good batch");
+        let batch = validate(Some(builder.build())).expect("the batch is valid");
         let data = PartitionProduceData { index: 0, records: None };
         let topic_data =
             vec![TopicProduceData { name: "t".into(), partition_data: vec![data], ..TopicProduceData::default() }];
@@ -293,14 +293,14 @@ impl Output {
 
     /// The error code and base offset of a Produce response.
     fn produced(self) -> (i16, i64) {
-        let ResponseBody::Produce(response) = self.response() else { panic!("an answer to a Produce") };
+        let ResponseBody::Produce(response) = self.response() else { panic!("expected a Produce response") };
         let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
     }
 
     /// The error code and record bytes of a Fetch response.
     fn fetched(self) -> (i16, usize) {
-        let ResponseBody::Fetch(response) = self.response() else { panic!("an answer to a Fetch") };
+        let ResponseBody::Fetch(response) = self.response() else { panic!("expected a Fetch response") };
         let partition = &response.responses[0].partitions[0];
         let records = partition.records.as_ref().map_or(0, |records| records.0.iter().map(Bytes::len).sum());
         (partition.error_code, records)
@@ -318,7 +318,7 @@ fn applied_at(base_offset: i64) -> Outcome {
 }
 
 fn proposed(output: Output) -> Waiter {
-    let Action::Propose { waiter, .. } = output.action() else { panic!("it is proposed") };
+    let Action::Propose { waiter, .. } = output.action() else { panic!("expected a proposal") };
     waiter
 }
 
@@ -401,13 +401,15 @@ fn batch_behind_a_rejected_one_gets_the_same_error() {
 #[test]
 fn a_fetch_waits_for_records() {
     let mut harness = Harness::new();
-    let Action::Read { waiter, from: Offset(100), .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    let Action::Read { waiter, from: Offset(100), .. } = harness.fetch(100, 500).action() else {
+        panic!("expected a read")
+    };
     harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
     let group = harness.group();
     let woken = harness.requests.take_watchers(group);
     assert_eq!(woken.len(), 1);
     let Action::Read { waiter, .. } = harness.with(|requests, cx| requests.wake(cx, woken[0])).action() else {
-        panic!("it reads again")
+        panic!("expected a second read")
     };
     let records = vec![Bytes::from_static(b"records")];
     assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
@@ -416,7 +418,7 @@ fn a_fetch_waits_for_records() {
 #[test]
 fn fetch_returns_no_records_after_max_wait() {
     let mut harness = Harness::new();
-    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("expected a read") };
     harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
     harness.advance(499).assert_empty();
     assert_eq!(harness.advance(1).fetched(), (0, 0));
@@ -427,19 +429,21 @@ fn fetch_returns_no_records_after_max_wait() {
 fn queued_fetch_starts_after_the_previous_response_is_flushed() {
     let mut harness = Harness::new();
     let records = || Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")]));
-    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("it reads") };
+    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("expected a read") };
     harness.fetch(10, 500).assert_empty();
     harness.fetch(10, 500).assert_empty();
     assert_eq!(harness.resume(waiter, records()).fetched(), (0, 7));
     assert!(harness.connections.is_flushing(CONN));
     harness.advance(500).assert_empty();
     for _ in 0..2 {
-        let Action::Read { waiter, .. } = harness.flushed(CONN).action() else { panic!("the next one reads") };
+        let Action::Read { waiter, .. } = harness.flushed(CONN).action() else {
+            panic!("expected the next fetch to read")
+        };
         assert_eq!(harness.resume(waiter, records()).fetched(), (0, 7));
     }
     // The last response is small and has no fetch queued behind it, so it needs no flush notification.
     assert!(!harness.connections.is_flushing(CONN));
-    let Action::Read { .. } = harness.fetch(10, 500).action() else { panic!("it reads at once") };
+    let Action::Read { .. } = harness.fetch(10, 500).action() else { panic!("expected an immediate read") };
 }
 
 #[test]
@@ -448,23 +452,25 @@ fn slow_clients_cannot_exhaust_fetch_memory() {
     let mut read = |conn: u64| {
         harness.connect(conn);
         let output = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024);
-        let Action::Read { waiter, max_bytes, at_least_one: true, .. } = output.action() else { panic!("it reads") };
+        let Action::Read { waiter, max_bytes, at_least_one: true, .. } = output.action() else {
+            panic!("expected a read")
+        };
         let records = vec![Bytes::from(vec![0; max_bytes as usize])];
         assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, max_bytes as usize));
         max_bytes
     };
     let all: Vec<u64> = (2..22).map(&mut read).collect();
     let max = Settings::simulation().fetch_bytes;
-    assert!(all.iter().sum::<u64>() <= max, "{all:?} is more than {max}");
-    assert!(all.iter().all(|bytes| *bytes > 0), "each gets something: {all:?}");
+    assert!(all.iter().sum::<u64>() <= max, "the sum of {all:?} exceeds {max}");
+    assert!(all.iter().all(|bytes| *bytes > 0), "every fetch must get some bytes: {all:?}");
     let (first, last) = (all[0], all[19]);
     harness.flushed(ConnId(2)).assert_empty();
     harness.with(|requests, _| requests.closed(ConnId(3))).assert_empty();
     harness.connect(22);
     let Action::Read { max_bytes, .. } = harness.fetch_bytes(10, 0, 1, 50 * 1024 * 1024).action() else {
-        panic!("it reads")
+        panic!("expected a read")
     };
-    assert!(max_bytes > 50 * last, "what two of them had is free again: {first}, {last}, {max_bytes}");
+    assert!(max_bytes > 50 * last, "the memory of two connections must be free again: {first}, {last}, {max_bytes}");
 }
 
 /// Without an error, the client would keep fetching from an invalid offset.
@@ -475,19 +481,25 @@ fn fetch_validates_offsets_after_its_budget_is_used_up() {
     let topics = vec![FetchTopic { topic: "t".into(), partitions: vec![wanted; 2], ..FetchTopic::default() }];
     let request = FetchRequest { min_bytes: 1, max_bytes: 7, topics, ..FetchRequest::default() };
     let output = harness.send(ApiKey::Fetch, 11, RequestBody::Fetch(request), Vec::new());
-    let Action::Read { waiter, max_bytes: 7, at_least_one: true, .. } = output.action() else { panic!("it reads") };
+    let Action::Read { waiter, max_bytes: 7, at_least_one: true, .. } = output.action() else {
+        panic!("expected a read")
+    };
     let output = harness.resume(waiter, Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")])));
-    let Action::Read { waiter, max_bytes: 0, at_least_one: false, .. } = output.action() else { panic!("it looks") };
+    let Action::Read { waiter, max_bytes: 0, at_least_one: false, .. } = output.action() else {
+        panic!("expected a zero-byte read")
+    };
     let Action::Barrier { .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
-        panic!("it asks whether this broker leads")
+        panic!("expected a read barrier")
     };
 }
 
 #[test]
 fn fetch_does_not_wait_for_more_than_its_budget() {
     let mut harness = Harness::new();
-    let max = i32::try_from(harness.config.settings.fetch_bytes).expect("a small number");
-    let Action::Read { waiter, .. } = harness.fetch_bytes(10, 500, max, max).action() else { panic!("it reads") };
+    let max = i32::try_from(harness.config.settings.fetch_bytes).expect("fetch_bytes fits in an i32");
+    let Action::Read { waiter, .. } = harness.fetch_bytes(10, 500, max, max).action() else {
+        panic!("expected a read")
+    };
     let records = vec![Bytes::from_static(b"records")];
     assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
 }
@@ -496,7 +508,7 @@ fn fetch_does_not_wait_for_more_than_its_budget() {
 #[test]
 fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
     let mut harness = Harness::new();
-    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("it reads") };
+    let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("expected a read") };
     harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
     harness.view.partitions.clear();
     assert_eq!(harness.advance(500).fetched(), (ErrorCode::UnknownTopicOrPartition.code(), 0));
@@ -506,13 +518,13 @@ fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
 fn offset_out_of_range_requires_confirmed_leadership() {
     for (is_leader, error) in [(true, ErrorCode::OffsetOutOfRange), (false, ErrorCode::NotLeaderOrFollower)] {
         let mut harness = Harness::new();
-        let Action::Read { waiter, .. } = harness.fetch(101, 500).action() else { panic!("it reads") };
+        let Action::Read { waiter, .. } = harness.fetch(101, 500).action() else { panic!("expected a read") };
         let Action::Barrier { waiter, .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
-            panic!("it asks whether this broker leads")
+            panic!("expected a read barrier")
         };
         let mut output = harness.resume(waiter, Outcome::Confirmed(is_leader));
         if is_leader {
-            let Action::Read { waiter, .. } = output.action() else { panic!("it looks again") };
+            let Action::Read { waiter, .. } = output.action() else { panic!("expected a second read") };
             output = harness.resume(waiter, Outcome::Read(Read::OutOfRange));
         }
         assert_eq!(output.fetched(), (error.code(), 0));
@@ -523,7 +535,7 @@ fn offset_out_of_range_requires_confirmed_leadership() {
 #[test]
 fn fetch_ignores_stale_read_results() {
     let mut harness = Harness::new();
-    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("it reads") };
+    let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("expected a read") };
     harness.resume(waiter, Outcome::Read(Read::Pending(ReadId(5)))).assert_empty();
     let records = || Ok(vec![Bytes::from_static(b"records")]);
     harness.resume(waiter, Outcome::ReadDone(ReadId(4), records())).assert_empty();
@@ -538,14 +550,14 @@ fn list_offsets_waits_for_a_read_barrier() {
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition] }];
         let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics };
         let output = harness.send(ApiKey::ListOffsets, 5, RequestBody::ListOffsets(request), Vec::new());
-        let Action::Barrier { waiter, .. } = output.action() else { panic!("it asks whether this broker leads") };
+        let Action::Barrier { waiter, .. } = output.action() else { panic!("expected a read barrier") };
         let mut output = harness.resume(waiter, Outcome::Confirmed(true));
         if timestamp >= 0 {
-            let Action::Find { waiter, search, .. } = output.action() else { panic!("the log is searched") };
+            let Action::Find { waiter, search, .. } = output.action() else { panic!("expected a log search") };
             assert_eq!(search, Search::Since(Offset(10), Timestamp(timestamp)));
             output = harness.resume(waiter, Outcome::Found(Lookup::None));
         }
-        let ResponseBody::ListOffsets(response) = output.response() else { panic!("an answer to a ListOffsets") };
+        let ResponseBody::ListOffsets(response) = output.response() else { panic!("expected a ListOffsets response") };
         (response.topics[0].partitions[0].error_code, response.topics[0].partitions[0].offset)
     };
     assert_eq!(found(-1), (0, 100));
@@ -561,16 +573,16 @@ fn create_topics_waits_for_leaders() {
         CreatableTopic { name: "new".into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreateTopicsRequest::default() };
     let output = harness.send(ApiKey::CreateTopics, 5, RequestBody::CreateTopics(request), Vec::new());
-    let Action::Command { waiter, command, .. } = output.action() else { panic!("the controller is asked") };
+    let Action::Command { waiter, command, .. } = output.action() else { panic!("expected a controller command") };
     let result = harness.view.image.apply(Index(3), command);
     let Ok(Applied::TopicCreated { .. }) = result else { panic!("{result:?}") };
     harness.resume(waiter, Outcome::CommandApplied(result)).assert_empty();
     harness.with(Requests::metadata_changed).assert_empty();
-    let group = harness.view.image.topic_named("new").expect("it was created").partitions[0].group;
+    let group = harness.view.image.topic_named("new").expect("the topic exists").partitions[0].group;
     let partition = *harness.partition();
     harness.view.partitions.insert(group, partition);
     let ResponseBody::CreateTopics(response) = harness.with(Requests::metadata_changed).response() else {
-        panic!("an answer to a CreateTopics")
+        panic!("expected a CreateTopics response")
     };
     assert_eq!(response.topics[0].error_code, 0);
 }
@@ -593,13 +605,13 @@ fn producer_ids_are_issued_in_order_from_one_block() {
     let mut harness = Harness::new();
     let id = |output: Output| match output.response() {
         ResponseBody::InitProducerId(response) => (response.error_code, response.producer_id),
-        other => panic!("an answer to an InitProducerId: {other:?}"),
+        other => panic!("expected an InitProducerId response: {other:?}"),
     };
     let send = |harness: &mut Harness| {
         let request = RequestBody::InitProducerId(InitProducerIdRequest::default());
         harness.send(ApiKey::InitProducerId, 4, request, Vec::new())
     };
-    let Action::Command { waiter, .. } = send(&mut harness).action() else { panic!("the controller is asked") };
+    let Action::Command { waiter, .. } = send(&mut harness).action() else { panic!("expected a controller command") };
     send(&mut harness).assert_empty();
     let output = harness.resume(waiter, Outcome::CommandApplied(Ok(Applied::ProducerIds { first: 2_000, count: 3 })));
     assert_eq!(output.responses.len(), 2);
@@ -611,7 +623,7 @@ fn broker_without_an_admission_request_is_not_admitted() {
     let mut harness = Harness::new();
     let request = AddRaftVoterRequest { voter_id: 9, timeout_ms: 1_000, ..AddRaftVoterRequest::default() };
     let output = harness.send(ApiKey::AddRaftVoter, 0, RequestBody::AddRaftVoter(request), Vec::new());
-    let ResponseBody::AddRaftVoter(response) = output.response() else { panic!("an answer to an AddRaftVoter") };
+    let ResponseBody::AddRaftVoter(response) = output.response() else { panic!("expected an AddRaftVoter response") };
     assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
 }
 
@@ -622,7 +634,7 @@ fn feature_level_is_raised_only_if_every_broker_supports_it() {
     let send = |newest: Option<FeatureLevel>, feature: &str, level: i16, version: i16| {
         let mut harness = Harness::new();
         harness.view.newest = newest;
-        harness.view.image.apply(Index(3), Command::RegisterBroker(other.clone())).expect("it is registered");
+        harness.view.image.apply(Index(3), Command::RegisterBroker(other.clone())).expect("the broker registers");
         let update =
             FeatureUpdateKey { feature: feature.into(), max_version_level: level, ..FeatureUpdateKey::default() };
         let request = UpdateFeaturesRequest { timeout_ms: 1_000, feature_updates: vec![update], validate_only: false };
@@ -633,16 +645,16 @@ fn feature_level_is_raised_only_if_every_broker_supports_it() {
         [(None, FEATURE, 1), (first, FEATURE, 1), (newest, "other", 1), (newest, FEATURE, 99)]
     {
         let ResponseBody::UpdateFeatures(response) = send(known, feature, level, 2).response() else {
-            panic!("an answer")
+            panic!("expected an UpdateFeatures response")
         };
         assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code(), "{feature} {level} {known:?}");
         let ResponseBody::UpdateFeatures(response) = send(known, feature, level, 1).response() else {
-            panic!("an answer")
+            panic!("expected an UpdateFeatures response")
         };
         assert_eq!(response.results[0].error_code, ErrorCode::InvalidUpdateVersion.code());
     }
     let Action::Command { command: Command::RaiseLevel(raise), .. } = send(newest, FEATURE, 1, 2).action() else {
-        panic!("the controller is asked")
+        panic!("expected a controller command")
     };
     assert_eq!(raise.level, FeatureLevel(1));
 }

@@ -21,7 +21,7 @@ use crate::kafka::messages::{
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
-pub(super) const CONTROLLER_TIMEOUT_MESSAGE: &str = "The controller did not answer in time.";
+pub(super) const CONTROLLER_TIMEOUT_MESSAGE: &str = "Timed out waiting for the controller.";
 
 /// A topic to be created.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl Topics {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
         };
-        let origin = || origins.next().expect("one for each topic");
+        let origin = || origins.next().expect("an origin was allocated for each topic");
         let steps =
             topics::create_steps(image, (cx.config.settings.defaults, &cx.config.settings.topics), request, origin);
         let deadline = cx.deadline(request.timeout_ms);
@@ -154,7 +154,7 @@ impl Topics {
         let count = request.topics.len() + request.topic_names.len();
         let origins: Vec<_> = (0..count).map(|_| cx.ids.next_origin()).collect();
         let mut origins = origins.into_iter();
-        let steps = topics::delete_steps(request, || origins.next().expect("one for each topic"));
+        let steps = topics::delete_steps(request, || origins.next().expect("an origin was allocated for each topic"));
         let deadline = cx.deadline(request.timeout_ms);
         let mut parts = Vec::new();
         for step in steps {

@@ -206,7 +206,7 @@ impl GroupMetadata {
         w.put(&self.protocol);
         w.put(&self.leader);
         w.put(&self.since.0);
-        w.put(&i32::try_from(self.members.len()).expect("a group has fewer members than that"));
+        w.put(&i32::try_from(self.members.len()).expect("the member count fits in an i32"));
         for member in &self.members {
             w.put(&member.id);
             w.put(&member.instance);

@@ -312,7 +312,7 @@ mod tests {
         let write = GroupWrite::new("g".into(), guard, &[record], Timestamp(1));
         let before = groups.clone();
         let applied = groups.apply(&write, WriteId { index: Index(index), ordinal: 0 }, Mutants::default()).map(drop);
-        assert!(applied.is_ok() || *groups == before, "what is refused changes nothing");
+        assert!(applied.is_ok() || *groups == before, "a rejected write must not change the table");
         applied
     }
 
@@ -449,7 +449,7 @@ mod tests {
             // Reading the topic from the start recovers everything except the write ids and `awaits_sync`.
             let mut read = Groups::default();
             for (key, value) in exported {
-                let record = Record::read(&key, value.as_ref()).expect("it was exported");
+                let record = Record::read(&key, value.as_ref()).expect("exported records are valid");
                 read.apply_record(record, WriteId { index: Index(0), ordinal: 0 }, false);
             }
             let plain = |groups: &Groups| {
@@ -498,7 +498,7 @@ mod tests {
         assert_eq!(
             apply(groups, 11, unchanged(1), tombstones.clone()),
             Err(ErrorCode::NotCoordinator),
-            "it moved since"
+            "the offset has changed since"
         );
         assert_eq!(apply(groups, 12, unchanged(7), tombstones), Ok(()));
         assert_eq!(groups.offsets("g").count(), 0);

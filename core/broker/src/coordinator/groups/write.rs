@@ -170,7 +170,9 @@ impl GroupWrite {
                     offsets: write.offsets.into_iter().map(WriteId::from).collect(),
                     all: write.all,
                 },
-                other => return Err(Unreadable::Newer(format!("a part is guarded in a way {other}"))),
+                other => {
+                    return Err(Unreadable::Newer(format!("unknown guard type {other} in a consumer group write")));
+                }
             };
             Ok(Self { group: write.group, guard, batch: write.batch })
         };

@@ -65,7 +65,7 @@ impl<T, W> ProposalBatcher<T, W> {
 
     pub(in crate::requests) fn check(&self) {
         let stalled = self.in_flight.is_empty() && !self.queued.is_empty();
-        assert!(!stalled, "what has gathered goes when nothing is on its way");
+        assert!(!stalled, "queued writes must be proposed when no batch is in flight");
     }
 }
 

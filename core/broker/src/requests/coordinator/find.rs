@@ -120,8 +120,8 @@ impl Finds {
         let rejected = match request.key_type {
             GROUP => None,
             // Transactions are not supported yet. Every client treats this error as fatal.
-            TRANSACTION => Some((ErrorCode::TransactionalIdAuthorizationFailed, "There are no transactions yet.")),
-            _ => Some((ErrorCode::InvalidRequest, "The type of the key is not known.")),
+            TRANSACTION => Some((ErrorCode::TransactionalIdAuthorizationFailed, "Transactions are not supported yet.")),
+            _ => Some((ErrorCode::InvalidRequest, "Unknown coordinator key type: only groups (type 0) are supported.")),
         };
         if let Some(rejected) = rejected {
             let results = keys.iter().map(|key| key_result(key, Err(rejected))).collect();

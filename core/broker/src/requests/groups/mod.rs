@@ -446,7 +446,11 @@ impl Handler for GroupCoordinator {
             all.extend(shard.batcher.is_in_flight().then(|| Wait::Group(shard.waiter(*partition), *partition)));
         }
         let coordinated = |parked: &Parked| self.shards.contains_key(&parked.partition);
-        assert!(self.parked.values().all(coordinated), "a parked request waits for a coordinator: {:?}", self.parked);
+        assert!(
+            self.parked.values().all(coordinated),
+            "a parked request must belong to a partition led by this broker: {:?}",
+            self.parked
+        );
     }
 }
 
@@ -455,9 +459,9 @@ impl Shard {
     fn check(&self) {
         self.batcher.check();
         for (name, group) in &self.groups {
-            assert!(!group.is_idle(), "the idle group {name} is left to the fold");
+            assert!(!group.is_idle(), "idle group {name} must be dropped from memory");
             let woken = |due| self.deadlines.iter().any(|(at, of)| *at <= due && of == name);
-            assert!(group.deadline().is_none_or(woken), "the deadline of group {name} is kept");
+            assert!(group.deadline().is_none_or(woken), "the deadline of group {name} must be scheduled");
         }
     }
 

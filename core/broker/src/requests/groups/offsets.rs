@@ -135,7 +135,7 @@ impl GroupCoordinator {
         let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
             return cx.respond(&caller, response);
         };
-        let partition = partition.expect("it has a leader here");
+        let partition = partition.expect("a shard was found for the partition");
         let member = identity.member.clone();
         let write = GroupWrite::new(group.clone(), Guard::Commit { identity, generation }, &records, now);
         if cx.planted(Mutant::CommitAckedEarly) {

@@ -123,7 +123,7 @@ impl GroupCoordinator {
                 let response = self.listed(cx, &query, request);
                 cx.respond(&query.caller, response);
             }
-            other => unreachable!("{:?} is no question about groups", other.api_key()),
+            other => unreachable!("{:?} is not a group query", other.api_key()),
         }
     }
 

@@ -138,7 +138,7 @@ impl Group {
             self.prepare_rebalance(now, out);
             return self.park(&id, ticket, out);
         }
-        self.members.get_mut(&id).expect("it was just put there").knows_id = true;
+        self.members.get_mut(&id).expect("the member was just inserted").knows_id = true;
         let mut joined = self.joined(&id);
         if is_leader && supports_skip_assignment {
             joined.skip_assignment = true;
@@ -155,7 +155,7 @@ impl Group {
 
     /// Parks a JoinGroup until the next generation starts. An earlier JoinGroup of the same member is rejected.
     fn park(&mut self, id: &str, ticket: Ticket, out: &mut Output) {
-        let member = self.members.get_mut(id).expect("it is a member");
+        let member = self.members.get_mut(id).expect("only a member's request is parked");
         if let Some(earlier) = member.join_ticket.replace(ticket) {
             out.reject(earlier, ErrorCode::RebalanceInProgress);
         }

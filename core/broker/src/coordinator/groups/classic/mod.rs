@@ -356,7 +356,7 @@ impl Group {
 
     /// Completes the pending change, then handles the events that were queued behind it.
     pub(crate) fn applied(&mut self, now: Instant, wall: Timestamp, out: &mut Output) {
-        match self.pending_change.take().expect("a change was on its way") {
+        match self.pending_change.take().expect("a change is pending") {
             PendingChange::Generation if self.members.is_empty() => self.phase = Phase::Empty,
             PendingChange::Generation => self.on_generation_applied(now, out),
             PendingChange::Assignment => self.on_assignment_applied(now, out),
@@ -522,7 +522,7 @@ impl Group {
             self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.join_ticket.take()?))).collect();
         for (id, ticket) in joined {
             let reply = Reply::Joined(Box::new(self.joined(&id)));
-            let member = self.members.get_mut(&id).expect("it is a member");
+            let member = self.members.get_mut(&id).expect("the id was taken from the member map");
             (member.expires, member.knows_id, member.synced) = (now + member.session_timeout, true, false);
             out.replies.push((ticket, reply));
         }
@@ -543,7 +543,7 @@ impl Group {
 
     fn sync(&mut self, now: Instant, wall: Timestamp, ticket: Ticket, sync: Sync, out: &mut Output) {
         let id = sync.identity.member;
-        let member = self.members.get_mut(&id).expect("it is known");
+        let member = self.members.get_mut(&id).expect("the member was validated");
         member.synced = true;
         if self.phase == Phase::Stable {
             let assignment_reply = self.assignment(&id);

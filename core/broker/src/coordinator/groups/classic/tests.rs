@@ -23,10 +23,10 @@ impl Fixture {
 
     fn take(&mut self, output: Output) {
         for (ticket, reply) in output.replies {
-            assert!(self.replies.insert(ticket, reply).is_none(), "a request is answered once");
+            assert!(self.replies.insert(ticket, reply).is_none(), "a request got two replies");
         }
         if let Some(change) = output.change {
-            assert!(self.change.replace(change).is_none(), "one change at a time");
+            assert!(self.change.replace(change).is_none(), "only one change may be pending");
         }
     }
 
@@ -40,7 +40,7 @@ impl Fixture {
     }
 
     fn apply(&mut self) -> Change {
-        let change = self.change.take().expect("a change is on its way");
+        let change = self.change.take().expect("a change is pending");
         let mut output = Output::default();
         self.group.applied(self.now, Timestamp(0), &mut output);
         self.take(output);
@@ -109,7 +109,7 @@ impl Fixture {
         let first = fixture.join("m1", "a");
         assert!(
             !fixture.replies.contains_key(&first) && !fixture.replies.contains_key(&second),
-            "not before it is durable"
+            "no JoinGroup reply before the generation is durable"
         );
         assert!(fixture.apply().awaits_sync);
         fixture.tickets = 100;
@@ -147,13 +147,13 @@ fn members_receive_the_leaders_assignment() {
         Reply::Joined(joined) if joined.generation == 2 => Some((joined.leader.as_str(), joined.members.len())),
         _ => None,
     });
-    assert_eq!(joined.collect::<Vec<_>>(), [("m1", 0), ("m1", 2)], "only the leader is told the members");
-    let (id, _) = fixture.group.members.iter().find(|(id, _)| *id != "m1").expect("the second");
+    assert_eq!(joined.collect::<Vec<_>>(), [("m1", 0), ("m1", 2)], "only the leader receives the member list");
+    let (id, _) = fixture.group.members.iter().find(|(id, _)| *id != "m1").expect("the group has a second member");
     let second = id.clone();
     let follower = fixture.sync(&second, 2, &[]);
     assert!(!fixture.replies.contains_key(&follower));
     let leader = fixture.sync("m1", 2, &[("m1", "one"), (second.as_str(), "two")]);
-    assert!(!fixture.replies.contains_key(&leader), "an assignment is durable before it is told");
+    assert!(!fixture.replies.contains_key(&leader), "no SyncGroup reply before the assignment is durable");
     fixture.apply();
     assert_eq!(fixture.replies[&leader], assigned("one"));
     assert_eq!(fixture.replies[&follower], assigned("two"));
@@ -174,7 +174,7 @@ fn expired_member_is_removed_and_last_leave_empties_the_group() {
     fixture.join("m1", "a");
     assert_eq!(fixture.apply().metadata.members.len(), 1);
     fixture.send(|ticket| Event::Leave { ticket, members: vec![dynamic_member("m1")] });
-    assert_eq!(fixture.group.state(), Group::EMPTY, "even while that is being written");
+    assert_eq!(fixture.group.state(), Group::EMPTY, "the group is empty before the change is applied");
     let change = fixture.apply();
     assert!(change.metadata.members.is_empty() && change.metadata.generation == 4 && !change.awaits_sync);
     assert!(fixture.group.is_idle() && fixture.group.deadline().is_none());
@@ -194,7 +194,7 @@ fn member_that_never_received_its_id_is_removed_on_disconnect() {
 fn new_coordinator_resumes_the_stored_generation() {
     let mut fixture = Fixture::with_two_members();
     fixture.sync("m1", 2, &[("m1", "one")]);
-    let metadata = fixture.change.clone().expect("an assignment").metadata;
+    let metadata = fixture.change.clone().expect("the assignment is pending").metadata;
     let write_id = WriteId { index: Index(1), ordinal: 0 };
     let stored = Generation { metadata, write_id, awaits_sync: false };
     fixture.group = Group::new(Some(&stored), CONFIG, fixture.now);
@@ -219,7 +219,7 @@ fn static_member_rejoins_without_a_rebalance() {
     fixture.sync(&before.member, 1, &[(before.member.as_str(), "all")]);
     fixture.apply();
     let old = fixture.join_as(static_member("one"), "a");
-    assert!(!fixture.replies.contains_key(&old), "its new id is durable before it is told");
+    assert!(!fixture.replies.contains_key(&old), "no reply before the new member id is durable");
     assert!(!fixture.apply().awaits_sync);
     let joined = fixture.joined(old).clone();
     assert_eq!((joined.generation, joined.leader, joined.members.len()), (1, before.member.clone(), 0));
@@ -254,12 +254,16 @@ fn absent_static_member_is_kept_until_its_session_expires() {
     let second = fixture.join("", "b");
     fixture.advance(REBALANCE);
     assert_eq!(fixture.apply().metadata.members.len(), 2);
-    assert_eq!(fixture.joined(second).leader, fixture.joined(second).member, "who leads has joined");
+    assert_eq!(
+        fixture.joined(second).leader,
+        fixture.joined(second).member,
+        "the leader must be a member that rejoined"
+    );
     let leader = fixture.joined(second).member.clone();
     fixture.sync(&leader, 2, &[]);
     fixture.apply();
     fixture.advance(REBALANCE);
-    assert_eq!(fixture.group.members.len(), 1, "the other was silent for longer than its session, this one was not");
+    assert_eq!(fixture.group.members.len(), 1, "only the dynamic member's session has expired");
 }
 
 #[test]
@@ -278,7 +282,7 @@ fn member_that_never_syncs_is_removed() {
 #[test]
 fn session_does_not_expire_while_sync_is_parked() {
     let mut fixture = Fixture::with_two_members();
-    let other = fixture.group.members.keys().find(|id| *id != "m1").expect("there are two").clone();
+    let other = fixture.group.members.keys().find(|id| *id != "m1").expect("the group has a second member").clone();
     let waiting = fixture.sync(&other, 2, &[]);
     for _ in 0..2 {
         fixture.advance(Duration::from_secs(8));
@@ -287,7 +291,7 @@ fn session_does_not_expire_while_sync_is_parked() {
     fixture.join("m1", "another time");
     assert_eq!(fixture.rejected(waiting), Some(ErrorCode::RebalanceInProgress));
     fixture.advance(Duration::from_secs(5));
-    assert!(fixture.group.members.contains_key(&other), "its session goes on from the answer");
+    assert!(fixture.group.members.contains_key(&other), "the session restarts when the reply is sent");
 }
 
 #[test]
@@ -308,16 +312,16 @@ fn invalid_joins_are_rejected() {
         assert_eq!(fixture.rejected(ticket), Some(error));
     }
     let requires_id = |join: &mut Join| join.requires_member_id = true;
-    assert_eq!(fixture.group.state(), "Stable", "nobody was disturbed");
+    assert_eq!(fixture.group.state(), "Stable", "rejected joins do not trigger a rebalance");
     let mut ids = Vec::new();
     for _ in 0..5 {
         let ticket = fixture.join_as(requires_id, "a");
         let Reply::IdRequired(id) = &fixture.replies[&ticket] else { panic!("{:?}", fixture.replies[&ticket]) };
         ids.push(id.clone());
     }
-    assert_eq!(fixture.group.state(), "Stable", "one that was only given an id holds up nobody");
+    assert_eq!(fixture.group.state(), "Stable", "a pending member id does not trigger a rebalance");
     let [evicted, third, fourth, fifth] = [0, 1, 2, 3].map(|nth: usize| fixture.join(&ids[nth], "a"));
-    assert_eq!(fixture.rejected(evicted), Some(ErrorCode::UnknownMemberId), "as many ids are remembered as members");
+    assert_eq!(fixture.rejected(evicted), Some(ErrorCode::UnknownMemberId), "at most size_max pending ids are kept");
     assert_eq!([third, fourth].map(|ticket| fixture.rejected(ticket)), [None, None]);
     assert_eq!(fixture.rejected(fifth), Some(ErrorCode::GroupMaxSizeReached));
 }
@@ -327,7 +331,7 @@ fn unchanged_rejoin_triggers_a_rebalance_only_for_the_leader() {
     let mut fixture = Fixture::with_two_members();
     fixture.sync("m1", 2, &[]);
     fixture.apply();
-    let second = fixture.group.members.keys().find(|id| *id != "m1").expect("there are two").clone();
+    let second = fixture.group.members.keys().find(|id| *id != "m1").expect("the group has a second member").clone();
     let again = fixture.join(&second, "b");
     assert_eq!(fixture.joined(again).generation, 2);
     let leader = fixture.join("m1", "a");
@@ -343,7 +347,7 @@ fn each_join_extends_the_initial_rebalance_delay() {
     fixture.advance(Duration::from_secs(2));
     fixture.join("", "b");
     fixture.advance(Duration::from_secs(2));
-    assert!(fixture.change.is_none(), "each that comes makes it wait longer");
+    assert!(fixture.change.is_none(), "each new member extends the delay");
     fixture.advance(Duration::from_secs(1));
     assert_eq!(fixture.apply().metadata.members.len(), 2);
 }
