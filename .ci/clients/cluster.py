@@ -210,7 +210,7 @@ def majority_lost(cluster):
     until("both ask", lambda: sum(member["asks"] for member in status(cluster)) == 2)
     admitted = cluster.tidelog("cluster", "admit", "2")
     expect_equal(1, admitted.returncode)
-    assert "bring a former data directory back" in admitted.stderr, admitted.stderr
+    assert "restore an original data directory" in admitted.stderr, admitted.stderr
     for node in cluster.nodes.values():
         node.is_fine()
         assert "listens on" not in (node.directory / "stdout").read_text(), "no majority is not ready"

@@ -330,7 +330,7 @@ def bad_records(checks, program, directory):
             first, log = worker.process, worker.log()
             worker.start(program, "--log", "error", "connect", "standalone")
             expect_equal(1, worker.process.wait(timeout=20))
-            assert "another worker has" in worker.log()[len(log):], worker.log()
+            assert "another worker has locked" in worker.log()[len(log):], worker.log()
             worker.process = first
             worker.kill(signal.SIGTERM)
 
@@ -493,9 +493,9 @@ def commands(checks, program, directory):
         run("resume", "a sink/1")
         until("two", lambda: worker.read("out") == b"one\ntwo\n")
         (worker.directory / "sink").write_text(json.dumps({"name": "a sink/1", "config": {**sink, "the.token": "hush!", "tasks.max": 2}}))
-        assert "the.token: another secret" in run("diff", "sink", code=1)
+        assert "the.token: changed (value hidden)" in run("diff", "sink", code=1)
         expect_equal("a sink/1: changed: tasks.max, the.token\n", run("apply", "sink"))
-        until("both tasks run", lambda: "2 of 2 run" in run("list"))
+        until("both tasks run", lambda: "2 of 2 running" in run("list"))
         assert "stop" in run("offsets", "a sink/1", "--reset", code=1)
         run("stop", "a sink/1")
         until("its offsets", lambda: run("offsets", "a sink/1") == "kafka_partition=0 kafka_topic=connect-test  kafka_offset=2\n")

@@ -1,30 +1,30 @@
-//! A host and port as operators write them.
+//! Parses and prints `HOST:PORT` addresses.
 
 /// A host and port that clients connect to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advertise {
-    /// A name or an address, without brackets.
+    /// A host name or IP address. An IPv6 address has no brackets.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
 impl Advertise {
-    /// Reads `HOST:PORT`; an IPv6 host stands in brackets.
+    /// Parses `HOST:PORT`, with an IPv6 address in brackets. Rejects port 0 and wildcard addresses.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = "give HOST:PORT, for example broker1.example.com:9092";
-        let (host, port) = text.rsplit_once(':').ok_or(wrong)?;
+        let usage = "expected HOST:PORT, for example broker1.example.com:9092";
+        let (host, port) = text.rsplit_once(':').ok_or(usage)?;
         let bare = match host.strip_prefix('[') {
-            Some(rest) => rest.strip_suffix(']').ok_or(wrong)?,
-            None if host.contains(':') => return Err(format!("an IPv6 address stands in brackets: [{host}]:{port}")),
+            Some(rest) => rest.strip_suffix(']').ok_or(usage)?,
+            None if host.contains(':') => return Err(format!("an IPv6 address needs brackets: [{host}]:{port}")),
             None => host,
         };
-        let port: u16 = port.parse().map_err(|_| format!("`{port}` is no port: {wrong}"))?;
+        let port: u16 = port.parse().map_err(|_| format!("invalid port `{port}`: {usage}"))?;
         if bare.is_empty() || bare.chars().any(char::is_whitespace) || port == 0 {
-            return Err(wrong.to_owned());
+            return Err(usage.to_owned());
         }
         if bare.parse().is_ok_and(|address: std::net::IpAddr| address.is_unspecified()) {
-            return Err(format!("nobody can connect to {bare}: {wrong}"));
+            return Err(format!("cannot connect to {bare}, which is a wildcard address: {usage}"));
         }
         Ok(Self { host: bare.to_owned(), port })
     }

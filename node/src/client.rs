@@ -1,7 +1,8 @@
-//! Runs the core's client over TCP.
+//! Runs the sans-IO Kafka client over TCP.
 //!
-//! One thread: the client steps here, and every connection is two small tasks beside it. Promises that a connection that is
-//! not read from holds back its broker, not our memory. Does not know what is asked; an `if` about the protocol here is a bug.
+//! The client steps on the caller's task, and each connection has a task of its own. The input queue is bounded, so a
+//! slow caller applies backpressure to the broker instead of buffering its responses. Protocol logic belongs in the
+//! sans-IO client, not here.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,44 +18,46 @@ use crate::host::TcpStream;
 use crate::limits;
 use crate::net::Pending;
 
-/// How an operation ended.
-pub type Ending = Result<Outcome, Failure>;
+/// The result of a client operation.
+pub type OperationResult = Result<Outcome, Failure>;
+#[doc(hidden)]
+pub use OperationResult as Ending;
 
 /// A client and its connections.
 pub struct Driver {
     client: Client,
     clock: Clock,
     wake: Option<time::Instant>,
-    links: Links,
-    done: VecDeque<(CallId, Ending)>,
+    connections: Connections,
+    done: VecDeque<(CallId, OperationResult)>,
     last_call: u64,
 }
 
-/// The connections of clients.
-pub(crate) struct Links {
+/// The TCP connections of a sans-IO client.
+pub(crate) struct Connections {
     conns: BTreeMap<u64, Conn>,
     inbox: mpsc::Receiver<Input>,
     outbox: mpsc::Sender<Input>,
 }
 
-impl Links {
+impl Connections {
     pub(crate) fn new() -> Self {
         let (outbox, inbox) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
         Self { conns: BTreeMap::new(), inbox, outbox }
     }
 
-    /// What happens next on any of them. Waits for ever if there are none. May be dropped and asked again.
+    /// Waits for the next event on any connection, forever if there are none. Cancel safe.
     pub(crate) async fn next(&mut self) -> Input {
-        self.inbox.recv().await.expect("we hold a sender ourselves")
+        self.inbox.recv().await.expect("the channel stays open, because `outbox` is a sender")
     }
 
-    /// Does what a client wants done on them. When it wakes, and what it completed, is for whoever steps it.
-    pub(crate) fn carry(&mut self, effect: Effect) {
+    /// Executes a network effect. The caller must handle `WakeAt` and `Completed` itself.
+    pub(crate) fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Connect { conn, host, port } => self.connect(conn, host, port),
             Effect::Transmit { conn, bytes } => self.transmit(conn, bytes),
             Effect::Disconnect { conn } => self.disconnect(conn),
-            Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("whoever steps it takes these"),
+            Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("the caller handles these effects"),
         }
     }
 
@@ -63,7 +66,7 @@ impl Links {
     }
 
     fn transmit(&mut self, conn: u64, bytes: Vec<Bytes>) {
-        // If the task has ended, its last word is on the way.
+        // If the connection's task has exited, `Input::Disconnected` is already queued.
         if let Some(writes) = self.conns.get(&conn).and_then(|conn| conn.writes.as_ref()) {
             let _ = writes.send(bytes);
         }
@@ -73,22 +76,22 @@ impl Links {
         self.conns.remove(&conn);
     }
 
-    /// As [`Driver::finish`].
+    /// See [`Driver::finish`].
     async fn finish(mut self) {
         for conn in self.conns.values_mut() {
             conn.writes = None;
         }
         self.inbox.close();
-        let taken = async {
+        let drained = async {
             for conn in self.conns.values_mut() {
                 let _ = (&mut conn.task).await;
             }
         };
-        let _ = tokio::time::timeout(limits::CLIENT_FAREWELL_MAX, taken).await;
+        let _ = tokio::time::timeout(limits::CLIENT_FAREWELL_MAX, drained).await;
     }
 }
 
-/// A connection: ends with this value. Without `writes` it sends what is pending, and says that this was all.
+/// A connection, closed on drop. Clearing `writes` flushes the pending data and shuts down the write side.
 struct Conn {
     writes: Option<mpsc::UnboundedSender<Vec<Bytes>>>,
     task: JoinHandle<()>,
@@ -101,19 +104,19 @@ impl Drop for Conn {
 }
 
 impl Driver {
-    /// A client that has not connected yet. Must be made, and used, within a tokio runtime.
+    /// Creates a client that connects on demand. It must be created and used inside a tokio runtime.
     pub fn new(config: Config) -> Self {
         Self {
             client: Client::new(config),
             clock: Clock::start(),
             wake: None,
-            links: Links::new(),
+            connections: Connections::new(),
             done: VecDeque::new(),
             last_call: 0,
         }
     }
 
-    /// Begins an operation.
+    /// Starts an operation. [`Driver::next`] returns its result.
     pub fn call(&mut self, operation: Operation) -> CallId {
         self.last_call += 1;
         let call = CallId(self.last_call);
@@ -121,19 +124,19 @@ impl Driver {
         call
     }
 
-    /// Begins an operation and waits for its end. Nothing else may be under way.
-    pub async fn run(&mut self, operation: Operation) -> Ending {
+    /// Runs an operation to completion. Discards the results of any other pending operations.
+    pub async fn run(&mut self, operation: Operation) -> OperationResult {
         let call = self.call(operation);
         loop {
-            let (ended, ending) = self.next().await;
-            if ended == call {
-                return ending;
+            let (completed, result) = self.next().await;
+            if completed == call {
+                return result;
             }
         }
     }
 
-    /// The next operation that ends. Waits for ever if none is under way. May be dropped and asked again.
-    pub async fn next(&mut self) -> (CallId, Ending) {
+    /// Waits for the next operation to complete, forever if none is pending. Cancel safe.
+    pub async fn next(&mut self) -> (CallId, OperationResult) {
         loop {
             if let Some(done) = self.done.pop_front() {
                 return done;
@@ -141,22 +144,23 @@ impl Driver {
             let wait = self.wake.map(|at| self.clock.until(at));
             let input = tokio::select! {
                 biased;
-                input = self.links.next() => input,
+                input = self.connections.next() => input,
                 () = sleep(wait) => Input::Wake,
             };
             self.step(input);
         }
     }
 
-    /// Whether an operation ended that was not told yet.
+    /// Whether [`Driver::next`] has a result ready.
     pub fn has_ended(&self) -> bool {
         !self.done.is_empty()
     }
 
-    /// Ends the connections once everything was sent and their brokers have taken it: requests that get no answer may still be on
-    /// their way. Gives up after a while.
+    /// Flushes the connections and waits, with a timeout, for the brokers to close them.
+    ///
+    /// Call this after requests that have no response (`acks=0`), which may otherwise be lost on exit.
     pub async fn finish(self) {
-        self.links.finish().await;
+        self.connections.finish().await;
     }
 
     fn step(&mut self, input: Input) {
@@ -170,13 +174,13 @@ impl Driver {
             match effect {
                 Effect::WakeAt(at) => self.wake = Some(at),
                 Effect::Completed { call, result } => self.done.push_back((call, result)),
-                net => self.links.carry(net),
+                net => self.connections.execute(net),
             }
         }
     }
 }
 
-/// Waits so long, or for ever.
+/// Sleeps for `wait`, or forever if it is `None`.
 pub(crate) async fn sleep(wait: Option<std::time::Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,
@@ -189,15 +193,15 @@ fn open(conn: u64, host: String, port: u16, inbox: mpsc::Sender<Input>) -> Conn 
     let task = tokio::spawn(async move {
         if let Ok(stream) = TcpStream::connect((host.as_str(), port)).await {
             let _ = stream.set_nodelay(true);
-            carry(conn, stream, pending, &inbox).await;
+            run_connection(conn, stream, pending, &inbox).await;
         }
         let _ = inbox.send(Input::Disconnected { conn }).await;
     });
     Conn { writes: Some(writes), task }
 }
 
-/// Carries bytes both ways until either way ends.
-async fn carry(
+/// Reads and writes a connection until either direction fails or the broker closes it.
+async fn run_connection(
     conn: u64,
     stream: TcpStream,
     mut queue: mpsc::UnboundedReceiver<Vec<Bytes>>,
@@ -216,7 +220,7 @@ async fn carry(
                 Ok(_) => {}
             }
             let bytes = buffer.split().freeze();
-            // The inbox is closed while the last bytes go out; what the broker sends is dropped then.
+            // `finish` closes the inbox. Data received after that is discarded.
             let _ = inbox.send(Input::Received { conn, bytes }).await;
         }
     };
@@ -228,7 +232,7 @@ async fn carry(
                 return;
             }
         }
-        // The broker answers the end of our stream with the end of its own.
+        // Keep reading until the broker closes its side, which confirms that it read everything.
         if writer.shutdown().await.is_ok() {
             std::future::pending::<()>().await;
         }

@@ -1,7 +1,7 @@
-//! Why a node does not start, in one sentence each: the cause and the cure.
+//! Startup errors. Each prints as one line with the cause and a hint.
 //!
-//! These are facts about the machine around the broker (directory, port, flags). What the broker itself has against its
-//! data arrives as [`Halt`](tidelog_core::halt::Halt) and is told by [`Ended`](crate::driver::Ended).
+//! They concern the broker's environment: flags, ports and the data directory. Problems that the broker finds in its
+//! stored data are a [`Halt`](tidelog_core::halt::Halt), which [`Ended`](crate::driver::Ended) reports.
 
 use std::fmt;
 use std::io;
@@ -10,63 +10,63 @@ use std::path::{Path, PathBuf};
 
 use tidelog_core::id::NodeId;
 
-/// Why a node does not start.
+/// The reason a node could not start.
 #[derive(Debug)]
 pub enum StartError {
-    /// Clients cannot connect to the address listened on, and were not given another.
+    /// The listen address is a wildcard, and `--advertise` is not set.
     NeedsAdvertise {
-        /// The address listened on.
+        /// The listen address.
         listen: String,
     },
-    /// This broker is not in the list of voters.
+    /// This broker is not in the voter list.
     NotListed {
-        /// This broker.
+        /// This broker's ID.
         node: NodeId,
-        /// The list.
+        /// The voter list.
         cluster: String,
     },
-    /// Where to listen for other brokers was given, but not which ones.
+    /// `--peer-listen` is set without `--cluster`.
     NeedsCluster {
-        /// Where.
+        /// The value of `--peer-listen`.
         listen: String,
     },
-    /// The recording cannot be begun.
+    /// The recording file could not be created.
     NoRecording {
-        /// Its file.
+        /// The value of `--record`.
         file: PathBuf,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The address does not stand for any.
+    /// An address is malformed or does not resolve.
     Unresolved {
-        /// The flag it was given with.
+        /// The flag that set the address.
         flag: &'static str,
         /// The address.
         address: String,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Another process listens there.
+    /// Another process is listening on the address.
     PortInUse {
-        /// The flag it was given with.
+        /// The flag that set the address.
         flag: &'static str,
         /// The address.
         address: SocketAddr,
     },
-    /// The system does not let us listen there.
+    /// Binding or listening failed for another reason.
     NoListen {
-        /// The flag it was given with.
+        /// The flag that set the address.
         flag: &'static str,
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The system allows too few open files.
+    /// The open file limit is too low.
     FewFiles {
-        /// How many it allows.
+        /// The current limit.
         allowed: u64,
-        /// How many it takes.
+        /// The minimum that a node needs.
         needed: u64,
     },
     /// Another process holds the lock of the data directory.
@@ -78,61 +78,61 @@ pub enum StartError {
     OtherNode {
         /// The directory.
         directory: PathBuf,
-        /// Whose it is.
+        /// The node ID stored in the directory.
         found: NodeId,
-        /// The node that was to be started.
+        /// The configured node ID.
         asked: NodeId,
     },
-    /// The data directory was formatted by a version with another layout.
+    /// The data directory has a format that this version cannot read.
     OtherFormat {
         /// The directory.
         directory: PathBuf,
-        /// Its format.
+        /// The directory's format version.
         found: u64,
-        /// The format this build reads.
+        /// The format version that this build reads.
         known: u64,
     },
-    /// The identity file of the directory is not valid.
+    /// The identity file of the data directory is invalid.
     BadIdentity {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The reason it is invalid.
         why: String,
     },
-    /// The directory holds files, but was never formatted.
+    /// The directory contains files but was never formatted.
     NotEmpty {
         /// The directory.
         directory: PathBuf,
-        /// A file that is there.
+        /// The name of one of those files.
         found: String,
     },
-    /// The directory was started as often as file names can count.
+    /// The directory's boot counter has reached the maximum that file names can encode.
     WornOut {
         /// The directory.
         directory: PathBuf,
-        /// How often it was started.
+        /// The boot counter.
         boots: u64,
     },
-    /// Missing permission.
+    /// A file operation failed for lack of permission.
     Denied {
-        /// What was tried, as in "write".
+        /// The operation, such as "write".
         doing: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
     },
-    /// The system failed otherwise.
+    /// A file operation failed for another reason.
     System {
-        /// What was tried, as in "write".
+        /// The operation, such as "write".
         doing: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// Why it failed.
+        /// The underlying error.
         error: io::Error,
     },
 }
 
 impl StartError {
-    /// The error of a file operation: permission is told apart, because its cure is another.
+    /// Classifies the error of a file operation. A permission error gets its own hint.
     pub(crate) fn file(doing: &'static str, path: impl Into<PathBuf>, error: io::Error) -> Self {
         let path = path.into();
         match error.kind() {
@@ -141,7 +141,7 @@ impl StartError {
         }
     }
 
-    /// The error of taking a port or listening there: one that is in use is told apart, because its cure is another.
+    /// Classifies the error of binding or listening. A port in use gets its own hint.
     pub(crate) fn listen(flag: &'static str, address: SocketAddr, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::AddrInUse => Self::PortInUse { flag, address },
@@ -154,7 +154,7 @@ impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_cause(f)?;
         f.write_str(": ")?;
-        self.write_cure(f)
+        self.write_hint(f)
     }
 }
 
@@ -162,43 +162,43 @@ impl StartError {
     fn write_cause(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NeedsAdvertise { listen } => {
-                write!(f, "clients can not connect to {listen}, which only means every address of this machine")
+                write!(f, "cannot advertise the wildcard address {listen} to clients")
             }
             Self::NotListed { node, cluster } => write!(f, "broker {node} is not in --cluster {cluster}"),
-            Self::NeedsCluster { listen } => write!(f, "--peer-listen {listen} is of no use without other brokers"),
+            Self::NeedsCluster { listen } => write!(f, "--peer-listen {listen} requires --cluster"),
             Self::NoRecording { file, error } => {
-                write!(f, "the recording {} can not be begun ({error})", file.display())
+                write!(f, "could not create the recording {} ({error})", file.display())
             }
-            Self::Unresolved { flag, address, error } => write!(f, "{flag} {address} is not an address ({error})"),
-            Self::PortInUse { address, .. } => write!(f, "another process listens on {address}"),
+            Self::Unresolved { flag, address, error } => write!(f, "could not resolve {flag} {address} ({error})"),
+            Self::PortInUse { address, .. } => write!(f, "another process is listening on {address}"),
             Self::NoListen { address, error, .. } => {
-                write!(f, "the system does not allow listening on {address} ({error})")
+                write!(f, "could not listen on {address} ({error})")
             }
             Self::FewFiles { allowed, needed } => {
-                write!(f, "the system allows this process {allowed} open files, and a node needs {needed}")
+                write!(f, "this process is limited to {allowed} open files, but a node needs {needed}")
             }
             Self::Locked { directory } => {
-                write!(f, "another process uses the data directory {}", directory.display())
+                write!(f, "another process is using the data directory {}", directory.display())
             }
             Self::OtherNode { directory, found, asked } => {
                 write!(f, "the data directory {} belongs to node {found}, not to node {asked}", directory.display())
             }
             Self::OtherFormat { directory, found, known } => write!(
                 f,
-                "the data directory {} has format {found}, and this version of tidelog reads format {known}",
+                "the data directory {} has format {found}, but this version of tidelog reads format {known}",
                 directory.display()
             ),
             Self::BadIdentity { file, why } => {
-                write!(f, "{} does not tell whose data this is ({why})", file.display())
+                write!(f, "the identity file {} is invalid ({why})", file.display())
             }
             Self::NotEmpty { directory, found } => write!(
                 f,
-                "the directory {} is not empty (it holds {found}) and is no data directory of tidelog",
+                "the directory {} is not empty (it contains {found}) and is not a tidelog data directory",
                 directory.display()
             ),
             Self::WornOut { directory, boots } => write!(
                 f,
-                "the data directory {} was started {boots} times, as often as its file names can count",
+                "the data directory {} has reached the maximum number of broker starts ({boots})",
                 directory.display()
             ),
             Self::Denied { doing, path } => write!(f, "missing permission to {doing} {}", path.display()),
@@ -206,7 +206,7 @@ impl StartError {
         }
     }
 
-    fn write_cure(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_hint(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::PortInUse { flag, address } => {
                 return write!(f, "stop it, or choose another port with {flag} {}:PORT", Host(*address));
@@ -215,50 +215,48 @@ impl StartError {
             Self::OtherNode { found, .. } => {
                 return write!(f, "start with --node-id {found}, or choose another directory with --data-dir");
             }
-            Self::NeedsAdvertise { .. } => "add --advertise HOST:PORT with the name by which they reach it",
-            Self::NotListed { .. } => {
-                "add it to the list of every broker, or choose one of the numbers there with --node-id"
-            }
+            Self::NeedsAdvertise { .. } => "add --advertise HOST:PORT with an address that clients can reach",
+            Self::NotListed { .. } => "add it to the list on every broker, or set --node-id to an ID in the list",
             Self::NeedsCluster { .. } => {
-                "name all of them with --cluster 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT, or leave --peer-listen out"
+                "list the voters with --cluster 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT, or remove --peer-listen"
             }
-            Self::NoRecording { .. } => "name a new file in a directory of this user with --record",
-            Self::Unresolved { .. } => "give HOST:PORT, for example 127.0.0.1:9092",
+            Self::NoRecording { .. } => "set --record to a new file in a writable directory",
+            Self::Unresolved { .. } => "expected HOST:PORT, for example 127.0.0.1:9092",
             Self::FewFiles { .. } => {
-                "raise the limit, with `ulimit -n 65536` in a shell or `LimitNOFILE=65536` in a systemd unit"
+                "raise the limit with `ulimit -n 65536` in a shell or `LimitNOFILE=65536` in a systemd unit"
             }
             Self::Locked { .. } => "stop it, or choose another directory with --data-dir",
             Self::OtherFormat { .. } => "use the version that wrote it, or choose another directory with --data-dir",
             Self::BadIdentity { .. } => "restore the file from a backup, or choose another directory with --data-dir",
-            Self::NotEmpty { .. } | Self::WornOut { .. } => "choose another with --data-dir",
-            Self::Denied { .. } => "give it to this user, or choose another directory with --data-dir",
-            Self::System { .. } => "repair that, or choose another directory with --data-dir",
+            Self::NotEmpty { .. } | Self::WornOut { .. } => "choose another directory with --data-dir",
+            Self::Denied { .. } => "grant this user access, or choose another directory with --data-dir",
+            Self::System { .. } => "fix the cause, or choose another directory with --data-dir",
         })
     }
 }
 
 impl std::error::Error for StartError {}
 
-/// What is full, how much is needed and how much there is, and what is to be done.
+/// Describes a full disk: the space needed, the space available, and the consequence.
 pub(crate) fn no_room(directory: Option<&Path>, needed: u64, free: Option<u64>, starting: bool) -> String {
-    let place = directory.map_or_else(String::new, |directory| format!(" of {}", directory.display()));
-    let (lacking, free) = match free {
-        // A disk runs out of other things than bytes.
+    let location = directory.map_or_else(String::new, |directory| format!(" that holds {}", directory.display()));
+    let (shortage, free) = match free {
+        // With this much free space, the disk is out of inodes or over quota.
         Some(free) if free / 2 > needed => {
-            ("room for more files (`df -i`), or a larger quota, is needed".to_owned(), format!("{free} bytes are free"))
+            ("free inodes (`df -i`) or a larger quota are needed".to_owned(), format!("{free} bytes are free"))
         }
-        Some(free) => (format!("{needed} bytes more are needed"), format!("{free} are free")),
-        None => (format!("{needed} bytes more are needed"), "it is not known how many are free".to_owned()),
+        Some(free) => (format!("{needed} more bytes are needed"), format!("{free} are free")),
+        None => (format!("{needed} more bytes are needed"), "the free space is unknown".to_owned()),
     };
-    let (to, then) = if starting {
-        (" to start", "make room, and the node goes on by itself")
+    let (to, consequence) = if starting {
+        (" to start", "free some space, and the node will start automatically")
     } else {
-        ("", "reads are served and topics can be deleted, writes are refused until there is room")
+        ("", "writes are rejected until space is freed, but reads and topic deletion still work")
     };
-    format!("the disk{place} is full: {lacking}{to}, {free}: {then}")
+    format!("the disk{location} is full: {shortage}{to}, {free}: {consequence}")
 }
 
-/// The host part of an address, as it stands in front of a port.
+/// Prints the host part of an address, with brackets around an IPv6 address.
 struct Host(SocketAddr);
 
 impl fmt::Display for Host {
@@ -275,17 +273,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_told_by_what_it_lacks() {
+    fn disk_full_message_names_the_exhausted_resource() {
         let bytes = no_room(None, 4096, Some(100), true);
-        assert!(bytes.contains("4096 bytes more are needed to start, 100 are free"), "{bytes}");
+        assert!(bytes.contains("4096 more bytes are needed to start, 100 are free"), "{bytes}");
         let files = no_room(None, 4096, Some(1 << 30), false);
-        assert!(files.contains("more files (`df -i`)") && !files.contains("4096"), "{files}");
+        assert!(files.contains("free inodes (`df -i`)") && !files.contains("4096"), "{files}");
     }
 
     #[test]
-    fn a_read_only_disk_is_no_matter_of_permission() {
-        let told = |kind: io::ErrorKind| StartError::file("write", "/data/lock", kind.into()).to_string();
-        assert!(told(io::ErrorKind::ReadOnlyFilesystem).starts_with("could not write /data/lock (read-only"));
-        assert!(told(io::ErrorKind::PermissionDenied).starts_with("missing permission to write /data/lock"));
+    fn read_only_file_system_is_not_reported_as_a_permission_error() {
+        let message = |kind: io::ErrorKind| StartError::file("write", "/data/lock", kind.into()).to_string();
+        assert!(message(io::ErrorKind::ReadOnlyFilesystem).starts_with("could not write /data/lock (read-only"));
+        assert!(message(io::ErrorKind::PermissionDenied).starts_with("missing permission to write /data/lock"));
     }
 }

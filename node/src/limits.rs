@@ -1,109 +1,109 @@
-//! Every bound of the node around the core has a name here; the core's are in [`tidelog_core::limits`].
+//! The limits and timeouts of the node and its commands. The broker's own are in [`tidelog_core::limits`].
 
 use std::time::Duration;
 
-/// The most client connections at a time; fewer if the system allows us fewer files ([`Shares`](crate::shares::Shares)).
+/// The maximum number of client connections. A low open file limit reduces it.
 pub const CONNECTIONS_MAX: usize = 10_000;
-/// The most data files kept open at a time; fewer as above.
+/// The maximum number of open data files. A low open file limit reduces it.
 pub const FILES_OPEN_MAX: usize = 512;
-/// Files and sockets that are none of those with a share of their own: a generous guess.
+/// File descriptors reserved for everything that has no budget of its own. A generous estimate.
 pub const FILES_OTHER_MAX: usize = 48;
-/// With fewer open files than this, a node does not start.
+/// The lowest open file limit at which a node starts.
 pub const FILES_NEEDED: usize = 256;
-/// How many connections may wait to be accepted; the system may allow fewer.
+/// The listen backlog. The kernel may cap it.
 pub const BACKLOG: u32 = 1024;
-/// The most bytes of requests that were read and wait for the driver, over all connections; readers wait beyond it.
+/// The maximum bytes of requests queued for the driver, across all connections. Reading pauses above it.
 pub const INBOX_BYTES_MAX: u32 = 256 * 1024 * 1024;
-/// The most answers of one connection that wait to be sent; it is not read from beyond it.
+/// The maximum number of unsent responses on one connection. Reading from it pauses above that.
 pub const RESPONSES_UNSENT_MAX: usize = 16;
-/// A connection on which nothing came for so long, and nothing is in flight, is closed (Kafka: `connections.max.idle.ms`).
+/// A connection is closed after this long without traffic or requests in flight (Kafka: `connections.max.idle.ms`).
 pub const CONNECTION_IDLE_MAX: Duration = Duration::from_secs(600);
-/// A client that takes nothing of its answers for so long is closed.
+/// A connection is closed if the client reads none of its pending responses for this long.
 pub const CONNECTION_STALLED_MAX: Duration = Duration::from_secs(600);
-/// A large request of which nothing more comes for so long closes its connection, because it holds room.
+/// A connection is closed if a partly received large request stalls for this long, to release its memory budget.
 pub const FRAME_STALLED_MAX: Duration = Duration::from_secs(30);
-/// A silent client is asked whether it is still there after so long.
+/// The idle time before TCP keepalive probes start.
 pub const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
-/// The most bytes of large requests, of which only a part has come, over all connections; readers wait beyond it.
+/// The memory budget for partly received large requests, across all connections. Reading pauses above it.
 pub const FRAMES_BYTES_MAX: u32 = 512 * 1024 * 1024;
-/// A request with less than this to come is read without asking for room.
+/// A request with at most this many bytes outstanding is not charged to [`FRAMES_BYTES_MAX`].
 pub const FRAME_BYTES_FREE: usize = 64 * 1024;
-/// How much is read from a socket at a time.
+/// The size of a socket read.
 pub const READ_BYTES: usize = 64 * 1024;
-/// With less space than this, a buffer is not read into.
+/// The minimum spare capacity of a buffer for a socket read.
 pub const READ_BYTES_MIN: usize = 4 * 1024;
-/// How many bytes of answers are put together for one write.
+/// The number of response bytes that are batched into one write.
 pub const WRITE_BYTES: usize = 1024 * 1024;
-/// Threads that run the core's computations.
+/// The number of threads that run the broker's CPU-heavy jobs.
 pub const COMPUTE_THREADS: usize = 2;
-/// How long connections have to take their last answers when the node stops.
+/// How long clients have to read their last responses when the node stops.
 pub const FAREWELL_MAX: Duration = Duration::from_secs(2);
 /// How long a health check waits for the driver.
 pub const HEALTH_WAIT_MAX: Duration = Duration::from_secs(2);
-/// How many bytes of a health check are read.
+/// The maximum size of a request to the admin port.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 8 * 1024;
-/// How many health checks are answered at a time; fewer if the system allows us few files.
+/// The maximum number of connections to the admin port. A low open file limit reduces it.
 pub const HEALTH_CONNECTIONS_MAX: usize = 64;
-/// How many inputs of a command's client wait, and lines of stdin; connections and the reader wait beyond it.
+/// The capacity of a command's queues for network events and for lines of stdin.
 pub const CLIENT_INPUTS_MAX: usize = 64;
-/// How long a command waits for a broker to open its port, and how often it tries meanwhile.
+/// How long a command waits for a broker to accept connections.
 pub const CLIENT_REACH_MAX: Duration = Duration::from_secs(5);
-/// How often a consumer in a group commits what it printed.
+/// How often `tidelog consume --group` commits offsets.
 pub const CLIENT_COMMIT_EVERY: Duration = Duration::from_secs(1);
-/// See [`CLIENT_REACH_MAX`].
+/// The delay between connection attempts during [`CLIENT_REACH_MAX`].
 pub const CLIENT_REACH_PAUSE: Duration = Duration::from_millis(50);
-/// How long a command waits for a topic to be there with its leaders, and how often it looks.
+/// How long a command waits for a topic to exist and have leaders.
 pub const CLIENT_TOPIC_MAX: Duration = Duration::from_secs(5);
-/// See [`CLIENT_TOPIC_MAX`].
+/// The delay between metadata requests during [`CLIENT_TOPIC_MAX`].
 pub const CLIENT_TOPIC_PAUSE: Duration = Duration::from_millis(100);
-/// How many records of a command wait to be acknowledged.
+/// The maximum number of unacknowledged records in `tidelog produce`.
 pub const CLIENT_RECORDS_OPEN_MAX: usize = 20_000;
-/// How many bytes of records of a command wait to be acknowledged, give or take one record.
+/// The maximum bytes of unacknowledged records in `tidelog produce`. One record may exceed it.
 pub const CLIENT_BYTES_OPEN_MAX: usize = 8 * 1024 * 1024;
-/// The longest line that is read as a record.
+/// The longest line that `tidelog produce` accepts.
 pub const CLIENT_LINE_BYTES_MAX: u64 = 99 * 1024 * 1024;
-/// How long a line waits for others, in ms.
+/// The `linger.ms` of `tidelog produce`.
 pub const CLIENT_LINGER_MS: u64 = 5;
-/// How large a command's batches become.
+/// The `batch.size` of `tidelog produce`.
 pub const CLIENT_BATCH_BYTES: usize = 256 * 1024;
-/// How many records a command takes at once.
+/// The `max.poll.records` of `tidelog consume`.
 pub const CLIENT_POLL_RECORDS: usize = 1_000;
-/// How long a command waits for records before it looks again, in ms.
+/// The poll timeout of `tidelog consume`, in milliseconds.
 pub const CLIENT_POLL_MS: u64 = 1_000;
-/// How long a command waits for brokers to take its last bytes.
+/// How long an exiting command waits for brokers to read its last requests.
 pub const CLIENT_FAREWELL_MAX: Duration = Duration::from_secs(5);
-/// The most connections that other brokers, or processes that claim to be brokers, have to this one at a time; fewer if the system
-/// allows us few files.
+/// The maximum number of connections to the inter-broker port, including those that have not completed the handshake. A
+/// low open file limit reduces it.
 pub const PEER_CONNECTIONS_MAX: usize = 64;
-/// How long another broker has to accept, and as long to greet.
+/// The timeout for connecting to another broker, and separately for the handshake.
 pub const PEER_GREETING_MAX: Duration = Duration::from_secs(1);
-/// How long to wait after the first failure to reach a broker. The wait doubles with each further one.
+/// The initial backoff for reconnecting to a broker. It doubles after each failure.
 pub const PEER_RETRY_MIN: Duration = Duration::from_millis(50);
-/// The longest wait between two attempts to reach a broker. A connection that held for longer begins anew.
+/// The maximum backoff for reconnecting to a broker. A connection that lasts longer than this resets the backoff.
 pub const PEER_RETRY_MAX: Duration = Duration::from_secs(1);
-/// A broker that takes or acknowledges nothing of what was sent for so long is connected to anew.
+/// A connection to a broker is reopened if it accepts or acknowledges no data for this long.
 pub const PEER_STALLED_MAX: Duration = Duration::from_secs(5);
-/// The most bytes that wait to be sent to one broker; a single larger envelope may wait alone.
+/// The maximum bytes queued for one broker. An empty queue also accepts a single larger envelope.
 pub const PEER_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The most envelopes that wait to be sent to one broker.
+/// The maximum number of envelopes queued for one broker.
 pub const PEER_QUEUE_ENVELOPES_MAX: usize = 4096;
-/// The most bytes of envelopes that were read and wait for the driver, of all brokers; readers wait beyond it.
+/// The maximum bytes of envelopes queued for the driver, across all brokers. Reading pauses above it.
 pub const PEER_INBOX_BYTES_MAX: u32 = 256 * 1024 * 1024;
-/// How much memory is taken for a frame on its word alone.
+/// The most memory allocated for a frame based on its length prefix alone, before the data arrives.
 pub const PEER_FRAME_BYTES_AHEAD: usize = 1024 * 1024;
-/// How long the last envelopes have to leave when the node stops.
+/// How long the node tries to send queued envelopes when it stops.
 pub const PEER_FAREWELL_MAX: Duration = Duration::from_millis(900);
-/// How often a node looks whether a full disk has room for its first files.
+/// How often a node that cannot start on a full disk checks for free space.
 pub const ROOM_LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How often it says that it waits for that.
+/// How often that node logs a warning.
 pub const ROOM_TOLD_EVERY: Duration = Duration::from_secs(10);
-/// How long the session of a consumer in a group lasts.
+/// The `session.timeout.ms` of `tidelog consume --group`.
 pub const CLIENT_SESSION: tidelog_core::time::Duration = tidelog_core::time::Duration::from_secs(10);
-/// How old what a consumer knows of its topics may be.
+/// The `metadata.max.age.ms` of `tidelog consume`.
 pub const CLIENT_METADATA_AGE: tidelog_core::time::Duration = tidelog_core::time::Duration::from_secs(10);
-/// A consumer that is to end at the end does so if the group leaves no partition to it for so long.
+/// `tidelog consume --group --exit-at-end` exits after this long without an assigned partition.
 pub const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
-/// How long each broker has to tell its groups.
+/// How long `tidelog group list` waits for each broker.
 pub const CLIENT_BROKER_MAX: Duration = Duration::from_secs(5);
-/// What `tidelog consume --table` keeps in memory, if it is not told otherwise.
+/// The default memory limit of `tidelog consume --table`.
 pub const CLIENT_TABLE_BYTES_MAX: u64 = 1024 * 1024 * 1024;

@@ -7,5 +7,5 @@ fn main() -> std::process::ExitCode {
 
 #[cfg(madsim)]
 fn main() {
-    eprintln!("built for simulated machines: there are no commands");
+    eprintln!("this build (--cfg madsim) runs only in simulation tests and has no commands");
 }

@@ -1,4 +1,4 @@
-//! What a node is told when it starts, and what follows from it.
+//! The startup options of a node, and the broker configuration derived from them.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -16,36 +16,36 @@ use crate::cluster::Cluster;
 use crate::error::StartError;
 use crate::record::Recorder;
 
-/// What a node is told when it starts. [`Options::default`] is what the command line defaults to.
+/// The startup options of a node. [`Options::default`] matches the defaults of the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// The number of the broker, from 1.
+    /// The broker's ID, 1 or greater.
     pub node: NodeId,
-    /// Where to listen for clients, `HOST:PORT`; port 0 is any free one.
+    /// The client listen address, as `HOST:PORT`. Port 0 picks a free port.
     pub listen: String,
-    /// Where clients are told to connect to, if not where we listen.
+    /// The address advertised to clients. Defaults to the listen address.
     pub advertise: Option<Advertise>,
-    /// Where the data is.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Whether asking for a topic creates it.
+    /// Whether a producer's request for a missing topic creates it.
     pub auto_create: bool,
-    /// Where to listen for health checks, `HOST:PORT`; nowhere if `None`.
+    /// The listen address for health checks and metrics, as `HOST:PORT`. `None` disables them.
     pub admin_listen: Option<String>,
-    /// The voters of the cluster, this broker among them; alone if `None`.
+    /// The voters, including this broker. `None` means a single-node cluster.
     pub cluster: Option<Cluster>,
-    /// Where to listen for other brokers, `HOST:PORT`, if not where the list says.
+    /// The inter-broker listen address, as `HOST:PORT`. Defaults to this broker's address in `cluster`.
     pub peer_listen: Option<String>,
-    /// Where the broker stands, for placement (Kafka: `broker.rack`).
+    /// The broker's rack, used for replica placement (Kafka: `broker.rack`).
     pub rack: Option<String>,
-    /// What new topics get whose clients do not say.
+    /// The default partition count and replication factor of new topics.
     pub defaults: Defaults,
-    /// What topics have that have it not set, by the names of topic configs.
+    /// The broker's defaults for topic configs, keyed by the topic config's name.
     pub topics: Overrides,
-    /// How often leaders look for records that are too old, or too many.
+    /// How often leaders enforce retention (Kafka: `log.retention.check.interval.ms`).
     pub retention_look_every: Duration,
-    /// How consumer groups are coordinated.
+    /// The settings of the group coordinator.
     pub groups: GroupSettings,
-    /// The file that everything the broker is told is recorded to; see [`record`](crate::record).
+    /// The file in which to record the broker's inputs. See [`record`](crate::record).
     pub record: Option<PathBuf>,
 }
 
@@ -71,9 +71,9 @@ impl Default for Options {
 }
 
 impl Options {
-    /// What clients will be told, once it is known where we listen.
+    /// Returns the address to advertise to clients, given the address that was bound.
     ///
-    /// Refused when that is every address of the machine and nothing better was said.
+    /// Fails if `bound` is a wildcard address and `advertise` is not set.
     pub fn advertised(&self, bound: SocketAddr) -> Result<Advertise, StartError> {
         if let Some(advertise) = &self.advertise {
             return Ok(advertise.clone());
@@ -81,14 +81,14 @@ impl Options {
         if bound.ip().is_unspecified() {
             return Err(StartError::NeedsAdvertise { listen: self.listen.clone() });
         }
-        // The name as it was typed, so that a client sees `localhost` if the operator said so.
+        // Prefer the configured host name, such as `localhost`, to the IP address that it resolved to.
         let typed = Advertise::parse(&self.listen).map(|typed| typed.host);
         Ok(Advertise { host: typed.unwrap_or_else(|_| bound.ip().to_string()), port: bound.port() })
     }
 }
 
 impl Options {
-    /// What the broker is told, on this directory and under this address.
+    /// Builds the broker's configuration.
     pub(crate) fn config(&self, directory: DirectoryId, advertised: &Advertise) -> Config {
         Config {
             node: self.node,
@@ -111,22 +111,22 @@ impl Options {
         }
     }
 
-    /// Begins the recording, if there is to be one. A disk without room for it keeps no node from starting.
+    /// Starts the recording, if one was requested. If its disk is full, the node starts without it.
     pub(crate) fn recorder(&self, config: &Config, boot: &Boot) -> Result<Option<Recorder>, StartError> {
         let Some(file) = self.record.as_deref() else { return Ok(None) };
         match Recorder::create(file, config, boot) {
             Ok(recorder) => Ok(Some(recorder)),
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
-                warn!(file = %file.display(), "nothing is recorded: its disk is full");
+                warn!(file = %file.display(), "recording is disabled, because its disk is full");
                 Ok(None)
             }
             Err(error) => Err(StartError::NoRecording { file: file.to_owned(), error }),
         }
     }
 
-    /// Where to listen for other brokers; nowhere if there are none.
+    /// Returns the inter-broker listen address, or `None` without a voter list.
     ///
-    /// Refused when the list of voters and the other flags do not go together.
+    /// Fails if this broker is not in the voter list, or if `peer_listen` is set without one.
     pub fn listen_for_peers(&self) -> Result<Option<String>, StartError> {
         let Some(cluster) = &self.cluster else {
             return match &self.peer_listen {
@@ -140,9 +140,9 @@ impl Options {
     }
 }
 
-/// The first address that `HOST:PORT`, given with `flag`, stands for.
+/// Resolves `HOST:PORT` to its first socket address. `flag` names the option in the error.
 pub(crate) fn resolve(flag: &'static str, address: &str) -> Result<SocketAddr, StartError> {
     let unresolved = |error| StartError::Unresolved { flag, address: address.to_owned(), error };
     let mut found = address.to_socket_addrs().map_err(unresolved)?;
-    found.next().ok_or_else(|| unresolved(std::io::Error::other("it has no address")))
+    found.next().ok_or_else(|| unresolved(std::io::Error::other("no address found")))
 }

@@ -1,4 +1,4 @@
-//! Servers reached over HTTP and HTTPS: for connectors, and for commands that speak to a worker. Calls block.
+//! A blocking HTTP and HTTPS client, used by connectors and by `tidelog connector`.
 
 use std::sync::Arc;
 
@@ -8,59 +8,61 @@ use ureq::http::{self, HeaderMap};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, TlsProvider, parse_pem};
 use ureq::{Agent, Body};
 
-/// The longest answer that is read. Servers answer with less, or have lost their mind.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Bounds the memory that a misbehaving server can consume.
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The longest that a request may take on its way.
-const BODY_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(60);
+const SEND_BODY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// A file of certificates: servers are trusted that one of them signs, instead of those that the public ones do. As OpenSSL has it.
-const TRUST: &str = "SSL_CERT_FILE";
+/// As in OpenSSL, this environment variable names a PEM file of CA certificates that replace the built-in roots.
+const CERT_FILE_VAR: &str = "SSL_CERT_FILE";
 
-/// Connections to servers, kept for the next question. Honours `HTTP_PROXY`, `HTTPS_PROXY`, `NO_PROXY` and `SSL_CERT_FILE`.
+/// An HTTP client that reuses connections. Honours `HTTP_PROXY`, `HTTPS_PROXY`, `NO_PROXY` and `SSL_CERT_FILE`.
 #[derive(Debug)]
-pub(crate) struct Servers {
+pub(crate) struct HttpClient {
     agent: Agent,
-    /// Why nobody behind `https://` can be trusted.
-    distrust: Option<String>,
+    /// The error from loading `SSL_CERT_FILE`. Every HTTPS request fails with it.
+    roots_error: Option<String>,
 }
 
-impl Servers {
-    /// Waits so long for a connection, and so long for a whole answer.
-    pub(crate) fn new(connect: Duration, answer: Duration) -> Self {
+impl HttpClient {
+    /// Creates a client. The `response` timeout applies separately to the headers and to the body.
+    pub(crate) fn new(connect: Duration, response: Duration) -> Self {
         let wait = |time: Duration| Some(std::time::Duration::from_micros(time.as_micros()));
-        #[allow(deprecated, reason = "the other one needs more than a C compiler to build")]
+        #[allow(deprecated, reason = "the alternative provider needs more than a C compiler to build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = TlsConfig::builder().provider(TlsProvider::Rustls).unversioned_rustls_crypto_provider(provider);
-        let (trusted, distrust) = match trusted() {
-            Ok(trusted) => (trusted, None),
+        let (roots, roots_error) = match load_roots() {
+            Ok(roots) => (roots, None),
             Err(why) => (RootCerts::WebPki, Some(why)),
         };
         let config = Agent::config_builder()
-            .tls_config(tls.root_certs(trusted).build())
+            .tls_config(tls.root_certs(roots).build())
             .http_status_as_error(false)
             .max_redirects(0)
             .timeout_connect(wait(connect))
-            .timeout_send_body(Some(BODY_TIME_MAX))
-            .timeout_recv_response(wait(answer))
-            .timeout_recv_body(wait(answer))
+            .timeout_send_body(Some(SEND_BODY_TIMEOUT))
+            .timeout_recv_response(wait(response))
+            .timeout_recv_body(wait(response))
             .user_agent(concat!("tidelog/", env!("CARGO_PKG_VERSION")));
-        Self { agent: config.build().into(), distrust }
+        Self { agent: config.build().into(), roots_error }
     }
 }
 
-/// Whom servers have to be signed by.
-fn trusted() -> Result<RootCerts, String> {
-    let Some(file) = std::env::var_os(TRUST).filter(|file| !file.is_empty()) else { return Ok(RootCerts::WebPki) };
-    let name = format!("{TRUST}={}", file.display());
-    let pem = std::fs::read(&file).map_err(|error| format!("{name} cannot be read ({error}): name a file that can"))?;
+/// Loads the CA certificates from `SSL_CERT_FILE`, or returns the built-in roots if it is not set.
+fn load_roots() -> Result<RootCerts, String> {
+    let Some(file) = std::env::var_os(CERT_FILE_VAR).filter(|file| !file.is_empty()) else {
+        return Ok(RootCerts::WebPki);
+    };
+    let name = format!("{CERT_FILE_VAR}={}", file.display());
+    let pem = std::fs::read(&file)
+        .map_err(|error| format!("could not read {name} ({error}): check the path and its permissions"))?;
     let certificates = parse_pem(&pem).filter_map(|item| match item {
         Ok(PemItem::Certificate(certificate)) => Some(certificate),
         _ => None,
     });
     let certificates: Vec<_> = certificates.collect();
     match certificates.is_empty() {
-        true => Err(format!("{name} has no certificate as PEM: name a file that has, or leave it out")),
+        true => Err(format!("{name} contains no PEM certificate: point it at a CA bundle, or unset it")),
         false => Ok(RootCerts::new_with_certs(&certificates)),
     }
 }
@@ -76,22 +78,22 @@ fn send(agent: &Agent, request: &Request) -> Result<http::Response<Body>, ureq::
     }
 }
 
-impl Web for Servers {
+impl Web for HttpClient {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
-        let told = |error: ureq::Error| format!("{} {} failed: {error}", request.method, request.url);
-        if let Some(why) = self.distrust.as_ref().filter(|_| request.url.starts_with("https://")) {
+        let describe = |error: ureq::Error| format!("{} {} failed: {error}", request.method, request.url);
+        if let Some(why) = self.roots_error.as_ref().filter(|_| request.url.starts_with("https://")) {
             return Err(why.clone());
         }
-        let mut response = send(&self.agent, request).map_err(told)?;
+        let mut response = send(&self.agent, request).map_err(describe)?;
         let code = response.status().as_u16();
-        let pause = pause(response.headers());
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(told)?;
+        let pause = retry_after(response.headers());
+        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(describe)?;
         Ok(Response { code, pause, body: body.into() })
     }
 }
 
-/// How long a server asks to be left alone. A date is one of its own clock, which it tells, too.
-fn pause(headers: &HeaderMap) -> Option<Duration> {
+/// Parses `Retry-After`. A date is compared with the server's `Date` header, so clock skew does not matter.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
     let until = text(http::header::RETRY_AFTER)?;
     let seconds = until.parse().ok().or_else(|| {
@@ -106,12 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_says_until_when_in_seconds_or_by_its_own_clock() {
+    fn retry_after_is_seconds_or_a_date_relative_to_the_server_clock() {
         let pause = |until: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(http::header::DATE, "Wed, 21 Oct 2015 07:28:00 GMT".parse().expect("a header"));
             headers.insert(http::header::RETRY_AFTER, until.parse().expect("a header"));
-            super::pause(&headers)
+            super::retry_after(&headers)
         };
         assert_eq!(pause("7"), Some(Duration::from_secs(7)));
         assert_eq!(pause("Wed, 21 Oct 2015 07:28:04 GMT"), Some(Duration::from_secs(4)));

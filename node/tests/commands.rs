@@ -129,10 +129,7 @@ fn topics_are_listed_described_and_deleted() {
 fn a_new_cluster_is_at_the_newest_feature_level() {
     let cluster = Cluster::start();
     assert!(cluster.ok(&["cluster", "status"], "").ends_with(&format!("\nfeature level {}\n", FeatureLevel::NEWEST)));
-    assert_eq!(
-        cluster.ok(&["cluster", "upgrade"], ""),
-        format!("feature level {} is in force\n", FeatureLevel::NEWEST)
-    );
+    assert_eq!(cluster.ok(&["cluster", "upgrade"], ""), format!("feature level {} is active\n", FeatureLevel::NEWEST));
 }
 
 #[test]
@@ -161,7 +158,7 @@ fn nobody_there_is_told_soon() {
         .expect("the program runs");
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8(output.stderr).expect("text");
-    assert!(said.contains("nothing answers") && said.contains("tidelog node"), "{said}");
+    assert!(said.contains("could not connect to a broker") && said.contains("tidelog node"), "{said}");
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn a_flag_wins_over_a_setting_and_that_over_the_file() {
     assert_eq!((options.node.0, options.defaults.partitions, options.groups.size_max), (7, 4, 5));
     assert_eq!(options.data_dir.to_str(), Some("/from-flag"));
     let sentence = refused(&["--config-file", file, "--config", "ssl.keystore.location=/k"]);
-    assert!(sentence.contains("neither encryption nor permissions"), "{sentence}");
+    assert!(sentence.contains("does not support TLS, SASL or ACLs"), "{sentence}");
     assert!(refused(&["--config-file", "/nowhere"]).contains("could not read /nowhere"));
 }
 
@@ -147,14 +147,14 @@ fn a_port_in_use_is_told() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("a port").to_string();
     let sentence = refused(&["--listen", &address, "--data-dir", directory.to_str().expect("text")]);
-    assert!(sentence.contains(&format!("another process listens on {address}")), "{sentence}");
+    assert!(sentence.contains(&format!("another process is listening on {address}")), "{sentence}");
     assert!(!directory.exists(), "a refused node touched its directory");
 }
 
 #[test]
 fn an_address_that_is_none_is_told() {
     let sentence = refused(&["--listen", "9092"]);
-    assert!(sentence.contains("--listen 9092 is not an address"), "{sentence}");
+    assert!(sentence.contains("could not resolve --listen 9092"), "{sentence}");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_list_of_voters_that_does_not_go_with_the_rest_is_told() {
     let sentence = refused(&[&all[..], &["--cluster", "2@127.0.0.1:1,3@127.0.0.1:2"]].concat());
     assert!(sentence.contains("broker 1 is not in --cluster 2@127.0.0.1:1,3@127.0.0.1:2: add it"), "{sentence}");
     let sentence = refused(&[&all[..], &["--peer-listen", "127.0.0.1:0"]].concat());
-    assert!(sentence.contains("name all of them with --cluster"), "{sentence}");
+    assert!(sentence.contains("list the voters with --cluster"), "{sentence}");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let cluster = format!("1@{}", taken.local_addr().expect("a port"));
     let sentence = refused(&[&all[..], &["--cluster", &cluster]].concat());
@@ -180,7 +180,7 @@ fn a_directory_in_use_or_of_another_node_is_told() {
     let data_dir = scratch.path().to_str().expect("text");
     let server = scripted(&options(scratch.path()), |_, _| {});
     let sentence = refused(&["--listen", "127.0.0.1:0", "--data-dir", data_dir]);
-    assert!(sentence.starts_with("another process uses the data directory"), "{sentence}");
+    assert!(sentence.starts_with("another process is using the data directory"), "{sentence}");
     server.kill();
     let sentence = refused(&["--listen", "127.0.0.1:0", "--data-dir", data_dir, "--node-id", "2"]);
     assert!(sentence.contains("belongs to node 1, not to node 2"), "{sentence}");

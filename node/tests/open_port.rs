@@ -136,7 +136,7 @@ fn a_port_that_is_lost_ends_the_node_with_a_sentence() {
     let ended = server.wait();
     let sentence = ended.failure().expect("a failure");
     assert!(matches!(ended, Ended::PortLost(_)), "{ended:?}");
-    assert!(sentence.contains(&format!("another process listens on {address}")), "{sentence}");
+    assert!(sentence.contains(&format!("another process is listening on {address}")), "{sentence}");
 }
 
 /// Connections that a node closed are remembered by the system for a minute; the next life has the port all the same.
@@ -248,7 +248,7 @@ fn who_waits_for_a_cluster_says_for_whom() {
         .spawn()
         .expect("the program runs");
     let mut log = BufReader::new(node.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    let waits = "no client is let in yet: waiting for broker 2 to form the cluster";
+    let waits = "not accepting clients yet: waiting for broker 2 to form the cluster";
     assert!(log.any(|line| line.contains(waits)), "it ended");
     assert!(is_refused(free[0]));
     assert!(health(free[1], "/livez").starts_with("HTTP/1.1 200 "));

@@ -185,9 +185,9 @@ fn a_recording_that_is_changed_or_cut_is_told() {
         run.expect("the program runs")
     };
     let said = replayed(&file);
-    assert!(said.status.success() && said.stdout.ends_with(b"steps, every effect the same\n"), "{said:?}");
+    assert!(said.status.success() && said.stdout.ends_with(b"steps, all effects match\n"), "{said:?}");
     let said = replayed(&scratch.join("data").join("meta.json"));
-    assert!(said.status.code() == Some(1) && said.stderr.ends_with(b"of this version wrote\n"), "{said:?}");
+    assert!(said.status.code() == Some(1) && said.stderr.ends_with(b"of this version\n"), "{said:?}");
     let steps = again(&file).steps;
 
     for cut in [0, 1, 16] {
@@ -212,7 +212,7 @@ fn a_recording_is_not_written_over() {
     let file = scratch.join("recording");
     fs::write(&file, "another life").expect("our directory");
     let error = start(&recorded(&scratch.join("data"), &file)).expect_err("it is there");
-    assert!(error.to_string().contains("name a new file"), "{error}");
+    assert!(error.to_string().contains("set --record to a new file"), "{error}");
     assert_eq!(fs::read(&file).expect("it is there"), b"another life");
 }
 

@@ -1,4 +1,4 @@
-//! What the commands that talk to a cluster share: where it is, how to print, what to say when it fails.
+//! Shared parts of the commands that connect to a cluster: connection flags, output and error messages.
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -10,15 +10,15 @@ use tidelog_core::client::{Config, Failure, Operation, Outcome, Topic};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
-use super::stop::Stop;
+use super::error::CommandError;
 use crate::advertise::Advertise;
 use crate::client::Driver;
 use crate::limits;
 
-/// Where the cluster is, and how its answers are printed.
+/// Connection and output flags of every command that connects to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct ClientArgs {
-    /// Brokers to ask first; the others are learned from them
+    /// Connect to these brokers to discover the cluster
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -30,7 +30,7 @@ pub struct ClientArgs {
     /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
-    /// How long to try, in seconds
+    /// Stop retrying an operation after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub timeout: u32,
 }
@@ -40,7 +40,7 @@ impl ClientArgs {
         self.bootstrap_server.iter().map(|server| (server.host.clone(), server.port)).collect()
     }
 
-    /// A client's configuration for this cluster.
+    /// Builds the client configuration from the flags.
     pub(super) fn config(&self) -> Config {
         Config {
             client_id: "tidelog-cli".to_owned(),
@@ -51,41 +51,49 @@ impl ClientArgs {
         }
     }
 
-    /// Runs a command that needs a client, once a broker answers the telephone.
-    pub(super) fn run<C, F>(&self, config: Config, command: C) -> Result<(), Stop>
+    /// Waits until a bootstrap broker accepts connections, then runs `command` with a new client.
+    pub(super) fn run<C, F>(&self, config: Config, command: C) -> Result<(), CommandError>
     where
         C: FnOnce(Driver) -> F,
-        F: Future<Output = Result<(), Stop>>,
+        F: Future<Output = Result<(), CommandError>>,
     {
-        let patience = limits::CLIENT_REACH_MAX.min(std::time::Duration::from_secs(self.timeout.into()));
-        reach(&self.servers(), patience, "--bootstrap-server HOST:PORT")?;
+        let timeout = limits::CLIENT_REACH_MAX.min(std::time::Duration::from_secs(self.timeout.into()));
+        wait_for_broker(&self.servers(), timeout, "--bootstrap-server HOST:PORT")?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("the system gives no timers ({error}): free some memory"))?;
+        let runtime = runtime.map_err(|error| {
+            format!("could not start the async runtime ({error}): check the limits on memory and open files")
+        })?;
         runtime.block_on(async { command(Driver::new(config)).await })
     }
 }
 
-/// Whether a broker listens at one of these addresses, so that a wrong address is told soon: not at once, because a broker that
-/// starts refuses clients until it can answer. `setting` is where addresses are given.
-pub(super) fn reach(servers: &[(String, u16)], patience: std::time::Duration, setting: &str) -> Result<(), String> {
-    let begun = std::time::Instant::now();
+/// Checks that one of `servers` accepts connections, so that a wrong address fails early.
+///
+/// Retries refused connections until `timeout`, because a starting broker refuses clients until it can serve them.
+/// `setting` is the flag or property that the error message suggests.
+pub(super) fn wait_for_broker(
+    servers: &[(String, u16)],
+    timeout: std::time::Duration,
+    setting: &str,
+) -> Result<(), String> {
+    let started = std::time::Instant::now();
     loop {
-        match try_reach(servers, setting) {
-            Err((io::ErrorKind::ConnectionRefused, _)) if begun.elapsed() < patience => {
+        match probe_brokers(servers, setting) {
+            Err((io::ErrorKind::ConnectionRefused, _)) if started.elapsed() < timeout => {
                 std::thread::sleep(limits::CLIENT_REACH_PAUSE);
             }
-            reached => return reached.map_err(|(_, sentence)| sentence),
+            reached => return reached.map_err(|(_, message)| message),
         }
     }
 }
 
-/// Tries every address once. Gives how the last one failed.
-fn try_reach(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorKind, String)> {
+/// Tries each address once. If all fail, returns the last error.
+fn probe_brokers(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorKind, String)> {
     let mut last = None;
     for (host, port) in servers {
         let resolved = (host.as_str(), *port).to_socket_addrs();
-        let tried = resolved.and_then(|addresses| {
-            let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let result = resolved.and_then(|addresses| {
+            let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
             for address in addresses {
                 match TcpStream::connect_timeout(&address, limits::CLIENT_REACH_MAX) {
                     Ok(_) => return Ok(()),
@@ -94,70 +102,73 @@ fn try_reach(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorK
             }
             Err(failure)
         });
-        match tried {
+        match result {
             Ok(()) => return Ok(()),
             Err(error) => last = Some((host, port, error)),
         }
     }
     let Some((host, port, error)) = last else {
-        return Err((io::ErrorKind::InvalidInput, format!("no broker was named: give one with {setting}")));
+        return Err((io::ErrorKind::InvalidInput, format!("no broker address was given: set {setting}")));
     };
-    let sentence = format!(
-        "nothing answers at {host}:{port} ({error}): start a node there with `tidelog node`, wait until it says that it listens, or \
-         give the address of one with {setting}"
+    let message = format!(
+        "could not connect to a broker at {host}:{port} ({error}): start one with `tidelog node` and wait \
+             until it is listening, or set {setting}"
     );
-    Err((error.kind(), sentence))
+    Err((error.kind(), message))
 }
 
-/// What people are told about a failure, with its cure.
-pub(super) fn sentence(doing: &str, failure: &Failure) -> Stop {
+/// Formats a failed operation for the user, with a hint where there is one. `action` completes "could not ...".
+pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
     let text = match failure {
         // The generic hint for the error code would mislead when the feature level is the cause.
         Failure::Definite { message, .. } if message.contains("`tidelog cluster upgrade`") => {
             format!("could not {doing}: {message}")
         }
         Failure::Definite { error, message } => {
-            format!("could not {doing}: {}{}", message.trim_end_matches('.'), cure(*error))
+            format!("could not {action}: {}{}", message.trim_end_matches('.'), hint(*error))
         }
         Failure::Unknown { why } => {
-            format!("it is not known whether this happened: {doing} ({why}); look before you run the command again")
+            format!("the request to {action} may or may not have succeeded ({why}); check the result before you retry")
         }
     };
-    Stop::Failed(text)
+    CommandError::Failed(text)
 }
 
-fn cure(error: ErrorCode) -> &'static str {
+fn hint(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::UnknownTopicOrPartition => {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
         }
-        ErrorCode::TopicAlreadyExists => "; choose another name, or delete it with `tidelog topic delete`",
-        ErrorCode::InvalidTopicException => "; use letters, digits, '.', '_' and '-', at most 249 of them",
-        ErrorCode::InvalidReplicationFactor => "; there are fewer brokers: give a smaller --replication-factor",
-        ErrorCode::InvalidPartitions => "; give another number with --partitions",
-        ErrorCode::InvalidConfig => "; see the keys of a topic with `tidelog topic describe`",
+        ErrorCode::TopicAlreadyExists => "; choose another name, or delete the topic with `tidelog topic delete`",
+        ErrorCode::InvalidTopicException => {
+            "; a topic name has at most 249 characters: letters, digits, '.', '_' and '-'"
+        }
+        ErrorCode::InvalidReplicationFactor => "; --replication-factor cannot exceed the number of brokers",
+        ErrorCode::InvalidPartitions => "; choose another value for --partitions",
+        ErrorCode::InvalidConfig => "; `tidelog topic describe` lists the configs of a topic",
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
-            "; send smaller records, or raise max.message.bytes of the topic"
+            "; send smaller records, or raise the topic's max.message.bytes"
         }
-        ErrorCode::GroupIdNotFound => "; see which there are with `tidelog group list`",
+        ErrorCode::GroupIdNotFound => "; list the consumer groups with `tidelog group list`",
         ErrorCode::CoordinatorNotAvailable => {
-            "; see whether as many nodes run as offsets.topic.replication.factor asks for, or 3 of a cluster"
+            "; check that at least offsets.topic.replication.factor brokers are running (by default 3 in a \
+                 cluster)"
         }
-        ErrorCode::UnknownMemberId => "; it has members: stop them first",
-        ErrorCode::NonEmptyGroup => "; stop its consumers first: `tidelog group describe` names them",
-        ErrorCode::OffsetOutOfRange => "; read --from-beginning, or from another --offset",
+        ErrorCode::UnknownMemberId => "; the group has active members, so stop them first",
+        ErrorCode::NonEmptyGroup => "; stop the group's consumers first (`tidelog group describe` lists them)",
+        ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset",
         ErrorCode::NetworkException | ErrorCode::RequestTimedOut => {
-            "; see whether the nodes run and reach each other, or try longer with --timeout"
+            "; check that the brokers are running and can reach each other, or raise --timeout"
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => {
-            "; see whether enough nodes run"
+            "; check that enough brokers are running"
         }
         _ => "",
     }
 }
 
-/// Says what was done, as people or programs read it.
-pub(super) fn say(json: bool, value: &Value, text: &str) -> Result<(), Stop> {
+/// Prints a command's result: `value` with `--json`, otherwise `text`.
+pub(super) fn print_result(json: bool, value: &Value, text: &str) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
     if json {
         print_json(&mut out, value)?;
@@ -172,14 +183,15 @@ pub(super) fn print_json(out: &mut impl Write, value: &Value) -> io::Result<()> 
     writeln!(out, "{value}")
 }
 
-/// Describes one topic that must be there with all its leaders; waits a moment for it to become so.
-pub(super) async fn find_topic(driver: &mut Driver, name: &str) -> Result<Topic, Stop> {
-    let doing = format!("find topic {name}");
+/// Fetches a topic's metadata. Waits up to [`limits::CLIENT_TOPIC_MAX`] for the topic to exist and for every partition
+/// to have a leader.
+pub(super) async fn find_topic(driver: &mut Driver, name: &str) -> Result<Topic, CommandError> {
+    let action = format!("find topic {name}");
     let start = tokio::time::Instant::now();
     loop {
         let operation = Operation::Describe { topics: Some(vec![name.to_owned()]) };
-        let outcome = driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-        let Outcome::Cluster { topics, .. } = outcome else { unreachable!("that is what Describe gives") };
+        let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+        let Outcome::Cluster { topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
         let topic = topics.into_iter().find(|topic| topic.name == name);
         let error = topic.as_ref().map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
         match topic {
@@ -188,12 +200,12 @@ pub(super) async fn find_topic(driver: &mut Driver, name: &str) -> Result<Topic,
             }
             _ if (error != ErrorCode::None && !error.is_retriable()) || start.elapsed() > limits::CLIENT_TOPIC_MAX => {
                 let message = match error {
-                    ErrorCode::None => "it has partitions without a leader".to_owned(),
-                    ErrorCode::UnknownTopicOrPartition => "there is no such topic".to_owned(),
-                    error => format!("the broker answered {}", error.name()),
+                    ErrorCode::None => "some of its partitions have no leader".to_owned(),
+                    ErrorCode::UnknownTopicOrPartition => "no such topic".to_owned(),
+                    error => format!("the broker returned {}", error.name()),
                 };
                 let error = if error == ErrorCode::None { ErrorCode::LeaderNotAvailable } else { error };
-                return Err(sentence(&doing, &Failure::Definite { error, message }));
+                return Err(operation_error(&action, &Failure::Definite { error, message }));
             }
             _ => tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE).await,
         }

@@ -1,4 +1,4 @@
-//! `tidelog cluster`: shows the brokers of the cluster, admits those whose disks were empty, and raises the feature level.
+//! `tidelog cluster`: shows the cluster's status, admits brokers with an empty disk, and raises the feature level.
 
 use std::io::{self, Write};
 
@@ -8,46 +8,51 @@ use tidelog_core::client::{Operation, Outcome, QuorumMember};
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 
-use super::client::{ClientArgs, print_json, sentence};
-use super::stop::Stop;
+use super::client::{ClientArgs, operation_error, print_json};
+use super::error::CommandError;
 use crate::client::Driver;
 
-/// What is done about the cluster.
+/// Arguments of `tidelog cluster`.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: ClusterCommand,
 }
 
-/// What is done about the cluster.
+/// Subcommands of `tidelog cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the brokers, the voters of the controller, and the brokers that ask to be admitted
+    /// Show the brokers, the controller quorum, the feature level, and any brokers waiting for admission
     Status {
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Admit a broker that came back with an empty disk, or a new one: it gets new replica ids, and copies what it shall hold
+    /// Admit a broker that started with an empty data directory
+    ///
+    /// Use this for a new broker, or after replacing a broker's disk. The broker gets new replica IDs and copies its
+    /// partitions from the other brokers.
     Admit {
-        /// The number of the broker, as `tidelog cluster status` shows it
-        #[arg(value_parser = clap::value_parser!(u32).range(1..=0x7fff_ffff))]
+        /// Node ID of the broker, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(1..=0x7fff_ffff))]
         node: u32,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Raise the feature level to the newest that this version knows, once every broker runs it. Older versions can not come back then
+    /// Raise the cluster's feature level to the newest that this version supports
+    ///
+    /// Run this after you have upgraded every broker. It cannot be undone: older versions can no longer run in the
+    /// cluster.
     Upgrade {
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
 }
 
-/// Does it.
-pub(super) fn run(args: ClusterArgs) -> Result<(), Stop> {
+pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
     match args.command {
         ClusterCommand::Status { client } => {
             client.run(client.config(), async |mut driver| status(&mut driver, client.json).await)
@@ -61,62 +66,67 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), Stop> {
     }
 }
 
-/// What is known of the cluster.
-struct Known {
+/// The combined results of Metadata, DescribeQuorum and the feature query.
+struct ClusterState {
     id: Option<String>,
     brokers: Vec<(i32, String)>,
     leader: Option<i32>,
     epoch: i32,
     committed: i64,
     members: Vec<QuorumMember>,
-    /// The feature level in force, and the newest that the broker knows which was asked.
+    /// The active feature level. `newest` is the highest that the responding broker supports.
     level: FeatureLevel,
     newest: FeatureLevel,
 }
 
-/// A broker that asks to be admitted has no log the controller knows of.
-fn asks(member: &QuorumMember) -> bool {
+/// A broker that waits for admission is reported as an observer without a log end offset.
+fn awaits_admission(member: &QuorumMember) -> bool {
     !member.voter && member.end.is_none()
 }
 
-/// Voters; of them, those that came back with another disk; and how many it takes to decide.
-fn counts(members: &[QuorumMember]) -> (usize, usize, usize) {
+/// Returns the number of voters, how many of them restarted with an empty disk, and the size of a majority.
+fn voter_counts(members: &[QuorumMember]) -> (usize, usize, usize) {
     let voters = members.iter().filter(|member| member.voter);
-    let replaced = voters.clone().filter(|voter| members.iter().any(|it| it.node == voter.node && asks(it)));
+    let replaced =
+        voters.clone().filter(|voter| members.iter().any(|it| it.node == voter.node && awaits_admission(it)));
     (voters.clone().count(), replaced.count(), voters.count() / 2 + 1)
 }
 
-/// What helps when the controller has no leader: time, or nothing but a disk of before. The latter is an error.
-fn leaderless(members: &[QuorumMember]) -> Result<String, String> {
-    let (voters, replaced, most) = counts(members);
-    if voters - replaced >= most {
-        Ok(format!("nothing can be decided until {most} of the {voters} voters run and elect a leader"))
+/// Explains why the controller has no leader. Returns `Ok` if a quorum can still form, and `Err` if that requires
+/// restoring an old data directory.
+fn no_leader_hint(members: &[QuorumMember]) -> Result<String, String> {
+    let (voters, replaced, majority) = voter_counts(members);
+    if voters - replaced >= majority {
+        Ok(format!(
+            "the controller is unavailable until {majority} of the {voters} voters are running and elect a leader"
+        ))
     } else {
         Err(format!(
-            "nothing can be decided: that takes {most} of the {voters} voters on the directories they had, and {replaced} came back \
-             with an empty one; bring a former data directory back (nobody can be admitted, and nothing was thrown away)"
+            "the controller has lost its quorum: it needs {majority} of the {voters} voters with their \
+                 original data directories, but {replaced} restarted with an empty one; restore an original data \
+                 directory (no broker can be admitted until then, and no data was discarded)"
         ))
     }
 }
 
-async fn learn(driver: &mut Driver) -> Result<Known, Stop> {
+async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
     let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await;
-    let outcome = outcome.map_err(|failure| sentence("describe the cluster", &failure))?;
-    let Outcome::Cluster { cluster_id, brokers, .. } = outcome else { unreachable!("that is what Describe gives") };
+    let outcome = outcome.map_err(|failure| operation_error("describe the cluster", &failure))?;
+    let Outcome::Cluster { cluster_id, brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
     let outcome = driver.run(Operation::DescribeQuorum).await;
-    let outcome = outcome.map_err(|failure| sentence("describe the controller", &failure))?;
+    let outcome = outcome.map_err(|failure| operation_error("describe the controller quorum", &failure))?;
     let Outcome::Quorum { leader, epoch, committed, members } = outcome else {
-        unreachable!("that is what DescribeQuorum gives")
+        unreachable!("unexpected outcome of DescribeQuorum")
     };
     let outcome = driver.run(Operation::DescribeFeatures).await;
-    let outcome = outcome.map_err(|failure| sentence("describe the feature level", &failure))?;
-    let Outcome::Features { level, newest } = outcome else { unreachable!("that is what DescribeFeatures gives") };
+    let outcome = outcome.map_err(|failure| operation_error("describe the feature level", &failure))?;
+    let Outcome::Features { level, newest } = outcome else { unreachable!("unexpected outcome of DescribeFeatures") };
     let brokers = brokers.into_iter().map(|broker| (broker.id, format!("{}:{}", broker.host, broker.port))).collect();
-    Ok(Known { id: cluster_id, brokers, leader, epoch, committed, members, level, newest })
+    Ok(ClusterState { id: cluster_id, brokers, leader, epoch, committed, members, level, newest })
 }
 
-async fn status(driver: &mut Driver, json: bool) -> Result<(), Stop> {
-    let Known { id, brokers, leader, epoch, committed, members, level, newest } = learn(driver).await?;
+async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
+    let ClusterState { id, brokers, leader, epoch, committed, members, level, newest } = fetch_state(driver).await?;
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
         let members = members.iter().map(|member| {
@@ -124,7 +134,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), Stop> {
                 "node": member.node,
                 "directory": member.directory.to_string(),
                 "voter": member.voter,
-                "asks": asks(member),
+                "asks": awaits_admission(member),
                 "end": member.end,
             })
         });
@@ -145,74 +155,75 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), Stop> {
     for (node, address) in &brokers {
         writeln!(out, "broker {node}  {address}")?;
     }
-    let leads = leader.map_or_else(|| "nobody leads".to_owned(), |leader| format!("broker {leader} leads"));
-    writeln!(out, "controller: {leads}, epoch {epoch}, committed {committed}")?;
+    let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
+    writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
     for member in &members {
-        let what = match (member.voter, asks(member)) {
-            (true, _) => "votes",
-            (false, false) => "listens",
-            (false, true) => "asks to be admitted",
+        let role = match (member.voter, awaits_admission(member)) {
+            (true, _) => "voter",
+            (false, false) => "observer",
+            (false, true) => "waiting for admission",
         };
         let behind = member.end.map_or_else(String::new, |end| match committed - end {
             ..=0 => "  up to date".to_owned(),
-            behind => format!("  {behind} behind"),
+            behind => format!("  {behind} entries behind"),
         });
-        writeln!(out, "  broker {} on directory {}  {what}{behind}", member.node, member.directory)?;
+        writeln!(out, "  broker {} on directory {}  {role}{behind}", member.node, member.directory)?;
     }
     if leader.is_none() {
-        let helps = leaderless(&members);
-        writeln!(out, "{}", helps.as_ref().unwrap_or_else(|hopeless| hopeless))?;
-        if helps.is_err() {
+        let hint = no_leader_hint(&members);
+        writeln!(out, "{}", hint.as_ref().unwrap_or_else(|error| error))?;
+        if hint.is_err() {
             return Ok(out.flush()?);
         }
     }
-    for member in members.iter().filter(|member| asks(member)) {
-        writeln!(out, "to admit it: tidelog cluster admit {}", member.node)?;
+    for member in members.iter().filter(|member| awaits_admission(member)) {
+        writeln!(out, "to admit broker {0}, run `tidelog cluster admit {0}`", member.node)?;
     }
     match level < newest {
         true => writeln!(
             out,
-            "feature level {level}; once every broker runs a version that knows {newest}: tidelog cluster upgrade"
+            "feature level {level}; run `tidelog cluster upgrade` once every broker supports level {newest}"
         )?,
         false => writeln!(out, "feature level {level}")?,
     }
     Ok(out.flush()?)
 }
 
-async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Stop> {
-    let known = learn(driver).await?;
-    let applicant = known.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && asks(member));
-    let Some(applicant) = applicant else {
-        return Err(Stop::Failed(format!(
-            "broker {node} does not ask to be admitted: start it with an empty data directory and the cluster's list, and look at \
-             `tidelog cluster status`"
+async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), CommandError> {
+    let state = fetch_state(driver).await?;
+    let pending =
+        state.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && awaits_admission(member));
+    let Some(pending) = pending else {
+        return Err(CommandError::Failed(format!(
+            "broker {node} is not waiting for admission: start it with an empty data directory and the same \
+                 --cluster list as the other brokers, then check `tidelog cluster status`"
         )));
     };
-    if known.leader.is_none()
-        && let Err(hopeless) = leaderless(&known.members)
+    if state.leader.is_none()
+        && let Err(error) = no_leader_hint(&state.members)
     {
-        return Err(Stop::Failed(format!("broker {node} can not be admitted: {hopeless}")));
+        return Err(CommandError::Failed(format!("cannot admit broker {node}: {error}")));
     }
-    let operation = Operation::Admit { node, directory: applicant.directory };
-    driver.run(operation).await.map_err(|failure| sentence(&format!("admit broker {node}"), &failure))?;
+    let operation = Operation::Admit { node, directory: pending.directory };
+    driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;
     let mut out = io::stdout().lock();
     if json {
-        print_json(&mut out, &json!({"node": node.0, "directory": applicant.directory.to_string(), "admitted": true}))?;
+        print_json(&mut out, &json!({"node": node.0, "directory": pending.directory.to_string(), "admitted": true}))?;
     } else {
-        writeln!(out, "admitted broker {node} on directory {}", applicant.directory)?;
+        writeln!(out, "admitted broker {node} on directory {}", pending.directory)?;
     }
     Ok(out.flush()?)
 }
 
-async fn upgrade(driver: &mut Driver, json: bool) -> Result<(), Stop> {
+async fn upgrade(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let level = FeatureLevel::NEWEST;
     let operation = Operation::Upgrade { level };
-    driver.run(operation).await.map_err(|failure| sentence("raise the feature level", &failure))?;
+    driver.run(operation).await.map_err(|failure| operation_error("raise the feature level", &failure))?;
     let mut out = io::stdout().lock();
     if json {
         print_json(&mut out, &json!({"feature_level": level.0}))?;
     } else {
-        writeln!(out, "feature level {level} is in force")?;
+        writeln!(out, "feature level {level} is active")?;
     }
     Ok(out.flush()?)
 }
@@ -228,14 +239,15 @@ mod tests {
     }
 
     #[test]
-    fn a_minority_that_lost_its_disks_is_waited_for_and_a_majority_is_not() {
+    fn quorum_recovers_only_if_a_majority_kept_its_disks() {
         let voters = || (1..=3).map(|node| member(node, true));
         let with = |lost: &[i32]| voters().chain(lost.iter().map(|node| member(*node, false))).collect::<Vec<_>>();
-        for (lost, told) in [(&[][..], "2 of the 3 voters run"), (&[3], "2 of the 3 voters run"), (&[9], "2 of the 3")]
+        for (lost, expected) in
+            [(&[][..], "2 of the 3 voters are running"), (&[3], "2 of the 3 voters are running"), (&[9], "2 of the 3")]
         {
-            assert!(leaderless(&with(lost)).is_ok_and(|text| text.contains(told)), "{lost:?}");
+            assert!(no_leader_hint(&with(lost)).is_ok_and(|text| text.contains(expected)), "{lost:?}");
         }
-        let hopeless = leaderless(&with(&[2, 3])).expect_err("one of three is no majority");
-        assert!(hopeless.contains("2 came back with an empty one"), "{hopeless}");
+        let error = no_leader_hint(&with(&[2, 3])).expect_err("one of three is not a majority");
+        assert!(error.contains("2 restarted with an empty one"), "{error}");
     }
 }

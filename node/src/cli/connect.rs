@@ -1,60 +1,65 @@
-//! `tidelog connect`: connectors in a process of their own.
+//! `tidelog connect`: runs a Connect worker in its own process.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use tokio::sync::oneshot;
 
-use super::client::reach;
+use super::client::wait_for_broker;
+use super::error::CommandError;
 use super::signals::Signals;
-use super::stop::Stop;
 use crate::connect::Plan;
 use crate::limits;
 
-/// Which worker to run.
+/// Arguments of `tidelog connect`.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectArgs {
-    /// Which worker to run.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: ConnectCommand,
 }
 
-/// Which worker to run.
+/// Subcommands of `tidelog connect`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConnectCommand {
-    /// Run connectors in this process, as Kafka's connect-standalone does, until Ctrl-C
+    /// Run a standalone worker until Ctrl-C, like Kafka's connect-standalone
     Standalone {
-        /// What the worker is told: where brokers are, how records are written, where positions are kept (Kafka's connect-standalone.properties)
+        /// Worker configuration (bootstrap servers, converters, offsets file), like Kafka's
+        /// connect-standalone.properties
+        #[arg(value_name = "WORKER_FILE")]
         worker: PathBuf,
-        /// What each connector is told, as properties or JSON; more can be made by REST
+        /// Connector configurations, as properties or JSON; you can add more connectors later through the REST API
+        #[arg(value_name = "CONNECTOR_FILE")]
         connectors: Vec<PathBuf>,
     },
 }
 
-/// Runs connectors until it is told to stop.
-pub(super) fn run(args: ConnectArgs) -> Result<(), Stop> {
+/// Runs the worker until the process receives a stop signal.
+pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
     let ConnectCommand::Standalone { worker, connectors } = args.command;
     let mut plan = Plan::read(&worker, &connectors)?;
-    reach(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
+    wait_for_broker(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
     let worker = plan.prepare()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("the system gives no threads ({error}): free some memory"))?;
+    let runtime = runtime.map_err(|error| {
+        format!("could not start the worker's threads ({error}): check the limits on memory and threads")
+    })?;
     runtime.block_on(async {
         let signals = Signals::new();
         let mut signals =
-            signals.map_err(|error| format!("the system takes no signal handler ({error}): start again"))?;
-        let (stop, told) = oneshot::channel::<()>();
+            signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+        let (stop, stop_requested) = oneshot::channel::<()>();
         let mut stop = Some(stop);
-        let mut runs = std::pin::pin!(worker.run(async { drop(told.await) }));
+        let mut running = std::pin::pin!(worker.run(async { drop(stop_requested.await) }));
         loop {
             tokio::select! {
                 biased;
-                () = &mut runs => return Ok::<(), String>(()),
+                () = &mut running => return Ok::<(), String>(()),
                 () = signals.next() => drop(stop.take()),
             }
         }
     })?;
-    // A connector may wait for a disk that does not answer.
+    // Do not wait for blocking threads: a connector may be stuck on an unresponsive disk.
     runtime.shutdown_background();
     Ok(())
 }

@@ -1,9 +1,10 @@
-//! Points in time as Kafka's tools take them: `2026-03-01T12:00:00.000`, in UTC unless an offset stands behind; or milliseconds since 1970.
+//! Parses times in the formats of Kafka's tools: `2026-03-01T12:00:00.000` (UTC unless an offset follows), or
+//! milliseconds since the Unix epoch.
 
 const EXAMPLE: &str =
-    "give a time like 2026-03-01T12:00:00.000 (UTC), 2026-03-01T12:00:00+01:00, or milliseconds since 1970";
+    "expected 2026-03-01T12:00:00.000 (UTC), 2026-03-01T12:00:00+01:00, or milliseconds since the Unix epoch";
 
-/// Milliseconds since 1970.
+/// Returns milliseconds since the Unix epoch.
 pub(super) fn parse(text: &str) -> Result<i64, String> {
     let millis = text.parse::<i64>().ok().or_else(|| date(text));
     millis.filter(|millis| *millis >= 0).ok_or_else(|| EXAMPLE.to_owned())
@@ -27,8 +28,8 @@ fn date(text: &str) -> Option<i64> {
     let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     let days = [31, 28 + i64::from(leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
     let month = usize::try_from(month).ok().filter(|month| (1..=12).contains(month))?;
-    let sound = (1970..10_000).contains(&year) && (1..=days[month - 1]).contains(&day);
-    if !sound || hour > 23 || minute > 59 || second > 59 {
+    let valid = (1970..10_000).contains(&year) && (1..=days[month - 1]).contains(&day);
+    if !valid || hour > 23 || minute > 59 || second > 59 {
         return None;
     }
     let leaps = |year: i64| year / 4 - year / 100 + year / 400;
@@ -36,7 +37,7 @@ fn date(text: &str) -> Option<i64> {
     Some(((days * 24 + hour) * 60 + minute - offset) * 60_000 + second * 1_000 + millis)
 }
 
-/// Minutes east of Greenwich: `Z`, `+01:00` or `-0330`.
+/// Parses a UTC offset (`Z`, `+01:00` or `-0330`) into minutes.
 fn offset(text: &str) -> Option<i64> {
     let digits: String = text[1..].chars().filter(|it| *it != ':').collect();
     match (&text[..1], digits.len()) {
@@ -49,8 +50,8 @@ fn offset(text: &str) -> Option<i64> {
     }
 }
 
-fn numbers(text: &str, between: char) -> Option<[i64; 3]> {
-    let all: Option<Vec<i64>> = text.split(between).map(number).collect();
+fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
+    let all: Option<Vec<i64>> = text.split(separator).map(number).collect();
     all?.try_into().ok()
 }
 
@@ -63,7 +64,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn times_are_those_of_kafkas_tools() {
+    fn parses_the_time_formats_of_kafkas_tools() {
         for (text, millis) in [
             ("0", 0),
             ("1766361600000", 1_766_361_600_000),
@@ -75,7 +76,7 @@ mod tests {
         ] {
             assert_eq!(parse(text), Ok(millis), "{text}");
         }
-        for wrong in [
+        for invalid in [
             "",
             "x",
             "-1",
@@ -85,7 +86,7 @@ mod tests {
             "2026-01-01T24:00:00",
             "2026-01-01T00:00:00+1é2",
         ] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 }

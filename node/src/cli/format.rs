@@ -1,10 +1,10 @@
-//! How a record is printed, in the letters that kcat uses.
+//! The format string of `tidelog consume --format`, which uses kcat's placeholders.
 
 use std::io::{self, Write};
 
 use tidelog_core::client::Consumed;
 
-/// A format, read once.
+/// A parsed format string.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Format(Vec<Piece>);
 
@@ -21,10 +21,11 @@ enum Piece {
 }
 
 impl Format {
-    /// Reads a format.
+    /// Parses a format string.
     ///
     /// # Errors
-    /// If a letter after `%` or `\` means nothing.
+    ///
+    /// Fails on an unknown or incomplete `%` placeholder or `\` escape.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut plain = String::new();
@@ -48,11 +49,13 @@ impl Format {
                         ('\\', Some('\\')) => '\\',
                         (start, Some(next)) => {
                             return Err(format!(
-                                "{start}{next} means nothing: use %t %p %o %k %s %T %h %% or \\n \\t \\\\"
+                                "unknown sequence {start}{next}: use %t %p %o %k %s %T %h %% or \\n \\t \\\\"
                             ));
                         }
                         (start, None) => {
-                            return Err(format!("nothing follows the last {start}: write it twice to print it"));
+                            return Err(format!(
+                                "the format ends with a single {start}: write {start}{start} to print it"
+                            ));
                         }
                     });
                     continue;
@@ -73,7 +76,7 @@ impl Format {
         Ok(Self(pieces))
     }
 
-    /// Prints a record. What is null prints nothing; headers print as `name=value`, with commas between.
+    /// Prints a record. A null key or value prints nothing. Headers print as comma-separated `name=value` pairs.
     pub(super) fn print(&self, out: &mut impl Write, record: &Consumed) -> io::Result<()> {
         for piece in &self.0 {
             match piece {
@@ -116,17 +119,20 @@ mod tests {
             headers: vec![("a".to_owned(), Some("1".into())), ("b".to_owned(), None)],
         };
         let mut out = Vec::new();
-        Format::parse(format).expect("a format").print(&mut out, &record).expect("memory takes everything");
+        Format::parse(format)
+            .expect("the format is valid")
+            .print(&mut out, &record)
+            .expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("text")
     }
 
     #[test]
-    fn every_letter_prints_its_part() {
+    fn every_placeholder_prints_its_field() {
         assert_eq!(printed("%t/%p@%o %T [%k] %s {%h} 100%%\\n\\t\\\\"), "t/3@42 1000 [] v {a=1,b=} 100%\n\t\\");
     }
 
     #[test]
-    fn a_letter_without_a_meaning_is_refused() {
+    fn unknown_placeholders_and_escapes_are_rejected() {
         assert!(Format::parse("%x").is_err());
         assert!(Format::parse("a%").is_err());
         assert!(Format::parse("\\q").is_err());

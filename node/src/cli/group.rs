@@ -1,4 +1,4 @@
-//! `tidelog group`: where consumer groups stand, who their members are, and how to set them back.
+//! `tidelog group`: lists, describes and deletes consumer groups, and resets their offsets.
 
 use std::io::{self, Write};
 
@@ -8,93 +8,95 @@ use tidelog_core::client::{GroupMember, Operation, Outcome, Position};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
-use super::client::{ClientArgs, find_topic, print_json, say, sentence};
-use super::stop::Stop;
+use super::client::{ClientArgs, find_topic, operation_error, print_json, print_result};
+use super::error::CommandError;
 use crate::client::Driver;
 use crate::limits;
 
-/// What is done about groups.
+/// Arguments of `tidelog group`.
 #[derive(Clone, Debug, Args)]
 pub struct GroupArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: GroupCommand,
 }
 
-/// What is done about groups.
+/// Subcommands of `tidelog group`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List the groups
+    /// List the consumer groups and their states
     List {
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Describe a group: its state, where it stands, how far that is from the end, and who reads
+    /// Show a consumer group's state and members, and its committed offset and lag in each partition
     Describe {
-        /// Its name
+        /// Name of the consumer group
+        #[arg(value_name = "GROUP")]
         name: String,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Set where a group without members reads on; shows what would be set unless --execute is given
+    /// Reset the committed offsets of a consumer group that has no active members; a dry run without --execute
     ResetOffsets(ResetArgs),
-    /// Delete a group without members, and all its positions
+    /// Delete a consumer group that has no active members, together with its committed offsets
     Delete {
-        /// Its name
+        /// Name of the consumer group
+        #[arg(value_name = "GROUP")]
         name: String,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
 }
 
-/// Where a group is set to.
+/// Arguments of `tidelog group reset-offsets`.
 #[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("to").required(true))]
 pub struct ResetArgs {
-    /// The group
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// Name of the consumer group
+    #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: String,
-    /// A topic, or one partition of it; may be given several times [default: all in which the group stands]
-    #[arg(long = "topic", value_name = "TOPIC[:PARTITION]", value_parser = place)]
+    /// Reset only this topic or partition; can be repeated [default: every partition with a committed offset]
+    #[arg(long = "topic", value_name = "TOPIC[:PARTITION]", value_parser = topic_partition)]
     pub topics: Vec<(String, Option<i32>)>,
-    /// To the oldest record
+    /// Reset to the earliest offset
     #[arg(long, group = "to")]
     pub to_earliest: bool,
-    /// To the end
+    /// Reset to the latest offset
     #[arg(long, group = "to")]
     pub to_latest: bool,
-    /// To this offset, or the nearest that a partition has
-    #[arg(long, group = "to", value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    /// Reset to this offset, or to the nearest one that each partition has
+    #[arg(long, group = "to", value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub to_offset: Option<i64>,
-    /// To the first record at or after this time: 2026-03-01T12:00:00.000 (UTC unless it says otherwise), or milliseconds since 1970
+    /// Reset to the first record at or after this time: 2026-03-01T12:00:00.000 (UTC unless an offset such as +01:00
+    /// follows), or milliseconds since the Unix epoch
     #[arg(long, group = "to", value_name = "TIME", value_parser = super::datetime::parse)]
     pub to_datetime: Option<i64>,
-    /// So many records forward, or back if negative
+    /// Move the committed offsets forward by N, or back if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
     pub shift_by: Option<i64>,
-    /// Do it
+    /// Commit the new offsets instead of only printing them
     #[arg(long)]
     pub execute: bool,
-    /// The cluster.
+    /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
 }
 
-fn place(text: &str) -> Result<(String, Option<i32>), String> {
+fn topic_partition(text: &str) -> Result<(String, Option<i32>), String> {
     match text.rsplit_once(':') {
         None => Ok((text.to_owned(), None)),
         Some((topic, partition)) => match partition.parse::<i32>().ok().filter(|partition| *partition >= 0) {
             Some(partition) => Ok((topic.to_owned(), Some(partition))),
-            None => Err("give TOPIC or TOPIC:PARTITION, for example tides:0".to_owned()),
+            None => Err("expected TOPIC or TOPIC:PARTITION, for example orders:0".to_owned()),
         },
     }
 }
 
-/// Does it.
-pub(super) fn run(args: GroupArgs) -> Result<(), Stop> {
+pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
     match args.command {
         GroupCommand::List { client } => {
             client.run(client.config(), async |mut driver| list(&mut driver, client.json).await)
@@ -106,34 +108,41 @@ pub(super) fn run(args: GroupArgs) -> Result<(), Stop> {
             args.client.run(args.client.config(), async |mut driver| reset(&mut driver, &args).await)
         }
         GroupCommand::Delete { name, client } => client.run(client.config(), async |mut driver| {
-            let doing = format!("delete group {name}");
+            let action = format!("delete group {name}");
             let operation = Operation::DeleteGroup { group: name.clone() };
-            driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-            say(client.json, &json!({"group": name, "deleted": true}), &format!("deleted group {name}"))
+            driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+            print_result(client.json, &json!({"group": name, "deleted": true}), &format!("deleted group {name}"))
         }),
     }
 }
 
-async fn list(driver: &mut Driver, json: bool) -> Result<(), Stop> {
-    let failed = |failure| sentence("list the groups", &failure);
+async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
+    let failed = |failure| operation_error("list the consumer groups", &failure);
     let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await.map_err(failed)?;
-    let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("that is what Describe gives") };
+    let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
     let mut all = Vec::new();
-    let mut silent = Vec::new();
+    let mut unresponsive = Vec::new();
     for broker in &brokers {
-        let asked = driver.run(Operation::ListGroups { broker: broker.id });
-        match tokio::time::timeout(limits::CLIENT_BROKER_MAX, asked).await {
+        let request = driver.run(Operation::ListGroups { broker: broker.id });
+        match tokio::time::timeout(limits::CLIENT_BROKER_MAX, request).await {
             Ok(Ok(Outcome::Groups { groups })) => all.extend(groups),
-            Ok(Ok(_)) => unreachable!("that is what ListGroups gives"),
-            Ok(Err(_)) | Err(_) => silent.push(broker.id.to_string()),
+            Ok(Ok(_)) => unreachable!("unexpected outcome of ListGroups"),
+            Ok(Err(_)) | Err(_) => unresponsive.push(broker.id.to_string()),
         }
     }
-    if silent.len() == brokers.len() {
-        return Err(Stop::Failed("no broker told its groups in time: see whether the nodes run".to_owned()));
+    if unresponsive.len() == brokers.len() {
+        return Err(CommandError::Failed(
+            "could not list the consumer groups, because no broker responded in time: check that the brokers are \
+             running"
+                .to_owned(),
+        ));
     }
-    if !silent.is_empty() {
-        // Others coordinate its groups as soon as it is missed.
-        tracing::warn!("broker {} does not answer: groups may be missing", silent.join(", "));
+    if !unresponsive.is_empty() {
+        // Only a warning: other brokers take over its groups once its partitions have new leaders.
+        tracing::warn!(
+            "the list may be incomplete, because these brokers did not respond: {}",
+            unresponsive.join(", ")
+        );
     }
     all.sort_unstable();
     let mut out = io::BufWriter::new(io::stdout().lock());
@@ -147,49 +156,48 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), Stop> {
     Ok(out.flush()?)
 }
 
-/// Where a group stands in a partition.
-struct Place {
+/// A group's committed offset (`position`) in one partition, and the partition's end offset.
+struct PartitionLag {
     topic: String,
     partition: i32,
     position: Option<i64>,
     end: Option<i64>,
 }
 
-async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Stop> {
-    let failed = |failure| sentence(&format!("describe group {name}"), &failure);
+async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
+    let failed = |failure| operation_error(&format!("describe group {name}"), &failure);
     let outcome = driver.run(Operation::DescribeGroup { group: name.to_owned() }).await.map_err(failed)?;
     let Outcome::Group { state, kind, protocol, coordinator, members } = outcome else {
-        unreachable!("that is what DescribeGroup gives")
+        unreachable!("unexpected outcome of DescribeGroup")
     };
-    let mut places = Vec::new();
+    let mut rows = Vec::new();
     for (topic, partition, position) in positions(driver, name).await? {
         let end = offset(driver, &topic, partition, Position::Latest).await?;
-        places.push(Place { topic, partition, position: Some(position.0), end });
+        rows.push(PartitionLag { topic, partition, position: Some(position.0), end });
     }
-    let stands = |topic: &String, partition: i32| {
-        places.iter().any(|place| place.topic == *topic && place.partition == partition)
-    };
-    let read = members.iter().flat_map(|member| &member.partitions).filter(|(topic, at)| !stands(topic, *at));
-    let new: Vec<(String, i32)> = read.cloned().collect();
+    let has_commit =
+        |topic: &String, partition: i32| rows.iter().any(|row| row.topic == *topic && row.partition == partition);
+    let assigned = members.iter().flat_map(|member| &member.partitions).filter(|(topic, at)| !has_commit(topic, *at));
+    let new: Vec<(String, i32)> = assigned.cloned().collect();
     for (topic, partition) in new {
         let end = offset(driver, &topic, partition, Position::Latest).await?;
-        places.push(Place { topic, partition, position: None, end });
+        rows.push(PartitionLag { topic, partition, position: None, end });
     }
-    places.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let reader = |place: &Place| {
-        members.iter().find(|it| it.partitions.iter().any(|at| (&at.0, at.1) == (&place.topic, place.partition)))
+    rows.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let assignee = |row: &PartitionLag| {
+        members.iter().find(|it| it.partitions.iter().any(|at| (&at.0, at.1) == (&row.topic, row.partition)))
     };
-    let lag = |place: &Place| place.position.zip(place.end).map(|(position, end)| (end - position).max(0));
+    let lag = |row: &PartitionLag| row.position.zip(row.end).map(|(position, end)| (end - position).max(0));
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
-        let places = places.iter().map(|place| {
+        let rows = rows.iter().map(|row| {
             json!({
-                "topic": place.topic,
-                "partition": place.partition,
-                "position": place.position,
-                "end": place.end,
-                "lag": lag(place),
-                "member": reader(place).map(|member| &member.id),
+                "topic": row.topic,
+                "partition": row.partition,
+                "position": row.position,
+                "end": row.end,
+                "lag": lag(row),
+                "member": assignee(row).map(|member| &member.id),
             })
         });
         let members = members.iter().map(|member| {
@@ -202,80 +210,84 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Sto
             "protocol": protocol,
             "coordinator": coordinator,
             "members": members.collect::<Vec<_>>(),
-            "positions": places.collect::<Vec<_>>(),
+            "positions": rows.collect::<Vec<_>>(),
         });
         print_json(&mut out, &value)?;
         return Ok(out.flush()?);
     }
     writeln!(out, "group {name}  {state}  members {}  coordinator {coordinator}", members.len())?;
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    for place in &places {
-        let Place { topic, partition, position, end } = place;
-        let (position, end, lag) = (number(*position), number(*end), number(lag(place)));
-        let reader = reader(place).map_or_else(|| "nobody".to_owned(), said);
-        writeln!(out, "{topic} {partition}  position {position}  end {end}  lag {lag}  read by {reader}")?;
+    for row in &rows {
+        let PartitionLag { topic, partition, position, end } = row;
+        let (position, end, lag) = (number(*position), number(*end), number(lag(row)));
+        let assignee = assignee(row).map_or_else(|| "nobody".to_owned(), member_label);
+        writeln!(out, "{topic} {partition}  position {position}  end {end}  lag {lag}  read by {assignee}")?;
     }
     for idle in members.iter().filter(|member| member.partitions.is_empty()) {
-        writeln!(out, "no partition is left for {}", said(idle))?;
+        writeln!(out, "no partitions assigned to {}", member_label(idle))?;
     }
     Ok(out.flush()?)
 }
 
-fn said(member: &GroupMember) -> String {
+fn member_label(member: &GroupMember) -> String {
     format!("{} at {}", member.instance.as_ref().unwrap_or(&member.id), member.host.trim_start_matches('/'))
 }
 
-async fn positions(driver: &mut Driver, group: &str) -> Result<Vec<(String, i32, Offset)>, Stop> {
+async fn positions(driver: &mut Driver, group: &str) -> Result<Vec<(String, i32, Offset)>, CommandError> {
     let outcome = driver.run(Operation::GroupPositions { group: group.to_owned() }).await;
-    let outcome = outcome.map_err(|failure| sentence(&format!("read where group {group} stands"), &failure))?;
-    let Outcome::Positions { positions } = outcome else { unreachable!("that is what GroupPositions gives") };
+    let outcome = outcome
+        .map_err(|failure| operation_error(&format!("read the committed offsets of group {group}"), &failure))?;
+    let Outcome::Positions { positions } = outcome else { unreachable!("unexpected outcome of GroupPositions") };
     Ok(positions)
 }
 
-async fn offset(driver: &mut Driver, topic: &str, partition: i32, at: Position) -> Result<Option<i64>, Stop> {
+async fn offset(driver: &mut Driver, topic: &str, partition: i32, at: Position) -> Result<Option<i64>, CommandError> {
     let outcome = driver.run(Operation::ListOffsets { topic: topic.to_owned(), partition, at }).await;
-    let doing = format!("find an offset of {topic}:{partition}");
-    let Outcome::Offset { offset, .. } = outcome.map_err(|failure| sentence(&doing, &failure))? else {
-        unreachable!("that is what ListOffsets gives")
+    let action = format!("list the offsets of {topic}-{partition}");
+    let Outcome::Offset { offset, .. } = outcome.map_err(|failure| operation_error(&action, &failure))? else {
+        unreachable!("unexpected outcome of ListOffsets")
     };
     Ok(offset.map(|offset| offset.0))
 }
 
-async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), Stop> {
+async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
     let name = &args.name;
-    // One that is not known yet has no members either.
+    // An error is ignored here, because a group that does not exist yet has no members.
     if let Ok(Outcome::Group { members, .. }) = driver.run(Operation::DescribeGroup { group: name.clone() }).await
         && !members.is_empty()
     {
-        let first = said(&members[0]);
-        let why = format!("group {name} has members, which would not notice: stop them first, as {first}");
-        return Err(Stop::Failed(why));
+        let first = member_label(&members[0]);
+        let why =
+            format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first");
+        return Err(CommandError::Failed(why));
     }
-    let stands = positions(driver, name).await?;
-    let mut places: Vec<(String, i32)> = Vec::new();
+    let committed = positions(driver, name).await?;
+    let mut rows: Vec<(String, i32)> = Vec::new();
     for (topic, partition) in &args.topics {
         let all = find_topic(driver, topic).await?.partitions;
         let chosen = all.iter().map(|it| it.partition).filter(|it| partition.is_none_or(|wanted| wanted == *it));
-        let before = places.len();
-        places.extend(chosen.map(|partition| (topic.clone(), partition)));
-        if let Some(partition) = partition.filter(|_| places.len() == before) {
+        let before = rows.len();
+        rows.extend(chosen.map(|partition| (topic.clone(), partition)));
+        if let Some(partition) = partition.filter(|_| rows.len() == before) {
             let count = all.len();
-            let why = format!("topic {topic} has no partition {partition}: give one below {count} with --topic");
-            return Err(Stop::Failed(why));
+            let why = format!(
+                "topic {topic} has no partition {partition}: the partition in --topic must be less than {count}"
+            );
+            return Err(CommandError::Failed(why));
         }
     }
     if args.topics.is_empty() {
-        places.extend(stands.iter().map(|(topic, partition, _)| (topic.clone(), *partition)));
+        rows.extend(committed.iter().map(|(topic, partition, _)| (topic.clone(), *partition)));
     }
-    if places.is_empty() {
-        let why = format!("group {name} stands nowhere yet: say where to set it with --topic TOPIC");
-        return Err(Stop::Failed(why));
+    if rows.is_empty() {
+        let why = format!("group {name} has no committed offsets: choose the topics to reset with --topic TOPIC");
+        return Err(CommandError::Failed(why));
     }
-    let (mut plan, mut longest) = (Vec::new(), 0);
-    for (topic, partition) in places {
+    let (mut plan, mut max_end) = (Vec::new(), 0);
+    for (topic, partition) in rows {
         let first = offset(driver, &topic, partition, Position::Earliest).await?.unwrap_or(0);
         let end = offset(driver, &topic, partition, Position::Latest).await?.unwrap_or(0);
-        let now = stands.iter().find(|it| (&it.0, it.1) == (&topic, partition)).map(|it| it.2.0);
+        let now = committed.iter().find(|it| (&it.0, it.1) == (&topic, partition)).map(|it| it.2.0);
         let to = match (args.to_offset, args.to_datetime, args.shift_by) {
             (Some(offset), ..) => offset,
             (_, Some(at), _) => {
@@ -285,24 +297,28 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), Stop> {
             _ if args.to_earliest => first,
             _ => end,
         };
-        longest = longest.max(end);
+        max_end = max_end.max(end);
         plan.push((topic, partition, now, to.clamp(first, end)));
     }
-    if let Some(offset) = args.to_offset.filter(|offset| *offset > longest) {
-        return Err(Stop::Failed(format!(
-            "offset {offset} is beyond the end: give one up to {longest}, or --to-latest"
+    if let Some(offset) = args.to_offset.filter(|offset| *offset > max_end) {
+        return Err(CommandError::Failed(format!(
+            "offset {offset} is beyond the end of every selected partition: use at most {max_end}, or \
+                 --to-latest"
         )));
     }
     if args.execute {
         let positions = plan.iter().map(|(topic, partition, _, to)| (topic.clone(), *partition, Offset(*to))).collect();
         let operation = Operation::SetGroupPositions { group: name.clone(), positions };
-        driver.run(operation).await.map_err(|failure| sentence(&format!("reset group {name}"), &failure))?;
+        driver
+            .run(operation)
+            .await
+            .map_err(|failure| operation_error(&format!("reset the offsets of group {name}"), &failure))?;
     }
-    tell(args, &plan)
+    print_plan(args, &plan)
 }
 
-/// Prints where a group was set to, or would be.
-fn tell(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<(), Stop> {
+/// Prints the old and the new offset of each partition.
+fn print_plan(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<(), CommandError> {
     let mut out = io::BufWriter::new(io::stdout().lock());
     for (topic, partition, now, to) in plan {
         if args.client.json {
@@ -314,7 +330,7 @@ fn tell(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<()
         }
     }
     if !args.execute && !args.client.json {
-        writeln!(out, "nothing was set: add --execute to do it")?;
+        writeln!(out, "this was a dry run: add --execute to commit these offsets")?;
     }
     Ok(out.flush()?)
 }

@@ -1,7 +1,8 @@
-//! The command line. Each command is a file beside this one: its arguments, and what it does with them.
+//! The `tidelog` command line. Each command has a submodule with its arguments and its implementation. The doc comments
+//! of the clap types are the `--help` text and the source of `docs/reference/cli.md`.
 //!
-//! A command that fails says one sentence on stderr, cause and cure, and the process ends with 1; what clap refuses, with 2. If
-//! the reader of its output is gone, a command ends quietly, with 141.
+//! A failed command prints one error message to stderr and exits with status 1. A usage error exits with 2. If stdout
+//! is a closed pipe, the command exits silently with 141.
 
 mod client;
 mod cluster;
@@ -9,13 +10,13 @@ mod connect;
 mod connector;
 mod consume;
 mod datetime;
+mod error;
 mod format;
 mod group;
 mod node;
 mod produce;
 mod replay;
 mod signals;
-mod stop;
 mod table;
 mod topic;
 
@@ -23,7 +24,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use stop::Stop;
+use error::CommandError;
 use tracing_subscriber::EnvFilter;
 
 pub use client::ClientArgs;
@@ -38,62 +39,63 @@ pub use produce::{Acks, ProduceArgs};
 pub use replay::ReplayArgs;
 pub use topic::{TopicArgs, TopicCommand};
 
-/// The exit code of a command line that says nothing we know.
-const REFUSED: u8 = 2;
+/// The exit status for invalid arguments.
+const EXIT_USAGE: u8 = 2;
 
 /// A partitioned, durable log that speaks the Kafka wire protocol.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "tidelog", version = env!("TIDELOG_VERSION"), propagate_version = true)]
 pub struct Cli {
-    /// What is logged on stderr: error, warn, info, debug or trace, also per module (tidelog::net=debug)
+    /// Set the level of the log on stderr: error, warn, info, debug or trace, optionally per module
+    /// (warn,tidelog::net=debug)
     #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = filter)]
     pub log: String,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The top-level commands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Run a node: a durable log in one directory, served to Kafka clients
+    /// Run a broker
     Node(NodeArgs),
-    /// Create, list, describe and delete topics
+    /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),
-    /// Show the brokers of the cluster, and admit those whose disks were empty
+    /// Show the cluster's status, admit brokers, and raise the feature level
     Cluster(ClusterArgs),
-    /// Write the lines of stdin to a topic
+    /// Write each line of stdin to a topic as a record
     Produce(ProduceArgs),
     /// Print the records of a topic
     Consume(ConsumeArgs),
-    /// List, describe, reset and delete consumer groups
+    /// List, describe and delete consumer groups, and reset their offsets
     Group(GroupArgs),
-    /// Carry data into topics and out of them, by configuration alone (Kafka Connect)
+    /// Run a Kafka Connect worker, which copies data between topics and other systems
     Connect(ConnectArgs),
-    /// Create, change, watch and delete the connectors of a worker that runs
+    /// Manage the connectors of a running Connect worker
     Connector(ConnectorArgs),
-    /// Run a recording of a node again, and compare every effect
+    /// Replay a recording from `tidelog node --record` and check that the broker behaves identically
     Replay(ReplayArgs),
 }
 
-/// Reads the command line of this process, does what it says, and tells how the process ends.
+/// Parses the arguments of this process, runs the command, and returns the exit status.
 pub fn main() -> ExitCode {
     match Cli::try_parse() {
         Ok(cli) => run(cli),
         Err(text) => {
             let printed = text.print().and_then(|()| io::stdout().flush());
             match printed {
-                // Said or not: if stderr cannot be written, the exit code must do.
-                _ if text.use_stderr() => ExitCode::from(REFUSED),
-                // Help, or the version, as was asked for.
+                // A usage error. The exit status is the same whether or not stderr could be written.
+                _ if text.use_stderr() => ExitCode::from(EXIT_USAGE),
+                // `--help` or `--version`.
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => Stop::from(error).exit_code(),
+                Err(error) => CommandError::from(error).exit_code(),
             }
         }
     }
 }
 
-/// Does what the command line says, and tells how the process ends.
+/// Runs a parsed command and returns the exit status.
 pub fn run(cli: Cli) -> ExitCode {
     start_log(&cli.log);
     let result = match cli.command {
@@ -110,24 +112,24 @@ pub fn run(cli: Cli) -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(stop) => stop.exit_code(),
+        Err(error) => error.exit_code(),
     }
 }
 
 fn filter(text: &str) -> Result<String, String> {
     match EnvFilter::try_new(text) {
         Ok(_) => Ok(text.to_owned()),
-        Err(error) => Err(format!("{error}: give a level, or a list like warn,tidelog::net=debug")),
+        Err(error) => Err(format!("{error}: expected a log level, or a list such as warn,tidelog::net=debug")),
     }
 }
 
 fn start_log(filter: &str) {
-    let filter = EnvFilter::try_new(filter).expect("checked as it was parsed");
-    // Fails if somebody in this process set up a log before; theirs stays.
+    let filter = EnvFilter::try_new(filter).expect("the filter was validated with the arguments");
+    // Fails if this process already has a subscriber, which then stays in place.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // Told on stderr, which is where the line could not be written: that would be a panic. A log on a full disk ends no broker.
+        // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
         .log_internal_errors(false)
         .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
         .try_init();

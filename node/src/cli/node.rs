@@ -1,4 +1,4 @@
-//! `tidelog node`: runs a node until it is stopped.
+//! `tidelog node`: runs a broker until it is stopped.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -10,60 +10,62 @@ use clap::{ArgAction, Args};
 use tidelog_core::id::NodeId;
 use tracing::info;
 
-use super::stop::Stop;
-use super::topic::setting;
+use super::error::CommandError;
+use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
-use crate::connect::{Companion, Plan};
-use crate::kafka_settings::{KafkaSettings, Told};
+use crate::connect::{EmbeddedWorker, Plan};
+use crate::kafka_settings::{KafkaSettings, ParsedSettings};
 use crate::options::Options;
 use crate::server::{self, Server};
 
-/// After so long a node that does not serve yet says what it waits for.
-const READY_TOLD_AFTER: Duration = Duration::from_secs(1);
-/// How often it says so again.
-const READY_TOLD_EVERY: Duration = Duration::from_secs(10);
+/// How long a starting node waits before it logs why it is not ready.
+const NOT_READY_LOG_DELAY: Duration = Duration::from_secs(1);
+/// How often it repeats that log line.
+const NOT_READY_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a node is told.
+/// Arguments of `tidelog node`.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
-    /// The number of this broker (Kafka: node.id) [default: 1]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    /// Set this broker's ID (Kafka: node.id) [default: 1]
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     pub node_id: Option<u32>,
-    /// Where to listen for clients; port 0 is any free one [default: 127.0.0.1:9092]
+    /// Listen for clients on this address; port 0 picks a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Where clients are told to connect to [default: where it listens; needed with `0.0.0.0` and `[::]`]
+    /// Advertise this address to clients; required when listening on `0.0.0.0` or `[::]` [default: the listen address]
     #[arg(long, value_name = "HOST:PORT", value_parser = Advertise::parse)]
     pub advertise: Option<Advertise>,
-    /// Where the data is; formatted if it is missing or empty [default: ./tidelog-data]
+    /// Store data in this directory, which is formatted if it is missing or empty [default: ./tidelog-data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Whether a producer that asks for a topic creates it (Kafka: auto.create.topics.enable) [default: true]
+    /// Create a missing topic when a producer requests it (Kafka: auto.create.topics.enable) [default: true]
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub auto_create: Option<bool>,
-    /// Where to answer GET /livez, /readyz and /metrics [default: nowhere]
+    /// Serve /livez, /readyz and /metrics over HTTP on this address [default: disabled]
     #[arg(long, value_name = "HOST:PORT")]
     pub admin_listen: Option<String>,
-    /// The voters of the cluster and where each listens for the others, this broker among them [default: this broker alone]
+    /// List the controller quorum's voters, including this broker, by ID and inter-broker address (Kafka:
+    /// controller.quorum.voters) [default: a single-node cluster]
     #[arg(long, value_name = "1@HOST:PORT,2@HOST:PORT,...", value_parser = Cluster::parse)]
     pub cluster: Option<Cluster>,
-    /// Where to listen for other brokers [default: this broker's address in --cluster]
+    /// Listen for other brokers on this address [default: this broker's address in --cluster]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
-    /// Where the broker stands, for the placement of replicas (Kafka: broker.rack) [default: nowhere]
+    /// Set this broker's rack, used for replica placement (Kafka: broker.rack) [default: none]
     #[arg(long, value_name = "RACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub rack: Option<String>,
-    /// Settings by the names of Apache Kafka, as in its `server.properties`; flags win over them [default: no file]
+    /// Read broker settings from a Kafka `server.properties` file; flags override them [default: none]
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<PathBuf>,
-    /// One such setting, which wins over the file; may be given several times [default: none]
-    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
+    /// Set one broker setting by its Kafka name, overriding the file; can be repeated [default: none]
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
-    /// Run connectors beside this broker: what their worker is told, then what each connector is (see `tidelog connect`) [default: none]
+    /// Run a Connect worker in this process; pass the worker configuration, then any connector configurations, as for
+    /// `tidelog connect standalone` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
-    /// Write everything this broker is told to a new file, with which the run can be repeated; it grows fast [default: no file]
+    /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
 }
@@ -71,13 +73,13 @@ pub struct NodeArgs {
 impl TryFrom<NodeArgs> for Options {
     type Error = String;
 
-    /// Flags win over `--config`, and that over the file.
+    /// Flags override `--config`, which overrides `--config-file`.
     fn try_from(args: NodeArgs) -> Result<Self, String> {
         let mut settings = args.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
         args.configs.iter().for_each(|(key, value)| settings.set(key, value));
-        let Told { options, unused } = settings.options()?;
+        let ParsedSettings { options, unused } = settings.options()?;
         if !unused.is_empty() {
-            info!("settings that mean nothing here: {}", unused.join(", "));
+            info!("ignoring settings that tidelog does not use: {}", unused.join(", "));
         }
         Ok(Self {
             node: args.node_id.map_or(options.node, NodeId),
@@ -98,63 +100,65 @@ impl TryFrom<NodeArgs> for Options {
     }
 }
 
-/// Runs a node until it is stopped, by a signal or by itself.
-pub(super) fn run(args: NodeArgs) -> Result<(), Stop> {
+/// Runs a node until it receives a stop signal or fails.
+pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
     let options = Options::try_from(args)?;
     let server = server::start(&options).map_err(|error| error.to_string())?;
-    let companion = connectors.map(|plan| accompany(plan, &server)).transpose()?;
-    let first = async {
-        if let Some(companion) = companion {
-            companion.end().await;
+    let worker = connectors.map(|plan| start_worker(plan, &server)).transpose()?;
+    let stop_worker = async {
+        if let Some(worker) = worker {
+            worker.end().await;
         }
     };
     server
-        .stop_on_signals(first)
-        .map_err(|error| format!("the system takes no signal handler ({error}): start again"))?;
+        .stop_on_signals(stop_worker)
+        .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
     if wait_ready(&server) {
         let mut out = std::io::stdout().lock();
-        // A node without a terminal is a node all the same.
+        // The node keeps running without a usable stdout.
         if let Err(error) = out.write_all(banner(&server, &options).as_bytes()).and_then(|()| out.flush()) {
-            info!(%error, "could not greet on stdout");
+            info!(%error, "could not print the startup message to stdout");
         }
     }
     let ended = server.wait();
-    if let Some(sentence) = ended.failure() {
-        return Err(sentence.into());
+    if let Some(message) = ended.failure() {
+        return Err(message.into());
     }
     info!("stopped");
     Ok(())
 }
 
-/// Runs connectors beside a node, whose client they are.
-fn accompany(mut plan: Plan, server: &Server) -> Result<Companion, String> {
+/// Starts a Connect worker in this process, as a client of `server`.
+fn start_worker(mut plan: Plan, server: &Server) -> Result<EmbeddedWorker, String> {
     let address = server.address();
     let host = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
     *plan.bootstrap() = vec![(host.to_string(), address.port())];
-    plan.keep_positions(&server.directory().path().join("connect.offsets"));
-    plan.prepare()?.start().map_err(|error| format!("the system gives no threads ({error}): free some memory"))
+    plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
+    plan.prepare()?.start().map_err(|error| {
+        format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")
+    })
 }
 
-/// Waits until the node serves, and says what it waits for if that takes long. False if it ends before.
+/// Waits until the node is ready, logging the reason if that takes long. Returns false if the node stops first.
 fn wait_ready(server: &Server) -> bool {
-    let mut patience = READY_TOLD_AFTER;
+    let mut timeout = NOT_READY_LOG_DELAY;
     loop {
-        if let Some(ready) = server.wait_ready_for(patience) {
+        if let Some(ready) = server.wait_ready_for(timeout) {
             return ready;
         }
-        patience = READY_TOLD_EVERY;
+        timeout = NOT_READY_LOG_INTERVAL;
         let Some(status) = server.status() else { continue };
         if server.is_open() {
             info!("waiting for {}", status.waiting_for);
         } else {
-            info!("no client is let in yet: waiting for {}", status.waiting_for);
+            info!("not accepting clients yet: waiting for {}", status.waiting_for);
         }
     }
 }
 
-/// A few words, and three commands that work as they stand.
+/// The startup message, with three commands that can be pasted into a shell.
 fn banner(server: &Server, options: &Options) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
@@ -172,20 +176,21 @@ fn banner(server: &Server, options: &Options) -> String {
         format!("{program} consume greetings --from-beginning{server_flag}"),
     ];
     for line in lines {
-        writeln!(text, "  {line}").expect("strings take everything");
+        writeln!(text, "  {line}").expect("writing to a String cannot fail");
     }
-    // Who set it knows.
-    let is_set = options.topics.keys().any(|config| config.starts_with("retention."));
-    if server.directory().boot().counter == 1 && !is_set {
+    // Mention the default retention only on the first start, and only if the operator has not changed it.
+    let has_retention_setting = options.topics.keys().any(|config| config.starts_with("retention."));
+    if server.directory().boot().counter == 1 && !has_retention_setting {
         text.push_str(
-            "\nRecords are kept for 7 days, as with Kafka; for ever in a topic with --config retention.ms=-1.",
+            "\nAs in Kafka, records are kept for 7 days. To keep them forever, create the topic with --config \
+                 retention.ms=-1.",
         );
     }
-    text.push_str("\nCtrl-C stops it.\n");
+    text.push_str("\nCtrl-C stops the broker.\n");
     text
 }
 
-/// As a shell takes it for one word.
+/// Quotes a word for a POSIX shell, if necessary.
 fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

@@ -1,4 +1,4 @@
-//! `tidelog produce`: the lines of stdin become the records of a topic.
+//! `tidelog produce`: writes each line of stdin to a topic as a record.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead, Read, Write};
@@ -11,49 +11,48 @@ use tidelog_core::id::Offset;
 use tidelog_core::time::{Duration, Timestamp};
 use tokio::sync::mpsc;
 
-use super::client::{ClientArgs, find_topic, print_json, sentence};
-use super::stop::Stop;
-use crate::client::{Driver, Ending};
+use super::client::{ClientArgs, find_topic, operation_error, print_json};
+use super::error::CommandError;
+use crate::client::{Driver, OperationResult};
 use crate::limits;
 
-/// What is produced, and how.
+/// Arguments of `tidelog produce`.
 #[derive(Clone, Debug, Args)]
 pub struct ProduceArgs {
-    /// The topic
+    /// Topic to write to
     pub topic: String,
-    /// What stands between key and value in a line; a line without it has no key
-    #[arg(long, value_name = "TEXT")]
+    /// Split each line into key and value at the first occurrence of this string; a line without it has no key
+    #[arg(long, value_name = "SEPARATOR")]
     pub key_separator: Option<String>,
-    /// The partition; if not given, the key decides, or chance
+    /// Write to this partition [default: chosen by the key's hash, or arbitrary for records without a key]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
-    /// Which brokers must have a record before it counts
-    #[arg(long, value_name = "WHO", default_value = "all", allow_negative_numbers = true)]
+    /// Set the acknowledgement that each record requires
+    #[arg(long, value_name = "ACKS", default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
-    /// Print topic/partition@offset of every record
+    /// Print TOPIC/PARTITION@OFFSET for each record
     #[arg(long, short)]
     pub verbose: bool,
-    /// The cluster.
+    /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
 }
 
-/// Which brokers must have a record before it counts.
+/// The producer's `acks` setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Acks {
-    /// None: what is sent counts
+    /// Do not wait for an acknowledgement
     #[value(name = "0")]
     None,
-    /// The leader
+    /// Wait until a majority of the replicas have the record on disk, ignoring min.insync.replicas
     #[value(name = "1")]
     Leader,
-    /// All replicas that are in sync
+    /// Wait until a majority of the replicas, and at least min.insync.replicas, have the record on disk
     #[value(name = "all", alias = "-1")]
     All,
 }
 
-/// Does it.
-pub(super) fn run(args: ProduceArgs) -> Result<(), Stop> {
+pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     let mut config = args.client.config();
     config.acks = match args.acks {
         Acks::None => 0,
@@ -63,63 +62,63 @@ pub(super) fn run(args: ProduceArgs) -> Result<(), Stop> {
     config.allow_auto_topic_creation = true;
     config.linger = Duration::from_millis(limits::CLIENT_LINGER_MS);
     config.batch_bytes = limits::CLIENT_BATCH_BYTES;
-    args.client.run(config, async |driver| Producing::new(&args, driver).run().await)
+    args.client.run(config, async |driver| LineProducer::new(&args, driver).run().await)
 }
 
-/// The lines on their way.
-struct Producing<'a> {
+/// Sends the lines of stdin with a bounded number in flight, and reports the results in input order.
+struct LineProducer<'a> {
     args: &'a ProduceArgs,
     driver: Driver,
-    /// In the order of the lines, with their length.
-    open: VecDeque<(CallId, usize)>,
-    ended: BTreeMap<CallId, Ending>,
-    open_bytes: usize,
+    /// The unreported records in input order, with their sizes in bytes.
+    in_flight: VecDeque<(CallId, usize)>,
+    completed: BTreeMap<CallId, OperationResult>,
+    in_flight_bytes: usize,
     out: io::BufWriter<io::StdoutLock<'static>>,
-    /// Why nothing is printed any more: the lines are written all the same.
-    unprinted: Option<io::Error>,
+    /// The first error from stdout. Printing stops after it, but producing continues.
+    stdout_error: Option<io::Error>,
 }
 
-impl<'a> Producing<'a> {
+impl<'a> LineProducer<'a> {
     fn new(args: &'a ProduceArgs, driver: Driver) -> Self {
         Self {
             args,
             driver,
-            open: VecDeque::new(),
-            ended: BTreeMap::new(),
-            open_bytes: 0,
+            in_flight: VecDeque::new(),
+            completed: BTreeMap::new(),
+            in_flight_bytes: 0,
             out: io::BufWriter::new(io::stdout().lock()),
-            unprinted: None,
+            stdout_error: None,
         }
     }
 
-    async fn run(mut self) -> Result<(), Stop> {
+    async fn run(mut self) -> Result<(), CommandError> {
         let topic = find_topic(&mut self.driver, &self.args.topic).await?;
         if let Some(partition) = self.args.partition
             && usize::try_from(partition).is_ok_and(|it| it >= topic.partitions.len())
         {
             let (name, count) = (&self.args.topic, topic.partitions.len());
-            return Err(Stop::Failed(format!(
-                "topic {name} has no partition {partition}: give one below {count} with --partition"
+            return Err(CommandError::Failed(format!(
+                "topic {name} has no partition {partition}: --partition must be less than {count}"
             )));
         }
         let mut lines = read_lines();
         let mut more = true;
-        while more || !self.open.is_empty() {
-            let room = more
-                && self.open.len() < limits::CLIENT_RECORDS_OPEN_MAX
-                && self.open_bytes < limits::CLIENT_BYTES_OPEN_MAX;
+        while more || !self.in_flight.is_empty() {
+            let has_capacity = more
+                && self.in_flight.len() < limits::CLIENT_RECORDS_OPEN_MAX
+                && self.in_flight_bytes < limits::CLIENT_BYTES_OPEN_MAX;
             tokio::select! {
                 biased;
-                (call, ending) = self.driver.next(), if !self.open.is_empty() => {
-                    self.ended.insert(call, ending);
+                (call, result) = self.driver.next(), if !self.in_flight.is_empty() => {
+                    self.completed.insert(call, result);
                     if !self.driver.has_ended() {
                         self.report()?;
                     }
                 }
-                line = lines.recv(), if room => match line {
+                line = lines.recv(), if has_capacity => match line {
                     Some(line) => {
                         let line = line.map_err(|error| {
-                            Stop::Failed(format!("could not read stdin ({error}): run the command again with what is left"))
+                            CommandError::Failed(format!("could not read stdin ({error}): run the command again with the remaining input"))
                         })?;
                         self.send(line);
                     }
@@ -130,13 +129,13 @@ impl<'a> Producing<'a> {
         if self.args.acks == Acks::None {
             self.driver.finish().await;
         }
-        match self.unprinted {
+        match self.stdout_error {
             None => Ok(()),
-            // The reader of stdout had seen enough, and has what it asked for: the lines are written.
+            // A closed pipe is not a failure here: every record was produced.
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            Some(error) => Err(Stop::Failed(format!(
-                "every line was written to topic {}, but where to could not be printed to stdout ({error}): do not run the command \
-                 again for that",
+            Some(error) => Err(CommandError::Failed(format!(
+                "every line was written to topic {}, but the offsets could not be printed to stdout \
+                     ({error}): running the command again would duplicate the records",
                 self.args.topic
             ))),
         }
@@ -147,27 +146,28 @@ impl<'a> Producing<'a> {
         let record = to_record(line.into(), self.args.key_separator.as_deref());
         let (topic, partition) = (self.args.topic.clone(), self.args.partition);
         let call = self.driver.call(Operation::Produce { topic, partition, record });
-        self.open.push_back((call, size));
-        self.open_bytes += size;
+        self.in_flight.push_back((call, size));
+        self.in_flight_bytes += size;
     }
 
-    /// Tells of the records that are done, in the order of their lines.
-    fn report(&mut self) -> Result<(), Stop> {
-        while let Some((call, size)) = self.open.front().copied() {
-            let Some(ending) = self.ended.remove(&call) else { break };
-            self.open.pop_front();
-            self.open_bytes -= size;
+    /// Prints the results of completed records in input order. Returns the first produce error.
+    fn report(&mut self) -> Result<(), CommandError> {
+        while let Some((call, size)) = self.in_flight.front().copied() {
+            let Some(result) = self.completed.remove(&call) else { break };
+            self.in_flight.pop_front();
+            self.in_flight_bytes -= size;
             let topic = &self.args.topic;
-            let outcome = ending.map_err(|failure| sentence(&format!("write a record to topic {topic}"), &failure))?;
+            let outcome =
+                result.map_err(|failure| operation_error(&format!("write a record to topic {topic}"), &failure))?;
             let Outcome::Produced { partition, offset, timestamp } = outcome else {
-                unreachable!("that is what Produce gives")
+                unreachable!("unexpected outcome of Produce")
             };
-            if self.unprinted.is_none() {
-                self.unprinted = self.print(partition, offset, timestamp).err();
+            if self.stdout_error.is_none() {
+                self.stdout_error = self.print(partition, offset, timestamp).err();
             }
         }
-        if self.unprinted.is_none() {
-            self.unprinted = self.out.flush().err();
+        if self.stdout_error.is_none() {
+            self.stdout_error = self.out.flush().err();
         }
         Ok(())
     }
@@ -203,7 +203,7 @@ fn to_record(line: Bytes, separator: Option<&str>) -> Record {
     }
 }
 
-/// The lines of stdin, without their ends, read on a thread of their own: stdin cannot be waited for otherwise.
+/// Reads the lines of stdin, without their newlines, on a separate thread, because stdin cannot be read asynchronously.
 fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
     std::thread::spawn(move || {
@@ -218,7 +218,7 @@ fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
                     Ok(line)
                 }
                 Ok(read) if read as u64 == limits::CLIENT_LINE_BYTES_MAX => {
-                    Err(io::Error::other("a line is longer than any record can be"))
+                    Err(io::Error::other("a line exceeds the maximum record size"))
                 }
                 Ok(_) => Ok(line),
                 Err(error) => Err(error),
@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_separator_parts_key_and_value() {
+    fn line_is_split_at_the_first_separator() {
         let record = to_record("a::b::c".into(), Some("::"));
         assert_eq!((record.key, record.value), (Some("a".into()), Some("b::c".into())));
         let record = to_record("abc".into(), Some(":"));

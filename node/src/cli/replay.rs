@@ -1,4 +1,4 @@
-//! `tidelog replay`: runs what `tidelog node --record` wrote through a bare broker.
+//! `tidelog replay`: feeds a recording from `tidelog node --record` to a broker without any I/O.
 
 use std::fs::File;
 use std::io::{self, BufReader, Write as _};
@@ -6,21 +6,21 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::stop::Stop;
+use super::error::CommandError;
 use crate::record::{Header, ReplayError, VERSION, replay_entries};
 
-/// What is run again.
+/// Arguments of `tidelog replay`.
 #[derive(Clone, Debug, Args)]
 pub struct ReplayArgs {
-    /// A file that `tidelog node --record` wrote
+    /// Recording written by `tidelog node --record`
     pub file: PathBuf,
 }
 
-/// Runs the recording, and says how far it was the same.
-pub(super) fn run(args: &ReplayArgs) -> Result<(), Stop> {
+/// Replays the recording and prints the number of steps, or the first step that differs.
+pub(super) fn run(args: &ReplayArgs) -> Result<(), CommandError> {
     let name = args.file.display();
     let file = File::open(&args.file)
-        .map_err(|error| format!("{name} can not be read ({error}): name a file that `tidelog node --record` wrote"))?;
+        .map_err(|error| format!("could not read {name} ({error}): pass a file written by `tidelog node --record`"))?;
     let mut recording = BufReader::new(file);
     let header = Header::read(&mut recording);
     let result = header.as_ref().map_or(Err(ReplayError::Format), |header| replay_entries(header, recording));
@@ -34,19 +34,20 @@ pub(super) fn run(args: &ReplayArgs) -> Result<(), Stop> {
     }
     match result {
         Ok(replayed) => {
-            let end = if replayed.cut { ", where the recording is cut off" } else { "" };
+            let end = if replayed.cut { " (the recording is truncated)" } else { "" };
             let mut out = io::stdout().lock();
-            writeln!(out, "{} steps, every effect the same{end}", replayed.steps)?;
+            writeln!(out, "replayed {} steps, all effects match{end}", replayed.steps)?;
             Ok(out.flush()?)
         }
-        Err(error @ ReplayError::Format) => Err(Stop::Failed(format!(
-            "{name}: {error}: name a file that `tidelog node --record` of this version wrote"
+        Err(error @ ReplayError::Format) => Err(CommandError::Failed(format!(
+            "{name}: {error}: pass a file written by `tidelog node --record` of this version"
         ))),
-        Err(error @ ReplayError::Differs { .. }) => Err(Stop::Failed(format!(
-            "{name}: {error}\nreplay it with the version that recorded it; if it still differs, please report it"
+        Err(error @ ReplayError::Differs { .. }) => Err(CommandError::Failed(format!(
+            "{name}: {error}\nreplay it with the version of tidelog that recorded it; if it still differs, \
+                 please report a bug"
         ))),
         Err(error @ (ReplayError::Io(_) | ReplayError::Malformed { .. })) => {
-            Err(Stop::Failed(format!("{name}: {error}: copy the file again from where it was recorded")))
+            Err(CommandError::Failed(format!("{name}: {error}: copy the file again from the machine that recorded it")))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Signals that ask a command to end: the first lets it do that in order, a second one ends the process at once.
+//! Stop signals (SIGINT, SIGTERM, SIGHUP). The first requests a graceful shutdown, and the second exits immediately.
 
 use std::future::Future;
 use std::io;
@@ -8,14 +8,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::server::is_hangup_ignored;
 
-/// What a shell says of a program that was ended by Ctrl-C.
-const INTERRUPTED: i32 = 130;
+/// The status that a shell reports for a process killed by SIGINT.
+const EXIT_INTERRUPTED: i32 = 130;
 
-/// See the module. From its making on no such signal kills the process.
+/// Handlers for the stop signals. Once they are installed, those signals no longer kill the process.
 #[derive(Debug)]
 pub(super) struct Signals {
     signals: Vec<Signal>,
-    told: bool,
+    received: bool,
 }
 
 impl Signals {
@@ -25,32 +25,32 @@ impl Signals {
             kinds.push(SignalKind::hangup());
         }
         let signals = kinds.into_iter().map(signal).collect::<io::Result<_>>()?;
-        Ok(Self { signals, told: false })
+        Ok(Self { signals, received: false })
     }
 
-    /// Whether it is to end.
-    pub(super) fn told(&self) -> bool {
-        self.told
+    /// Whether a stop signal was received.
+    pub(super) fn received(&self) -> bool {
+        self.received
     }
 
-    /// Waits until it is to end.
+    /// Waits for a stop signal. Exits the process if it is the second one.
     pub(super) async fn next(&mut self) {
         std::future::poll_fn(|context| {
-            let mut came = false;
+            let mut any = false;
             for signal in &mut self.signals {
-                came |= signal.poll_recv(context).is_ready();
+                any |= signal.poll_recv(context).is_ready();
             }
-            if came { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+            if any { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
         })
         .await;
-        if self.told {
-            std::process::exit(INTERRUPTED);
+        if self.received {
+            std::process::exit(EXIT_INTERRUPTED);
         }
-        self.told = true;
+        self.received = true;
     }
 
-    /// Does something to its end, whatever it is told meanwhile.
-    pub(super) async fn attend<T>(&mut self, work: impl Future<Output = T>) -> T {
+    /// Runs `work` to completion. A first signal in the meantime is only recorded.
+    pub(super) async fn run_to_completion<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
             tokio::select! {

@@ -1,4 +1,4 @@
-//! `tidelog topic`: creates, lists, describes, changes and deletes topics, and deletes their oldest records.
+//! `tidelog topic`: creates, lists, describes, alters and deletes topics, and deletes their oldest records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -9,102 +9,107 @@ use tidelog_core::client::{ConfigEntry, Failure, Operation, Outcome, PartitionSi
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 
-use super::client::{ClientArgs, find_topic, print_json, say, sentence};
-use super::stop::Stop;
+use super::client::{ClientArgs, find_topic, operation_error, print_json, print_result};
+use super::error::CommandError;
 use crate::client::Driver;
 
-/// What is done about topics.
+/// Arguments of `tidelog topic`.
 #[derive(Clone, Debug, Args)]
 pub struct TopicArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: TopicCommand,
 }
 
-/// What is done about topics.
+/// Subcommands of `tidelog topic`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
     Create {
-        /// Its name
+        /// Name of the topic
+        #[arg(value_name = "TOPIC")]
         name: String,
-        /// How many partitions it has; the broker's default if not given
+        /// Set the number of partitions [default: the broker's num.partitions]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many brokers hold each partition; the broker's default if not given
+        /// Set the number of replicas of each partition [default: the broker's default.replication.factor]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
-        /// A setting of the topic; may be given several times
-        #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
+        /// Set a topic config; can be repeated
+        #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
         configs: Vec<(String, String)>,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
     /// List the topics
     List {
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Describe a topic: its partitions, leaders and settings
+    /// Show a topic's partitions, leaders, replicas and configs
     Describe {
-        /// Its name
+        /// Name of the topic
+        #[arg(value_name = "TOPIC")]
         name: String,
-        /// Tell how many bytes each broker holds of each partition, and where the partitions begin and end
+        /// Show each partition's offset range and its size on each broker instead
         #[arg(long)]
         sizes: bool,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Change the settings of a topic, or give it more partitions
+    /// Change a topic's configs, or add partitions
     Alter {
-        /// Its name
+        /// Name of the topic
+        #[arg(value_name = "TOPIC")]
         name: String,
-        /// A setting, and what it is to be; may be given several times
-        #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
+        /// Set a topic config; can be repeated
+        #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
         configs: Vec<(String, String)>,
-        /// A setting that is to have its default again; may be given several times
+        /// Reset a topic config to its default; can be repeated
         #[arg(long = "delete-config", value_name = "KEY")]
         defaults: Vec<String>,
-        /// How many partitions it is to have in all: there can only be more than before
+        /// Increase the total number of partitions to N
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Delete the oldest records of a topic
     DeleteRecords {
-        /// Its name
+        /// Name of the topic
+        #[arg(value_name = "TOPIC")]
         name: String,
-        /// The first offset that stays, or `end` to delete all that is there now
+        /// Delete the records before this offset, or all current records with `end`
         #[arg(long, value_name = "OFFSET", value_parser = offset_or_end)]
         before: Before,
-        /// Only of this partition
+        /// Delete from this partition only [default: all partitions]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
         partition: Option<i32>,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Delete a topic and all its records
     Delete {
-        /// Its name
+        /// Name of the topic
+        #[arg(value_name = "TOPIC")]
         name: String,
-        /// The cluster.
+        /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
 }
 
-/// Up to where records are deleted.
+/// The value of `--before`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Before {
-    /// Up to this offset, which stays.
+    /// Delete the records before this offset.
     Offset(i64),
-    /// All.
+    /// Delete all current records.
     End,
 }
 
@@ -113,16 +118,15 @@ fn offset_or_end(text: &str) -> Result<Before, String> {
         return Ok(Before::End);
     }
     let offset = text.parse().ok().filter(|offset| *offset >= 0);
-    offset.map(Before::Offset).ok_or_else(|| "give an offset from 0 on, or `end`".to_owned())
+    offset.map(Before::Offset).ok_or_else(|| "expected an offset of 0 or more, or `end`".to_owned())
 }
 
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("give KEY=VALUE, for example retention.ms=60000")?;
+pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, for example retention.ms=60000")?;
     Ok((key.trim().to_owned(), value.to_owned()))
 }
 
-/// Does it.
-pub(super) fn run(args: TopicArgs) -> Result<(), Stop> {
+pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
     match args.command {
         TopicCommand::Create { name, partitions, replication_factor, configs, client } => {
             client.run(client.config(), async |mut driver| {
@@ -132,10 +136,14 @@ pub(super) fn run(args: TopicArgs) -> Result<(), Stop> {
                     replication_factor: replication_factor.unwrap_or(-1),
                     configs,
                 };
-                let doing = format!("create topic {name}");
-                let outcome = driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-                let Outcome::Created { id } = outcome else { unreachable!("that is what CreateTopic gives") };
-                say(client.json, &json!({"topic": name, "id": id.to_string()}), &format!("created topic {name}"))
+                let action = format!("create topic {name}");
+                let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+                let Outcome::Created { id } = outcome else { unreachable!("unexpected outcome of CreateTopic") };
+                print_result(
+                    client.json,
+                    &json!({"topic": name, "id": id.to_string()}),
+                    &format!("created topic {name}"),
+                )
             })
         }
         TopicCommand::List { client } => {
@@ -150,27 +158,30 @@ pub(super) fn run(args: TopicArgs) -> Result<(), Stop> {
         }),
         TopicCommand::Alter { name, configs, defaults, partitions, client } => {
             if configs.is_empty() && defaults.is_empty() && partitions.is_none() {
-                let cure = "give --config KEY=VALUE, --delete-config KEY or --partitions N";
-                return Err(Stop::Failed(format!("nothing is to be changed of topic {name}: {cure}")));
+                let hint = "pass --config KEY=VALUE, --delete-config KEY or --partitions N";
+                return Err(CommandError::Failed(format!("no change was given for topic {name}: {hint}")));
             }
             client.run(client.config(), async |mut driver| {
                 let set = configs.into_iter().map(|(key, value)| (key, Some(value)));
                 let configs: Vec<_> = set.chain(defaults.into_iter().map(|key| (key, None))).collect();
-                let doing = format!("change topic {name}");
-                // First what deletes nothing: if it is refused, nothing has changed.
+                let action = format!("alter topic {name}");
+                // Add partitions first. New configs can delete data, so they must not take effect if this step is
+                // rejected.
                 if let Some(partitions) = partitions {
                     let operation = Operation::CreatePartitions { name: name.clone(), partitions };
-                    driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
+                    driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
                 }
                 if !configs.is_empty() {
-                    let doing = match partitions {
-                        Some(partitions) => format!("{doing}, which has {partitions} partitions now"),
-                        None => doing,
+                    let action = match partitions {
+                        Some(partitions) => format!(
+                            "change the configs of topic {name} after increasing its partitions to {partitions}"
+                        ),
+                        None => action,
                     };
                     let operation = Operation::AlterTopic { name: name.clone(), configs };
-                    driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
+                    driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
                 }
-                say(client.json, &json!({"topic": name, "changed": true}), &format!("changed topic {name}"))
+                print_result(client.json, &json!({"topic": name, "changed": true}), &format!("changed topic {name}"))
             })
         }
         TopicCommand::DeleteRecords { name, before, partition, client } => client
@@ -178,18 +189,18 @@ pub(super) fn run(args: TopicArgs) -> Result<(), Stop> {
                 delete_records(&mut driver, &name, (partition, before), client.json).await
             }),
         TopicCommand::Delete { name, client } => client.run(client.config(), async |mut driver| {
-            let doing = format!("delete topic {name}");
+            let action = format!("delete topic {name}");
             let operation = Operation::DeleteTopic { name: name.clone() };
-            driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-            say(client.json, &json!({"topic": name, "deleted": true}), &format!("deleted topic {name}"))
+            driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+            print_result(client.json, &json!({"topic": name, "deleted": true}), &format!("deleted topic {name}"))
         }),
     }
 }
 
-async fn list(driver: &mut Driver, json: bool) -> Result<(), Stop> {
+async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let outcome = driver.run(Operation::Describe { topics: None }).await;
-    let outcome = outcome.map_err(|failure| sentence("list the topics", &failure))?;
-    let Outcome::Cluster { topics, .. } = outcome else { unreachable!("that is what Describe gives") };
+    let outcome = outcome.map_err(|failure| operation_error("list the topics", &failure))?;
+    let Outcome::Cluster { topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
     let mut out = io::BufWriter::new(io::stdout().lock());
     for topic in topics {
         if json {
@@ -202,15 +213,15 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), Stop> {
     Ok(out.flush()?)
 }
 
-async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Stop> {
+async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
     let topic = find_topic(driver, name).await?;
     let operation = Operation::DescribeConfigs { resource: Resource::Topic(name.to_owned()) };
     let entries = match driver.run(operation).await {
         Ok(Outcome::Configs { entries }) => entries,
-        Ok(_) => unreachable!("that is what DescribeConfigs gives"),
-        // A broker without this question still has the topic.
+        Ok(_) => unreachable!("unexpected outcome of DescribeConfigs"),
+        // Describe the topic without configs if the broker does not support DescribeConfigs.
         Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. }) => Vec::new(),
-        Err(failure) => return Err(sentence(&format!("read the settings of topic {name}"), &failure)),
+        Err(failure) => return Err(operation_error(&format!("read the configs of topic {name}"), &failure)),
     };
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
@@ -226,45 +237,47 @@ async fn delete_records(
     name: &str,
     (partition, before): (Option<i32>, Before),
     json: bool,
-) -> Result<(), Stop> {
+) -> Result<(), CommandError> {
     let topic = find_topic(driver, name).await?;
     let all = topic.partitions.iter().map(|it| it.partition);
     let chosen: Vec<i32> = all.filter(|it| partition.is_none_or(|partition| partition == *it)).collect();
     if chosen.is_empty() {
         let count = topic.partitions.len();
-        return Err(Stop::Failed(format!(
-            "topic {name} has no such partition: give one below {count} with --partition"
+        return Err(CommandError::Failed(format!(
+            "topic {name} has no such partition: --partition must be less than {count}"
         )));
     }
     for partition in chosen {
         let before = if let Before::Offset(offset) = before { Some(Offset(offset)) } else { None };
         let operation = Operation::DeleteRecords { topic: name.to_owned(), partition, before };
-        let doing = format!("delete records of {name}/{partition}");
-        let outcome = driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-        let Outcome::RecordsDeleted { log_start } = outcome else { unreachable!("that is what DeleteRecords gives") };
+        let action = format!("delete records from {name}-{partition}");
+        let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+        let Outcome::RecordsDeleted { log_start } = outcome else {
+            unreachable!("unexpected outcome of DeleteRecords")
+        };
         let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
-        say(json, &value, &format!("partition {partition} begins at offset {log_start}"))?;
+        print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))?;
     }
     Ok(())
 }
 
-/// How much of a partition was not compacted yet, as `min.cleanable.dirty.ratio` counts it: from 0 to 1. None if it never was, or is not to be.
+/// The uncompacted fraction of a partition, as for `min.cleanable.dirty.ratio`. `None` if it was never compacted.
 fn dirty_ratio(size: &PartitionSize) -> Option<f64> {
     let new = (size.bytes - size.compacted_bytes) as f64;
     (size.compacted_to > Offset(0)).then(|| new / size.bytes.max(1) as f64)
 }
 
-async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(), Stop> {
+async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
     let topic = find_topic(driver, name).await?;
-    let doing = format!("read the sizes of topic {name}");
+    let action = format!("read the sizes of topic {name}");
     let brokers: BTreeSet<i32> = topic.partitions.iter().flat_map(|partition| partition.replicas.clone()).collect();
     let mut sizes = BTreeMap::new();
     for broker in brokers {
         let partitions = match driver.run(Operation::DescribeSizes { broker }).await {
             Ok(Outcome::Sizes { partitions }) => partitions,
-            Ok(_) => unreachable!("that is what DescribeSizes gives"),
+            Ok(_) => unreachable!("unexpected outcome of DescribeSizes"),
             Err(failure) => {
-                tracing::warn!("broker {broker} does not say what it holds: {failure}");
+                tracing::warn!("could not read the partition sizes from broker {broker}: {failure}");
                 continue;
             }
         };
@@ -276,15 +289,16 @@ async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(
         let mut ends = Vec::new();
         for at in [Position::Earliest, Position::Latest] {
             let operation = Operation::ListOffsets { topic: name.to_owned(), partition: partition.partition, at };
-            let outcome = driver.run(operation).await.map_err(|failure| sentence(&doing, &failure))?;
-            let Outcome::Offset { offset, .. } = outcome else { unreachable!("that is what ListOffsets gives") };
+            let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
+            let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };
             ends.push(offset.unwrap_or_default().0);
         }
         let number = partition.partition;
-        let held: Vec<_> = partition.replicas.iter().map(|broker| (*broker, sizes.get(&(number, *broker)))).collect();
+        let replicas: Vec<_> =
+            partition.replicas.iter().map(|broker| (*broker, sizes.get(&(number, *broker)))).collect();
         if json {
             let each = |value: fn(&PartitionSize) -> serde_json::Value| -> BTreeMap<String, serde_json::Value> {
-                held.iter().map(|(broker, size)| (broker.to_string(), size.map_or(json!(null), value))).collect()
+                replicas.iter().map(|(broker, size)| (broker.to_string(), size.map_or(json!(null), value))).collect()
             };
             let (bytes, compacted_to) = (each(|size| json!(size.bytes)), each(|size| json!(size.compacted_to.0)));
             let value = json!({
@@ -293,7 +307,7 @@ async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(
             });
             print_json(&mut out, &value)?;
         } else {
-            let say = |(broker, size): &(i32, Option<&PartitionSize>)| match size {
+            let format_size = |(broker, size): &(i32, Option<&PartitionSize>)| match size {
                 None => format!("broker {broker} unknown"),
                 Some(size) => match dirty_ratio(size) {
                     None => format!("broker {broker} {}", size.bytes),
@@ -303,8 +317,8 @@ async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(
                     }
                 },
             };
-            let held: Vec<String> = held.iter().map(say).collect();
-            writeln!(out, "partition {number}  offsets {} to {}  bytes: {}", ends[0], ends[1], held.join(", "))?;
+            let replicas: Vec<String> = replicas.iter().map(format_size).collect();
+            writeln!(out, "partition {number}  offsets {} to {}  bytes: {}", ends[0], ends[1], replicas.join(", "))?;
         }
     }
     Ok(out.flush()?)
@@ -346,7 +360,7 @@ fn describe_text(out: &mut impl Write, topic: &Topic, entries: &[ConfigEntry]) -
         )?;
     }
     for entry in entries {
-        let value = entry.value.as_deref().unwrap_or("(not told)");
+        let value = entry.value.as_deref().unwrap_or("(null)");
         let source = if entry.is_default { "  (default)" } else { "" };
         writeln!(out, "config {}={value}{source}", entry.name)?;
     }

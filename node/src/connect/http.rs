@@ -1,4 +1,4 @@
-//! Carries requests of the REST interface to the worker, and its answers back.
+//! The HTTP server of the Connect REST API. It authenticates requests and forwards them to the worker.
 
 use std::io;
 use std::net::{TcpListener as Bound, ToSocketAddrs as _};
@@ -18,10 +18,10 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-/// A request, and who waits for the answer.
-pub(super) type Ask = (RestRequest, oneshot::Sender<RestAnswer>);
+/// A request and the channel for its response.
+pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestAnswer>);
 
-/// Takes the port.
+/// Binds a non-blocking listener.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     let bound = Bound::bind(&addresses[..])?;
@@ -29,74 +29,76 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     Ok(bound)
 }
 
-/// Who asks, and what they have to say of themselves (RFC 7617).
+/// The channel to the worker, and the expected `Authorization` header if basic authentication (RFC 7617) is on.
 #[derive(Clone)]
-struct Door {
-    asks: mpsc::UnboundedSender<Ask>,
-    account: Option<Arc<str>>,
+struct RestState {
+    requests: mpsc::UnboundedSender<PendingRequest>,
+    credentials: Option<Arc<str>>,
 }
 
-impl Door {
-    /// Whether they may ask. Takes as long for a password that is nearly right.
-    fn admits(&self, headers: &HeaderMap) -> bool {
-        let Some(account) = &self.account else { return true };
-        let said = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
-        let differ = said.iter().zip(account.bytes()).fold(0, |differ, (said, known)| differ | (said ^ known));
-        said.len() == account.len() && differ == 0
+impl RestState {
+    /// Checks the credentials. The time taken does not depend on how much of the password matches.
+    fn is_authorized(&self, headers: &HeaderMap) -> bool {
+        let Some(credentials) = &self.credentials else { return true };
+        let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
+        let differ =
+            given.iter().zip(credentials.bytes()).fold(0, |differ, (given, expected)| differ | (given ^ expected));
+        given.len() == credentials.len() && differ == 0
     }
 }
 
-/// Answers until everything ends, those alone who know the account, if there is one.
-pub(super) async fn serve(bound: Bound, asks: mpsc::UnboundedSender<Ask>, account: Option<Secret>) {
-    let account = account.map(|Secret(account)| format!("Basic {}", base64(account.as_bytes())).into());
-    let router = Router::new().fallback(answer).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
-    let router = router.with_state(Door { asks, account });
+/// Serves requests until the task is aborted. Requires basic authentication if `credentials` is set.
+pub(super) async fn serve(bound: Bound, requests: mpsc::UnboundedSender<PendingRequest>, credentials: Option<Secret>) {
+    let credentials = credentials.map(|Secret(credentials)| format!("Basic {}", base64(credentials.as_bytes())).into());
+    let router = Router::new().fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+    let router = router.with_state(RestState { requests, credentials });
     let served = match TcpListener::from_std(bound) {
         Ok(listener) => axum::serve(listener, router).await,
         Err(error) => Err(error),
     };
     if let Err(error) = served {
-        info!(%error, "the REST interface ended");
+        info!(%error, "the REST API stopped");
     }
 }
 
-async fn answer(
-    State(door): State<Door>,
+async fn handle(
+    State(state): State<RestState>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    if !door.admits(&headers) {
-        let why = "HTTP 401 Unauthorized: give the user and the password that tidelog.rest.auth of the worker has";
-        let mut refused = respond(RestAnswer::error(401, why));
-        refused.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"connect\""));
-        return refused;
+    if !state.is_authorized(&headers) {
+        let why = "HTTP 401 Unauthorized: send the user and password from the worker's tidelog.rest.auth setting";
+        let mut rejection = respond(RestAnswer::error(401, why));
+        rejection.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"connect\""));
+        return rejection;
     }
     let body = match body {
         Ok(body) => body,
-        Err(refused) if refused.status() == StatusCode::PAYLOAD_TOO_LARGE => {
-            let why = format!("HTTP 413 Content Too Large: a body has {BODY_BYTES_MAX} bytes at most");
+        Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
+            let why = format!("HTTP 413 Content Too Large: the request body exceeds {BODY_BYTES_MAX} bytes");
             return respond(RestAnswer::error(413, why));
         }
-        Err(refused) => return respond(RestAnswer::error(refused.status().as_u16(), refused.body_text())),
+        Err(rejection) => return respond(RestAnswer::error(rejection.status().as_u16(), rejection.body_text())),
     };
-    // A page of somebody else may have its reader's browser send anything but this without asking.
-    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    if !body.is_empty() && !kind.trim().to_lowercase().starts_with("application/json") {
+    // CSRF protection: a web page cannot send JSON to another origin without a CORS preflight.
+    let content_type =
+        headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
+    if !body.is_empty() && !content_type.trim().to_lowercase().starts_with("application/json") {
         return respond(RestAnswer::error(415, "HTTP 415 Unsupported Media Type: send Content-Type: application/json"));
     }
     let request = RestRequest {
-        // The same without its body, which is left out on the way.
+        // The worker handles HEAD as GET, and axum strips the body.
         method: if method == Method::HEAD { "GET".to_owned() } else { method.as_str().to_owned() },
         path: uri.path().to_owned(),
         query: uri.query().unwrap_or_default().to_owned(),
         body,
     };
-    let (outbox, inbox) = oneshot::channel();
-    let _ = door.asks.send((request, outbox));
+    let (sender, receiver) = oneshot::channel();
+    let _ = state.requests.send((request, sender));
     let stopped = || RestAnswer::error(503, "the worker is stopping");
-    respond(inbox.await.unwrap_or_else(|_| stopped()))
+    respond(receiver.await.unwrap_or_else(|_| stopped()))
 }
 
 fn respond(answer: RestAnswer) -> Response {

@@ -1,6 +1,6 @@
-//! Runs the core's connect worker: its tasks, their connections, connectors and the file of positions.
+//! Hosts the sans-IO Connect worker: runs its tasks, connections and REST API, and stores its source offsets.
 //!
-//! Promises that a connector which waits for a disk holds up its own task alone. Does not know what tasks are told, nor what positions mean.
+//! A connector that blocks on I/O delays only its own task. This module does not interpret task messages or offsets.
 
 mod files;
 mod http;
@@ -25,31 +25,32 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::client::{Links, sleep};
+use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;
 
-/// What a worker and its connectors are told.
+/// The validated configuration of a worker and its initial connectors.
 pub struct Plan {
     file: PathBuf,
     config: WorkerConfig,
     connectors: Vec<(ConnectorConfig, TargetState)>,
 }
 
-/// A file of settings.
+/// Reads a configuration file as UTF-8.
 ///
 /// # Errors
 ///
-/// One sentence, with cause and cure.
-pub(crate) fn text(file: &Path) -> Result<String, String> {
+/// Returns a message for the user.
+pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let name = file.display();
-    let bytes = fs::read(file).map_err(|error| format!("could not read {name} ({error}): name another file"))?;
-    String::from_utf8(bytes).map_err(|_| format!("{name}: it is no text: name a file of settings"))
+    let bytes = fs::read(file)
+        .map_err(|error| format!("could not read {name} ({error}): check the path and its permissions"))?;
+    String::from_utf8(bytes).map_err(|_| format!("{name} is not UTF-8 text: pass a properties or JSON file"))
 }
 
-/// The settings of a worker, which may name values elsewhere, too.
-fn worker(file: &Path) -> Result<(WorkerConfig, Vec<String>), String> {
-    let text = text(file)?;
+/// Reads a worker configuration and resolves its config provider references. Also returns the unused keys.
+fn read_worker_config(file: &Path) -> Result<(WorkerConfig, Vec<String>), String> {
+    let text = read_text(file)?;
     let read = || {
         let mut settings = Settings::read(&text)?;
         let mut known = Providers::read(&settings)?;
@@ -61,81 +62,90 @@ fn worker(file: &Path) -> Result<(WorkerConfig, Vec<String>), String> {
 }
 
 impl Plan {
-    /// Reads the file of a worker and those of its connectors.
+    /// Reads the configuration files of a worker and its connectors.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a message for the user if a file is unreadable or invalid, or if two connectors have the same name.
     pub fn read(file: &Path, connectors: &[PathBuf]) -> Result<Self, String> {
-        let told = |file: &Path, why: String| format!("{}: {why}", file.display());
-        let (mut config, unused) = worker(file)?;
+        let in_file = |file: &Path, why: String| format!("{}: {why}", file.display());
+        let (mut config, unused) = read_worker_config(file)?;
         if !unused.is_empty() {
-            info!("settings that mean nothing here: {}", unused.join(", "));
+            info!("ignoring worker settings that tidelog does not use: {}", unused.join(", "));
         }
         let mut known = Vec::new();
         for file in connectors {
-            let text = text(file)?;
-            let settings = Settings::read(&text).map_err(|why| told(file, why))?;
-            let target = TargetState::initial(&text).map_err(|why| told(file, why))?;
+            let text = read_text(file)?;
+            let settings = Settings::read(&text).map_err(|why| in_file(file, why))?;
+            let target = TargetState::initial(&text).map_err(|why| in_file(file, why))?;
             config.providers.learn(providers::look_up(settings.references(&config.providers)));
             let (connector, notes) =
-                ConnectorConfig::read(&settings, &config.providers).map_err(|why| told(file, why))?;
+                ConnectorConfig::read(&settings, &config.providers).map_err(|why| in_file(file, why))?;
             notes.iter().for_each(|note| info!("{note}"));
             if known.iter().any(|(before, _): &(ConnectorConfig, _)| before.name == connector.name) {
-                let why = format!("another file has a connector {}, too: give one another name", connector.name);
-                return Err(told(file, why));
+                let why = format!("connector {} is also defined in another file: rename one of them", connector.name);
+                return Err(in_file(file, why));
             }
             known.push((connector, target));
         }
         Ok(Self { file: file.to_owned(), config, connectors: known })
     }
 
-    /// The brokers that are asked first: host and port.
+    /// The bootstrap servers, as host and port.
     pub fn bootstrap(&mut self) -> &mut Vec<(String, u16)> {
         &mut self.config.bootstrap
     }
 
-    /// Gives positions a place, if they were not given one.
-    pub fn keep_positions(&mut self, file: &Path) {
+    /// Stores source offsets in `file`, unless the configuration sets `offset.storage.file.filename`.
+    pub fn set_default_offsets_file(&mut self, file: &Path) {
         self.config.offsets_file.get_or_insert_with(|| file.to_string_lossy().into_owned());
     }
 
-    /// Takes the port of the REST interface, and gives its name. If nobody asked for a port and the usual one is taken, there is no interface.
+    #[doc(hidden)]
+    #[deprecated(note = "use `set_default_offsets_file`")]
+    pub fn keep_positions(&mut self, file: &Path) {
+        self.set_default_offsets_file(file);
+    }
+
+    /// Binds the REST listener and returns it with the worker's ID. If `listeners` is not set and the default port is
+    /// unavailable, the worker runs without a REST API.
     fn listen(&self) -> Result<(Option<TcpListener>, String), String> {
         let Listener { host, port, is_default, .. } = &self.config.listener;
         match http::bind(host, *port) {
             Ok(bound) => {
                 let name = bound.local_addr().map_or_else(|_| format!("{host}:{port}"), |address| address.to_string());
-                info!("the REST interface is at http://{name}");
+                info!("the REST API is listening on http://{name}");
                 Ok((Some(bound), name))
             }
             Err(error) if *is_default => {
                 info!(
-                    "no REST interface: could not listen on {host}:{port} ({error}); give another port with listeners=http://HOST:PORT"
+                    "running without a REST API: could not listen on {host}:{port} ({error}); choose another \
+                         port with listeners=http://HOST:PORT"
                 );
                 Ok((None, format!("process {}", std::process::id())))
             }
             Err(error) => {
-                let cure = "give another address with listeners=http://HOST:PORT";
-                Err(format!("{}: could not listen on {host}:{port} ({error}): {cure}", self.file.display()))
+                let hint = "choose another address with listeners=http://HOST:PORT";
+                Err(format!("{}: could not listen on {host}:{port} ({error}): {hint}", self.file.display()))
             }
         }
     }
 
-    /// Makes the worker, which goes on where its positions say.
+    /// Locks and loads the offsets file, binds the REST listener, and creates the worker.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a message for the user if the offsets file is not configured, locked or unreadable, or if the configured
+    /// listener cannot be bound.
     pub fn prepare(self) -> Result<Prepared, String> {
         let Some(named) = self.config.offsets_file.as_ref().map(PathBuf::from) else {
-            let why = "there is no place for the positions of sources: add offset.storage.file.filename=...";
+            let why = "no file is configured for source offsets: add offset.storage.file.filename=...";
             return Err(format!("{}: {why}", self.file.display()));
         };
         let lock = lock(&named)?;
-        let (file, known) = positions(&named).map_err(|error| {
-            let cure = "name another file in offset.storage.file.filename";
-            format!("could not read {} ({error}): {cure}", named.display())
+        let (file, known) = load_offsets(&named).map_err(|error| {
+            let hint = "set offset.storage.file.filename to another file";
+            format!("could not read {} ({error}): {hint}", named.display())
         })?;
         let (rest, name) = self.listen()?;
         let client = self.config.client(u64::from_ne_bytes(random()));
@@ -145,83 +155,89 @@ impl Plan {
     }
 }
 
-/// A worker that has not begun, and where its positions are kept.
+/// A worker that is ready to run.
 pub struct Prepared {
     worker: Worker,
     file: PathBuf,
     rest: Option<TcpListener>,
     account: Option<Secret>,
-    /// Nobody else has its positions while this is open.
+    /// Keeps other workers from using the offsets file.
     _lock: Option<File>,
 }
 
 impl Prepared {
-    /// Runs until it is told to stop, and has.
+    /// Runs the worker until `stop` completes and the worker has shut down.
     pub async fn run(self, stop: impl Future<Output = ()>) {
         let (outbox, inbox) = mpsc::unbounded_channel();
-        let (ask, asks) = mpsc::unbounded_channel();
-        let rest = self.rest.map(|bound| tokio::spawn(http::serve(bound, ask.clone(), self.account)));
+        let (request_sender, requests) = mpsc::unbounded_channel();
+        let rest = self.rest.map(|bound| tokio::spawn(http::serve(bound, request_sender.clone(), self.account)));
         let host = Host {
             worker: self.worker,
             clock: Clock::start(),
             wake: None,
             tasks: Vec::new(),
             file: self.file,
-            links: Links::new(),
+            connections: Connections::new(),
             inbox,
             outbox,
-            asks,
-            asked: BTreeMap::new(),
-            last_ask: 0,
+            requests,
+            pending_responses: BTreeMap::new(),
+            last_request_id: 0,
         };
         host.run(stop).await;
         rest.inspect(JoinHandle::abort);
-        // Until here it is held, so that there is always one who may ask.
-        drop(ask);
+        // This sender kept the request channel open, even without a REST API.
+        drop(request_sender);
     }
 
-    /// Runs in threads of its own, which end with this process or by [`Companion::end`].
+    /// Runs the worker on its own threads, until [`EmbeddedWorker::end`] is called or the handle is dropped.
     ///
     /// # Errors
     ///
-    /// The system's.
-    pub fn start(self) -> io::Result<Companion> {
+    /// Fails if the runtime cannot be created.
+    pub fn start(self) -> io::Result<EmbeddedWorker> {
         let runtime = runtime::Builder::new_multi_thread().enable_all().thread_name("connect").build()?;
-        let ((stop, told), (over, ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        let ((stop, stop_requested), (done_sender, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         runtime.spawn(async move {
-            self.run(async { drop(told.await) }).await;
-            // Whoever asked may be gone.
-            let _ = over.send(());
+            self.run(async { drop(stop_requested.await) }).await;
+            // The handle may have been dropped.
+            let _ = done_sender.send(());
         });
-        Ok(Companion { runtime: Some(runtime), stop: Some(stop), ended })
+        Ok(EmbeddedWorker { runtime: Some(runtime), stop: Some(stop), ended })
     }
 }
 
-/// A worker beside a node, in the same process.
-pub struct Companion {
-    /// Until this is dropped.
+/// A handle to a worker that runs in the same process as a broker.
+pub struct EmbeddedWorker {
+    /// `None` only during drop.
     runtime: Option<Runtime>,
     stop: Option<oneshot::Sender<()>>,
     ended: oneshot::Receiver<()>,
 }
 
-impl Drop for Companion {
+#[doc(hidden)]
+pub use EmbeddedWorker as Companion;
+
+impl Drop for EmbeddedWorker {
     fn drop(&mut self) {
-        // A connector may wait for a disk that does not answer.
+        // Do not wait for blocking threads: a connector may be stuck on an unresponsive disk.
         self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
-impl Companion {
-    /// Has it finish what is under way, and end.
+impl EmbeddedWorker {
+    /// Shuts the worker down gracefully and waits for it.
     pub async fn end(mut self) {
         drop(self.stop.take());
         let _ = (&mut self.ended).await;
     }
 }
 
-/// Where positions are kept, and what is there. A file of Java's is read once, and left alone.
-fn positions(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
+/// Returns the path of the offsets file to write, and the stored offsets.
+///
+/// An offsets file from Apache Kafka's worker is never modified. Its offsets are imported until a separate file next to
+/// it has newer ones.
+fn load_offsets(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
     let read = |path: &Path| match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         read => read,
@@ -235,28 +251,29 @@ fn positions(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
     Ok((own, if newer.is_empty() { known } else { newer }))
 }
 
-/// Takes the positions for this process alone, by a file beside theirs, as that is replaced now and then.
-fn lock(positions: &Path) -> Result<Option<File>, String> {
-    let (name, cure) = (positions.display(), "name another file in offset.storage.file.filename");
+/// Locks the offsets file for this process. The lock is on a separate file, because the offsets file is sometimes
+/// replaced by a rename.
+fn lock(offsets_file: &Path) -> Result<Option<File>, String> {
+    let (name, hint) = (offsets_file.display(), "set offset.storage.file.filename to another file");
     let beside = PathBuf::from(format!("{name}.lock"));
     match OpenOptions::new().write(true).create(true).truncate(false).open(&beside) {
-        // Some file systems know no locks.
+        // Other errors are ignored, because some file systems do not support locks.
         Ok(opened) if flock(&opened, FlockOperation::NonBlockingLockExclusive) != Err(Errno::WOULDBLOCK) => {
             Ok(Some(opened))
         }
-        Ok(_) => Err(format!("another worker has {name}: stop it, or {cure}")),
+        Ok(_) => Err(format!("another worker has locked {name}: stop that worker, or {hint}")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(format!("there is no directory for {name}: make it, or {cure}"))
+            Err(format!("the directory of {name} does not exist: create it, or {hint}"))
         }
-        // A worker without sources needs no positions.
+        // Not fatal: a worker without source connectors stores no offsets.
         Err(error) => {
-            warn!("could not write {} ({error}): positions of sources will not be saved", beside.display());
+            warn!("could not write {} ({error}): source offsets will not be saved", beside.display());
             Ok(None)
         }
     }
 }
 
-/// Writes to the end of the file, or in its place at once, and makes that durable.
+/// Appends to the offsets file, or replaces it atomically if `anew` is set, and syncs it.
 fn save(file: &Path, bytes: &[u8], anew: bool) -> io::Result<()> {
     if !anew {
         let mut file = OpenOptions::new().append(true).open(file)?;
@@ -272,44 +289,44 @@ fn save(file: &Path, bytes: &[u8], anew: bool) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// A worker that runs.
+/// A running worker and its I/O resources.
 struct Host {
     worker: Worker,
     clock: Clock,
     wake: Option<tidelog_core::time::Instant>,
     tasks: Vec<(TaskId, mpsc::UnboundedSender<TaskInput>)>,
     file: PathBuf,
-    links: Links,
+    connections: Connections,
     inbox: mpsc::UnboundedReceiver<WorkerInput>,
     outbox: mpsc::UnboundedSender<WorkerInput>,
-    asks: mpsc::UnboundedReceiver<http::Ask>,
-    /// Who waits for an answer.
-    asked: BTreeMap<u64, oneshot::Sender<RestAnswer>>,
-    last_ask: u64,
+    requests: mpsc::UnboundedReceiver<http::PendingRequest>,
+    /// The response channels of the pending REST requests, by request ID.
+    pending_responses: BTreeMap<u64, oneshot::Sender<RestAnswer>>,
+    last_request_id: u64,
 }
 
 impl Host {
     async fn run(mut self, stop: impl Future<Output = ()>) {
         let mut stop = std::pin::pin!(stop);
-        let mut told = false;
+        let mut stopping = false;
         let mut input = WorkerInput::Begin;
         while self.step(input) {
             let wait = self.wake.map(|at| self.clock.until(at));
             input = tokio::select! {
                 biased;
-                () = &mut stop, if !told => {
-                    told = true;
+                () = &mut stop, if !stopping => {
+                    stopping = true;
                     WorkerInput::Stop
                 }
-                input = self.inbox.recv() => input.expect("we hold a sender ourselves"),
-                input = self.links.next() => WorkerInput::Net(input),
-                Some((request, waits)) = self.asks.recv() => {
-                    self.last_ask += 1;
-                    self.asked.insert(self.last_ask, waits);
-                    let changes = request.method != "GET";
-                    let needed = if changes { self.worker.references(&request.body) } else { BTreeSet::new() };
+                input = self.inbox.recv() => input.expect("the channel stays open, because `outbox` is a sender"),
+                input = self.connections.next() => WorkerInput::Net(input),
+                Some((request, responder)) = self.requests.recv() => {
+                    self.last_request_id += 1;
+                    self.pending_responses.insert(self.last_request_id, responder);
+                    let is_write = request.method != "GET";
+                    let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
                     let found = providers::look_up(needed);
-                    WorkerInput::Ask { id: self.last_ask, request, found }
+                    WorkerInput::Ask { id: self.last_request_id, request, found }
                 }
                 () = sleep(wait) => {
                     self.wake = None;
@@ -319,7 +336,7 @@ impl Host {
         }
     }
 
-    /// False once it has ended.
+    /// Steps the worker and executes its effects. Returns false once the worker has halted.
     fn step(&mut self, input: WorkerInput) -> bool {
         let mut effects = Vec::new();
         self.worker.step(self.clock.now(), input, &mut effects);
@@ -329,18 +346,18 @@ impl Host {
                 WorkerEffect::Start(spec) => {
                     let (sender, receiver) = mpsc::unbounded_channel();
                     let (id, outbox) = (spec.id.clone(), self.outbox.clone());
-                    let say = move |said: FromTask| {
-                        // The worker is gone only when all ends.
-                        let _ = outbox.send(WorkerInput::Task(id.clone(), said));
+                    let notify = move |message: FromTask| {
+                        // Fails only after the worker has shut down.
+                        let _ = outbox.send(WorkerInput::Task(id.clone(), message));
                     };
                     self.tasks.retain(|(task, _)| *task != spec.id);
                     self.tasks.push((spec.id.clone(), sender.clone()));
-                    tokio::spawn(task::run(*spec, (sender, receiver), say));
+                    tokio::spawn(task::run(*spec, (sender, receiver), notify));
                 }
-                WorkerEffect::Task(id, told) => {
+                WorkerEffect::Task(id, message) => {
                     if let Some((_, task)) = self.tasks.iter().find(|(task, _)| *task == id) {
-                        // It has stopped if it does not hear.
-                        let _ = task.send(TaskInput::Worker(told));
+                        // Fails only if the task has already stopped.
+                        let _ = task.send(TaskInput::Worker(message));
                     }
                 }
                 WorkerEffect::Save { bytes, anew } => {
@@ -348,18 +365,21 @@ impl Host {
                     tokio::task::spawn_blocking(move || {
                         let saved = save(&file, &bytes, anew);
                         let saved = saved.map_err(|error| {
-                            format!("{} ({error}): free space there, or see to its rights", file.display())
+                            format!(
+                                "{} ({error}): check the free disk space and the file's permissions",
+                                file.display()
+                            )
                         });
                         let _ = outbox.send(WorkerInput::Saved(saved));
                     });
                 }
-                WorkerEffect::Net(effect) => self.links.carry(effect),
+                WorkerEffect::Net(effect) => self.connections.execute(effect),
                 WorkerEffect::Note(text) => info!("{text}"),
                 WorkerEffect::Warning(text) => warn!("{text}"),
                 WorkerEffect::Answer { id, answer } => {
-                    let waits = self.asked.remove(&id);
-                    // Who asked may be gone.
-                    let _ = waits.map(|waits| waits.send(answer));
+                    let responder = self.pending_responses.remove(&id);
+                    // The HTTP client may have disconnected.
+                    let _ = responder.map(|responder| responder.send(answer));
                 }
                 WorkerEffect::Halt => return false,
             }

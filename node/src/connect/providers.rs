@@ -1,4 +1,4 @@
-//! Looks up values that settings of connectors name elsewhere.
+//! Resolves config provider references (KIP-297): properties files, directories and environment variables.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::{env, fs, io};
 
 use tidelog_core::connect::{Reference, Values, properties};
 
-/// What stands there now.
+/// Reads the current value of each reference.
 pub(super) fn look_up(references: BTreeSet<Reference>) -> Values {
     references.into_iter().map(|reference| (reference.clone(), value(&reference))).collect()
 }
@@ -14,23 +14,28 @@ pub(super) fn look_up(references: BTreeSet<Reference>) -> Values {
 fn value(reference: &Reference) -> Result<String, String> {
     let read = |path: &Path| {
         let text = match fs::metadata(path) {
-            // Devices and pipes may have no end.
-            Ok(known) if !known.is_file() => Err(io::Error::other("it is no file")),
+            // Reading a device or a pipe might never finish.
+            Ok(known) if !known.is_file() => Err(io::Error::other("not a regular file")),
             Ok(_) => fs::read_to_string(path),
             Err(error) => Err(error),
         };
-        text.map_err(|error| format!("could not read {} ({error}): see to its name and rights", path.display()))
+        text.map_err(|error| format!("could not read {} ({error}): check the path and its permissions", path.display()))
     };
     match reference {
         Reference::File { path, key } => {
             let entries = properties::parse(&read(Path::new(path))?);
             let found = entries.into_iter().rev().find(|(known, _)| known == key);
-            found.map(|(_, value)| value).ok_or_else(|| format!("{path} has no {key}: add it there"))
+            found
+                .map(|(_, value)| value)
+                .ok_or_else(|| format!("key {key} is missing from {path}: add it to that file"))
         }
         Reference::Directory { path, name } => read(&Path::new(path).join(name)),
         Reference::Environment { name } => {
-            let found = env::var_os(name).ok_or_else(|| format!("the environment has no {name}: set it"))?;
-            found.into_string().map_err(|_| format!("{name} in the environment is no UTF-8: set it right"))
+            let found = env::var_os(name)
+                .ok_or_else(|| format!("environment variable {name} is not set: set it for the worker"))?;
+            found
+                .into_string()
+                .map_err(|_| format!("environment variable {name} is not valid UTF-8: correct its value"))
         }
     }
 }

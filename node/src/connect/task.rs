@@ -1,4 +1,4 @@
-//! Runs one task: its Kafka clients' connections, and the connector's code of each attempt.
+//! Runs one Connect task: the connections of its Kafka clients, and a connector instance for each attempt.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -10,32 +10,32 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::files::Disk;
-use crate::client::{Links, sleep};
+use crate::client::{Connections, sleep};
 use crate::clock::Clock;
-use crate::web::Servers;
+use crate::web::HttpClient;
 
-/// The inbox of a task: what its worker and its connectors say.
+/// Both ends of the channel on which a task receives messages from its worker and its connector.
 pub(super) type Inbox = (mpsc::UnboundedSender<TaskInput>, mpsc::UnboundedReceiver<TaskInput>);
 
-/// What connectors have to do with.
-struct World {
+/// The file and the HTTP client available to a connector.
+struct ConnectorIo {
     disk: Disk,
-    patience: Option<Patience>,
-    servers: Option<Servers>,
+    timeouts: Option<Patience>,
+    http: Option<HttpClient>,
 }
 
-impl Outside for World {
+impl Outside for ConnectorIo {
     fn file(&mut self) -> &mut dyn File {
         &mut self.disk
     }
 
     fn web(&mut self) -> &mut dyn Web {
-        let patience = self.patience.expect("a connector that asks servers says how long it waits");
-        self.servers.get_or_insert_with(|| Servers::new(patience.connect, patience.answer))
+        let timeouts = self.timeouts.expect("a connector that sends HTTP requests configures their timeouts");
+        self.http.get_or_insert_with(|| HttpClient::new(timeouts.connect, timeouts.answer))
     }
 }
 
-/// The connector's code of an attempt. Ends with this value, but for a call into a disk, which ends when it does.
+/// The connector instance of one attempt. Dropping it stops the connector, but cannot interrupt a blocking call.
 struct Runtime {
     attempt: u32,
     outbox: mpsc::UnboundedSender<ToConnector>,
@@ -48,17 +48,17 @@ impl Drop for Runtime {
     }
 }
 
-/// Runs a task until it has stopped. `say` carries its words to the worker.
-pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, say: impl Fn(FromTask)) {
+/// Runs a task until it stops. `notify` sends the task's messages to the worker.
+pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
     let builtin = spec.builtin.clone();
-    let (mut task, clock, mut links) = (Task::new(spec), Clock::start(), Links::new());
+    let (mut task, clock, mut connections) = (Task::new(spec), Clock::start(), Connections::new());
     let (mut runtime, mut wake): (Option<Runtime>, Option<Instant>) = (None, None);
     loop {
         let wait = wake.map(|at| clock.until(at));
         let input = tokio::select! {
             biased;
-            input = inbox.recv() => input.expect("we hold a sender ourselves"),
-            input = links.next() => TaskInput::Net(input),
+            input = inbox.recv() => input.expect("the channel stays open, because `outbox` is a sender"),
+            input = connections.next() => TaskInput::Net(input),
             () = sleep(wait) => {
                 wake = None;
                 TaskInput::Wake
@@ -67,7 +67,7 @@ pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, say: impl Fn
         let mut effects = Vec::new();
         let stepped = catch_unwind(AssertUnwindSafe(|| task.step(clock.now(), input, &mut effects)));
         if stepped.is_err() {
-            return break_down(&mut inbox, say).await;
+            return report_panic(&mut inbox, notify).await;
         }
         for effect in effects {
             match effect {
@@ -78,10 +78,10 @@ pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, say: impl Fn
                     let _ = runtime.map(|runtime| runtime.outbox.send(message));
                 }
                 TaskEffect::Kill { attempt } => drop(runtime.take_if(|runtime| runtime.attempt == attempt)),
-                TaskEffect::Net(effect) => links.carry(effect),
-                TaskEffect::Worker(said) => {
-                    let ends = said == FromTask::Stopped;
-                    say(said);
+                TaskEffect::Net(effect) => connections.execute(effect),
+                TaskEffect::Worker(message) => {
+                    let ends = message == FromTask::Stopped;
+                    notify(message);
                     if ends {
                         return;
                     }
@@ -91,64 +91,66 @@ pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, say: impl Fn
     }
 }
 
-/// A task whose code broke does nothing any more, but says so, and ends when it is told to.
-async fn break_down(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, say: impl Fn(FromTask)) {
-    say(FromTask::Is(State::Failed { why: "it broke, and the log says where: that is a bug of tidelog's".to_owned() }));
+/// Reports a task that panicked as failed, then ignores all input until the worker stops it.
+async fn report_panic(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: impl Fn(FromTask)) {
+    notify(FromTask::Is(State::Failed {
+        why: "the task panicked: this is a bug in tidelog, see the worker's log".to_owned(),
+    }));
     while let Some(input) = inbox.recv().await {
         if let TaskInput::Worker(ToTask::Stop { .. }) = input {
-            return say(FromTask::Stopped);
+            return notify(FromTask::Stopped);
         }
     }
 }
 
 fn launch(attempt: u32, builtin: &Builtin, task: mpsc::UnboundedSender<TaskInput>) -> Runtime {
     let connector =
-        (builtin.begin(), World { disk: Disk::new(builtin.file()), patience: builtin.patience(), servers: None });
+        (builtin.begin(), ConnectorIo { disk: Disk::new(builtin.file()), timeouts: builtin.patience(), http: None });
     let (outbox, inbox) = mpsc::unbounded_channel();
-    let work = work(connector, inbox, move |said| {
-        let _ = task.send(TaskInput::Connector { attempt, said });
+    let work = work(connector, inbox, move |outputs| {
+        let _ = task.send(TaskInput::Connector { attempt, said: outputs });
     });
     Runtime { attempt, outbox, task: tokio::spawn(work) }
 }
 
-/// Steps a connector where that holds up nobody else, whenever it has something to do.
+/// Steps a connector on the blocking thread pool whenever it has input or work to do.
 async fn work(
-    (mut connector, mut world): (Connector, World),
+    (mut connector, mut io): (Connector, ConnectorIo),
     mut inbox: mpsc::UnboundedReceiver<ToConnector>,
-    say: impl Fn(Vec<FromConnector>),
+    notify: impl Fn(Vec<FromConnector>),
 ) {
     let mut next = Next::Listen;
     loop {
-        let mut told = Vec::new();
+        let mut inputs = Vec::new();
         match next {
             Next::Work => {}
-            Next::Listen => told.extend(inbox.recv().await),
+            Next::Listen => inputs.extend(inbox.recv().await),
             Next::Look(pause) => {
                 let wait = std::time::Duration::from_micros(pause.as_micros());
-                told.extend(tokio::time::timeout(wait, inbox.recv()).await.ok().flatten());
+                inputs.extend(tokio::time::timeout(wait, inbox.recv()).await.ok().flatten());
             }
             Next::End => return,
         }
         while let Ok(more) = inbox.try_recv() {
-            told.push(more);
+            inputs.push(more);
         }
         let step = tokio::task::spawn_blocking(move || {
-            let mut said = Vec::new();
-            let next = connector.step(&mut world, told, &mut said);
-            (connector, world, next, said)
+            let mut outputs = Vec::new();
+            let next = connector.step(&mut io, inputs, &mut outputs);
+            (connector, io, next, outputs)
         });
-        let (stepped, used, then, said) = match step.await {
+        let (stepped, used, then, outputs) = match step.await {
             Ok(stepped) => stepped,
-            Err(broken) if broken.is_panic() => {
-                let why = "the connector broke, and the log says where: that is a bug of tidelog's".to_owned();
-                return say(vec![FromConnector::Failed { class: Class::Bug, why }]);
+            Err(error) if error.is_panic() => {
+                let why = "the connector panicked: this is a bug in tidelog, see the worker's log".to_owned();
+                return notify(vec![FromConnector::Failed { class: Class::Bug, why }]);
             }
-            // Everything ends.
+            // The runtime is shutting down.
             Err(_) => return,
         };
-        (connector, world, next) = (stepped, used, then);
-        if !said.is_empty() {
-            say(said);
+        (connector, io, next) = (stepped, used, then);
+        if !outputs.is_empty() {
+            notify(outputs);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! `tidelog connector`: the connectors of a connect worker, ours or Kafka's, over its REST interface.
+//! `tidelog connector`: manages connectors through the REST API of a tidelog or Apache Kafka Connect worker.
 
-mod door;
 mod files;
+mod rest;
 mod show;
 
 use std::path::PathBuf;
@@ -9,29 +9,29 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::client::say;
-use super::stop::Stop;
-use door::{Door, about};
+use super::client::print_result;
+use super::error::CommandError;
+use rest::{RestClient, connector_path};
 
-/// What is done about connectors.
+/// Arguments of `tidelog connector`.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectorArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: ConnectorCommand,
 }
 
-/// Where the worker is, and how its answers are printed.
+/// Connection and output flags of the `tidelog connector` subcommands.
 #[derive(Clone, Debug, Args)]
 pub struct WorkerArgs {
-    /// The REST interface of the worker, with USER:PASSWORD@ before the host if it asks for them
+    /// Connect to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the host
     #[arg(
         long,
         env = "TIDELOG_CONNECT_URL",
         hide_env_values = true,
         value_name = "URL",
         default_value = "http://127.0.0.1:8083",
-        value_parser = door::url
+        value_parser = rest::url
     )]
     pub url: String,
     /// Print one JSON object per line
@@ -39,72 +39,71 @@ pub struct WorkerArgs {
     pub json: bool,
 }
 
-/// Which connector, and where.
+/// Arguments of the subcommands that operate on one connector.
 #[derive(Clone, Debug, Args)]
 pub struct NameArgs {
-    /// Its name
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: String,
-    /// The worker.
+    /// Connection and output flags.
     #[command(flatten)]
     pub worker: WorkerArgs,
 }
 
-/// What connectors are to be, and where.
+/// Arguments of the subcommands that read configuration files.
 #[derive(Clone, Debug, Args)]
 pub struct FileArgs {
-    /// What each connector is told, as properties or JSON: the files that a worker takes
+    /// Connector configurations, as properties or JSON (the same files as for `tidelog connect standalone`)
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// The worker.
+    /// Connection and output flags.
     #[command(flatten)]
     pub worker: WorkerArgs,
 }
 
-/// What is done about connectors.
+/// Subcommands of `tidelog connector`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConnectorCommand {
-    /// List the connectors, and what is wrong with their tasks
+    /// List the connectors, with their states and any task errors
     List {
-        /// The worker.
+        /// Connection and output flags.
         #[command(flatten)]
         worker: WorkerArgs,
     },
-    /// Show how a connector and each of its tasks are
+    /// Show the state of a connector and of each of its tasks
     Status(NameArgs),
-    /// Create connectors, or change them, so that they are as these files say
+    /// Create or update connectors to match configuration files
     Apply(FileArgs),
-    /// Show what `apply` would change; exits with 1 if that is anything
+    /// Show the changes that `apply` would make; exit with status 1 if there are any
     Diff(FileArgs),
-    /// Tell everything that is wrong with these files; exits with 1 if that is anything
+    /// Validate connector configuration files; exit with status 1 if there are errors
     Validate(FileArgs),
-    /// Have a connector rest, and keep what it holds
+    /// Pause a connector without shutting down its tasks
     Pause(NameArgs),
-    /// Have a connector go on that was paused or stopped
+    /// Resume a paused or stopped connector
     Resume(NameArgs),
-    /// End the tasks of a connector, until it is resumed
+    /// Stop a connector and shut down its tasks until it is resumed
     Stop(NameArgs),
-    /// End the tasks of a connector, and begin them anew
+    /// Restart a connector and its tasks
     Restart(NameArgs),
-    /// Delete a connector; how far it was is remembered for another of its name
+    /// Delete a connector; its offsets are kept, and a new connector with the same name resumes from them
     Delete(NameArgs),
-    /// Show how far a connector is
+    /// Show or reset a connector's offsets
     Offsets {
-        /// Forget that, so that it begins anew; it has to be stopped
+        /// Delete the offsets, so that the connector starts over; the connector must be stopped
         #[arg(long)]
         reset: bool,
-        /// The connector.
+        /// The connector and its worker.
         #[command(flatten)]
         of: NameArgs,
     },
 }
 
-/// Does it.
-pub(super) fn run(args: ConnectorArgs) -> Result<(), Stop> {
-    let order = |args: &NameArgs, method: &'static str, path: &str, doing: &str, done: &str| {
-        let doing = format!("{doing} connector {}", args.name);
-        Door::new(&args.worker.url).order(&doing, method, &about(&args.name, path), None)?;
-        args.say(done)
+pub(super) fn run(args: ConnectorArgs) -> Result<(), CommandError> {
+    let call = |args: &NameArgs, method: &'static str, path: &str, verb: &str, done: &str| {
+        let verb = format!("{verb} connector {}", args.name);
+        RestClient::new(&args.worker.url).call(&verb, method, &connector_path(&args.name, path), None)?;
+        args.print_result(done)
     };
     match &args.command {
         ConnectorCommand::List { worker } => show::list(worker),
@@ -112,41 +111,51 @@ pub(super) fn run(args: ConnectorArgs) -> Result<(), Stop> {
         ConnectorCommand::Apply(args) => files::apply(args),
         ConnectorCommand::Diff(args) => files::diff(args),
         ConnectorCommand::Validate(args) => files::validate(args),
-        ConnectorCommand::Pause(args) => order(args, "PUT", "/pause", "pause", "paused"),
-        ConnectorCommand::Resume(args) => order(args, "PUT", "/resume", "resume", "resumed"),
-        ConnectorCommand::Stop(args) => order(args, "PUT", "/stop", "stop", "stopped"),
+        ConnectorCommand::Pause(args) => call(args, "PUT", "/pause", "pause", "paused"),
+        ConnectorCommand::Resume(args) => call(args, "PUT", "/resume", "resume", "resumed"),
+        ConnectorCommand::Stop(args) => call(args, "PUT", "/stop", "stop", "stopped"),
         ConnectorCommand::Restart(args) => restart(args),
-        ConnectorCommand::Delete(args) => order(args, "DELETE", "", "delete", "deleted"),
+        ConnectorCommand::Delete(args) => call(args, "DELETE", "", "delete", "deleted"),
         ConnectorCommand::Offsets { reset: true, of } => reset(of),
         ConnectorCommand::Offsets { reset: false, of } => show::offsets(of),
     }
 }
 
 impl NameArgs {
-    /// Says what was done about it.
-    fn say(&self, done: &str) -> Result<(), Stop> {
+    /// Prints the result of an operation on this connector.
+    fn print_result(&self, done: &str) -> Result<(), CommandError> {
         let Self { name, worker } = self;
-        say(worker.json, &json!({"connector": name, "done": done}), &format!("{name}: {done}"))
+        print_result(worker.json, &json!({"connector": name, "done": done}), &format!("{name}: {done}"))
     }
 }
 
-fn restart(args: &NameArgs) -> Result<(), Stop> {
-    let (name, path) = (&args.name, about(&args.name, "/restart?includeTasks=true"));
-    let status = Door::new(&args.worker.url).order(&format!("restart connector {name}"), "POST", &path, None)?;
+fn restart(args: &NameArgs) -> Result<(), CommandError> {
+    let (name, path) = (&args.name, connector_path(&args.name, "/restart?includeTasks=true"));
+    let status = RestClient::new(&args.worker.url).call(&format!("restart connector {name}"), "POST", &path, None)?;
     if status["tasks"].as_array().is_some_and(Vec::is_empty) {
-        return Err(Stop::Failed(format!("connector {name} has no tasks: `tidelog connector resume` begins them")));
-    }
-    args.say("restarted")
-}
-
-fn reset(args: &NameArgs) -> Result<(), Stop> {
-    let (name, mut door) = (&args.name, Door::new(&args.worker.url));
-    let status = door.order(&format!("find connector {name}"), "GET", &about(name, "/status"), None)?;
-    if status["connector"]["state"] != "STOPPED" {
-        return Err(Stop::Failed(format!(
-            "connector {name} may be at work: end that with `tidelog connector stop` first"
+        return Err(CommandError::Failed(format!(
+            "connector {name} has no tasks to restart: start them with `tidelog connector resume`"
         )));
     }
-    door.order(&format!("reset connector {name}"), "DELETE", &about(name, "/offsets"), None)?;
-    args.say("begins anew")
+    args.print_result("restarted")
+}
+
+fn reset(args: &NameArgs) -> Result<(), CommandError> {
+    let (name, mut client) = (&args.name, RestClient::new(&args.worker.url));
+    let status = client.call(&format!("find connector {name}"), "GET", &connector_path(name, "/status"), None)?;
+    if status["connector"]["state"] != "STOPPED" {
+        return Err(CommandError::Failed(format!(
+            "cannot reset the offsets of connector {name} unless it is stopped: run `tidelog connector stop` \
+                 first"
+        )));
+    }
+    client.call(
+        &format!("reset the offsets of connector {name}"),
+        "DELETE",
+        &connector_path(name, "/offsets"),
+        None,
+    )?;
+    // Scripts may match the released JSON value, so only the text differs.
+    let value = json!({"connector": name, "done": "begins anew"});
+    print_result(args.worker.json, &value, &format!("{name}: offsets reset"))
 }

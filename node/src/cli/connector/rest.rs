@@ -1,0 +1,108 @@
+//! A blocking client for the REST API of a Connect worker.
+
+use serde_json::Value as Json;
+use tidelog_core::connect::builtin::{Request, Secret, Web as _};
+use tidelog_core::connect::encoded;
+use tidelog_core::time::Duration;
+use tidelog_spi::json::base64;
+
+use crate::web::HttpClient;
+
+/// Longer than the 90 seconds after which a worker times out a request itself.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Validates `--url` and strips trailing slashes.
+pub(super) fn url(text: &str) -> Result<String, String> {
+    let url = text.trim().trim_end_matches('/');
+    let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+    match host {
+        Some(host) if !host.is_empty() => Ok(url.to_owned()),
+        _ => Err("expected http://HOST:PORT or https://HOST:PORT".to_owned()),
+    }
+}
+
+/// Returns the path of a connector resource, with the name percent-encoded.
+pub(super) fn connector_path(connector: &str, suffix: &str) -> String {
+    format!("/connectors/{}{suffix}", encoded(connector))
+}
+
+pub(super) struct RestClient {
+    url: String,
+    headers: Vec<(String, Secret)>,
+    http: HttpClient,
+}
+
+impl RestClient {
+    pub(super) fn new(url: &str) -> Self {
+        let mut headers = vec![("Content-Type".to_owned(), Secret("application/json".to_owned()))];
+        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+        // Move the credentials from the URL into a header, so that error messages do not reveal them.
+        let host = match rest.rsplit_once('@') {
+            Some((credentials, host)) => {
+                let credentials = format!("Basic {}", base64(credentials.as_bytes()));
+                headers.push(("Authorization".to_owned(), Secret(credentials)));
+                host
+            }
+            None => rest,
+        };
+        Self { url: format!("{scheme}://{host}"), headers, http: HttpClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT) }
+    }
+
+    /// Sends a request and returns the status code and the JSON body.
+    pub(super) fn send(
+        &mut self,
+        method: &'static str,
+        path: &str,
+        body: Option<&Json>,
+    ) -> Result<(u16, Json), String> {
+        let url = format!("{}{path}", self.url);
+        let headers = self.headers.clone();
+        let body = body.map(Json::to_string).unwrap_or_default().into();
+        let response = self.http.ask(&Request { method, url, headers, body }).map_err(|why| {
+            format!("{why}: start a worker with `tidelog connect standalone`, or pass its address with --url")
+        })?;
+        let parsed = if response.body.is_empty() { Ok(Json::Null) } else { serde_json::from_slice(&response.body) };
+        let hint = match path.contains("%2F") {
+            true => "Apache Kafka's workers do not accept a slash in a connector name, so choose another name",
+            false => "pass the address of a worker with --url",
+        };
+        let not_a_worker =
+            |_| format!("{} returned HTTP {} with a body that is not JSON: {hint}", self.url, response.code);
+        let parsed = parsed.map_err(not_a_worker)?;
+        Ok((response.code, parsed))
+    }
+
+    /// Sends a request and returns the JSON body. A status of 400 or above becomes the error "could not `action`".
+    pub(super) fn call(
+        &mut self,
+        action: &str,
+        method: &'static str,
+        path: &str,
+        body: Option<&Json>,
+    ) -> Result<Json, String> {
+        let (code, parsed) = self.send(method, path, body)?;
+        if code < 400 {
+            return Ok(parsed);
+        }
+        let why = parsed["message"].as_str().map_or_else(|| format!("the worker returned HTTP {code}"), str::to_owned);
+        let hint = match code {
+            401 => "; pass credentials with --url http://USER:PASSWORD@HOST:PORT",
+            404 if path.starts_with("/connectors/") => "; list the connectors with `tidelog connector list`",
+            409 => "; another change is in progress, so try again",
+            _ => "",
+        };
+        Err(format!("could not {action}: {}{hint}", why.trim_end_matches('.')))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connector_name_is_percent_encoded_as_one_path_segment() {
+        assert_eq!(connector_path("a/b c%", "/stop"), "/connectors/a%2Fb%20c%25/stop");
+        assert_eq!(connector_path("ä-1.x_~", ""), "/connectors/%C3%A4-1.x_~");
+    }
+}

@@ -1,0 +1,52 @@
+//! Command errors and their exit statuses.
+//!
+//! Rust ignores SIGPIPE, so a write to a closed pipe returns an error instead of killing the process. This module turns
+//! that error into the conventional silent exit.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+/// The status that a shell reports for a process killed by SIGPIPE.
+const EXIT_BROKEN_PIPE: u8 = 141;
+
+/// The reason a command did not succeed.
+#[derive(Debug)]
+pub(super) enum CommandError {
+    /// Stdout is a closed pipe. No message is printed, because stderr may be closed too.
+    BrokenPipe,
+    /// An error message for the user.
+    Failed(String),
+    /// The command already printed its findings and only needs to exit with status 1, like `diff`.
+    Reported,
+}
+
+impl From<String> for CommandError {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
+    }
+}
+
+impl From<io::Error> for CommandError {
+    /// Treats the error as a failed write to stdout.
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::BrokenPipe,
+            _ => Self::Failed(format!("could not write to stdout ({error}): fix the cause and run the command again")),
+        }
+    }
+}
+
+impl CommandError {
+    /// Prints the error message, if there is one, and returns the exit status.
+    pub(super) fn exit_code(self) -> ExitCode {
+        match self {
+            Self::BrokenPipe => EXIT_BROKEN_PIPE.into(),
+            Self::Reported => ExitCode::FAILURE,
+            Self::Failed(message) => {
+                // If stderr cannot be written, the exit status still reports the failure.
+                let _ = writeln!(io::stderr(), "tidelog: {message}");
+                ExitCode::FAILURE
+            }
+        }
+    }
+}
