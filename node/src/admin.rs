@@ -1,11 +1,12 @@
-//! Health checks over HTTP, by hand: `GET /livez` (the driver answers) and `GET /readyz` (the broker serves).
-//! And `GET /metrics`: what the disk did, how often the port for brokers refused a connection, and consumer groups, as Prometheus reads it.
+//! The admin port: a minimal HTTP server for health checks and Prometheus metrics.
+//!
+//! [`ROUTES`] and [`METRICS`] define everything that it serves. `docs/reference/metrics.md` is generated from them.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tidelog_core::broker::Status;
+use tidelog_core::broker::{ConsumerGroups, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
@@ -17,103 +18,202 @@ use crate::inbox::{Inbox, Message};
 use crate::limits::{HEALTH_REQUEST_BYTES_MAX, HEALTH_WAIT_MAX};
 use crate::net::{Acceptor, Port};
 
-/// What is counted.
+/// The response body when the driver does not return the broker's status in time.
+const UNRESPONSIVE: &str = "the broker is not responding";
+
+/// A path that the admin port serves with GET.
+pub(crate) struct Route {
+    pub(crate) path: &'static str,
+    #[allow(dead_code, reason = "read by the test that generates the reference page")]
+    pub(crate) doc: &'static str,
+    handler: Handler,
+}
+
+enum Handler {
+    Liveness,
+    Readiness,
+    Metrics,
+}
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/livez",
+        doc: "Liveness check. Returns 200 if the broker's event loop responds in time, otherwise 503.",
+        handler: Handler::Liveness,
+    },
+    Route {
+        path: "/readyz",
+        doc: "Readiness check. Returns 200 once the broker accepts clients, all of its partitions have a leader, and \
+              its replicas have caught up since it started. Otherwise returns 503 with the reason in the body.",
+        handler: Handler::Readiness,
+    },
+    Route { path: "/metrics", doc: "Returns the metrics in the Prometheus text format.", handler: Handler::Metrics },
+];
+
+/// A Prometheus metric.
+pub(crate) struct Metric {
+    pub(crate) name: &'static str,
+    /// The Prometheus type: `counter` or `gauge`.
+    pub(crate) kind: &'static str,
+    pub(crate) help: &'static str,
+    source: Source,
+}
+
+enum Source {
+    /// A counter of the node, which is available even if the broker does not respond.
+    Node(fn(&Counted) -> u64),
+    /// A value from the broker's status.
+    Groups(fn(&ConsumerGroups) -> u64),
+    /// The number of consumer groups, with one sample per `state` label.
+    GroupsByState,
+}
+
+pub(crate) const METRICS: &[Metric] = &[
+    Metric {
+        name: "tidelog_disk_syncs_total",
+        kind: "counter",
+        help: "Disk syncs (fsync, fdatasync, syncfs and O_DSYNC writes), including failed ones.",
+        source: Source::Node(|counters| counters.disk.syncs()),
+    },
+    Metric {
+        name: "tidelog_disk_journal_blocks_total",
+        kind: "counter",
+        help: "Blocks written to the journal, the broker's write-ahead log. Each block is one group commit.",
+        source: Source::Node(|counters| counters.disk.journal_blocks()),
+    },
+    Metric {
+        name: "tidelog_disk_journal_bytes_total",
+        kind: "counter",
+        help: "Bytes written to the journal.",
+        source: Source::Node(|counters| counters.disk.journal_bytes()),
+    },
+    Metric {
+        name: "tidelog_peers_refused_total",
+        kind: "counter",
+        help: "Connections to the inter-broker port that were closed after a failed handshake or an invalid message.",
+        source: Source::Node(|counters| counters.peers_refused.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "tidelog_consumer_groups",
+        kind: "gauge",
+        help: "Consumer groups that this broker coordinates. The state label is Empty, PreparingRebalance, \
+               CompletingRebalance or Stable; states without groups are omitted.",
+        source: Source::GroupsByState,
+    },
+    Metric {
+        name: "tidelog_consumer_group_members",
+        kind: "gauge",
+        help: "Members of the consumer groups that this broker coordinates.",
+        source: Source::Groups(|groups| groups.members),
+    },
+    Metric {
+        name: "tidelog_consumer_group_rebalances_total",
+        kind: "counter",
+        help: "Consumer group rebalances that started a new generation.",
+        source: Source::Groups(|groups| groups.rebalances),
+    },
+    Metric {
+        name: "tidelog_consumer_group_commits_total",
+        kind: "counter",
+        help: "Offsets committed by consumer groups, counted per partition.",
+        source: Source::Groups(|groups| groups.commits),
+    },
+    Metric {
+        name: "tidelog_consumer_group_expired_total",
+        kind: "counter",
+        help: "Committed offsets that were removed because they expired or their topic was deleted.",
+        source: Source::Groups(|groups| groups.expired),
+    },
+];
+
+/// The counters that the node maintains outside the broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Counted {
-    /// What the disk did.
     pub(crate) disk: Arc<Counts>,
-    /// Connections to the port for brokers that were closed because of what was said there.
+    /// Inter-broker connections closed after a failed handshake or an invalid message.
     pub(crate) peers_refused: Arc<AtomicU64>,
 }
 
-/// Answers health checks for ever, one per connection and so many at a time.
+/// Serves the admin port forever, with one request per connection and at most `connections_max` connections.
 pub(crate) async fn serve(
     socket: TcpListener,
     connections_max: usize,
     inbox: Inbox,
     port: watch::Receiver<Port>,
-    counted: Counted,
+    counters: Counted,
 ) {
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut acceptor = Acceptor::new(socket, "health checks");
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await.expect("nobody closes the slots");
+        let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let (stream, peer) = acceptor.accept().await;
-        let (inbox, port, counted) = (inbox.clone(), port.clone(), counted.clone());
+        let (inbox, port, counters) = (inbox.clone(), port.clone(), counters.clone());
         tokio::spawn(async move {
-            if let Err(error) = timeout(2 * HEALTH_WAIT_MAX, answer(stream, &inbox, &port, &counted)).await {
-                debug!(%peer, %error, "a health check was given up");
+            if let Err(error) = timeout(2 * HEALTH_WAIT_MAX, handle_request(stream, &inbox, &port, &counters)).await {
+                debug!(%peer, %error, "a request to the admin port timed out");
             }
             drop(slot);
         });
     }
 }
 
-/// How the broker is; `None` if the driver has ended or does not answer in time.
+/// Requests the broker's status. Returns `None` if the driver has stopped or does not respond in time.
 pub(crate) async fn status(inbox: &Inbox) -> Option<Status> {
-    let (asker, answer) = oneshot::channel();
-    inbox.send(Message::Status(asker));
-    timeout(HEALTH_WAIT_MAX, answer).await.ok()?.ok()
+    let (sender, receiver) = oneshot::channel();
+    inbox.send(Message::Status(sender));
+    timeout(HEALTH_WAIT_MAX, receiver).await.ok()?.ok()
 }
 
-/// The counters, in Prometheus' text format. Those of groups are left out if the broker does not answer.
-fn metrics(Counted { disk, peers_refused }: &Counted, status: Option<Status>) -> String {
-    let peers_refused = peers_refused.load(Ordering::Relaxed);
-    let mut metrics = vec![
-        counter("disk_syncs", "fsync, fdatasync, syncfs, and writes with O_DSYNC", disk.syncs()),
-        counter("disk_journal_blocks", "Blocks written to the journal", disk.journal_blocks()),
-        counter("disk_journal_bytes", "Bytes of these blocks", disk.journal_bytes()),
-        counter(
-            "peers_refused",
-            "Connections to the port for brokers that were closed for what was said there",
-            peers_refused,
-        ),
-    ];
-    if let Some(Status { consumer_groups: groups, .. }) = status {
-        let states = groups.states.iter().map(|(state, count)| (format!("{{state=\"{state}\"}}"), *count));
-        metrics.extend([
-            metric("consumer_groups", "Consumer groups that this broker coordinates", "gauge", states),
-            metric("consumer_group_members", "Members of these", "gauge", [(String::new(), groups.members)]),
-            counter("consumer_group_rebalances", "Generations that began", groups.rebalances),
-            counter("consumer_group_commits", "Offsets that were committed", groups.commits),
-            counter(
-                "consumer_group_expired",
-                "Committed offsets that were removed: too old, or of no topic",
-                groups.expired,
-            ),
-        ]);
+/// Renders [`METRICS`] in the Prometheus text format. Omits the consumer group metrics if `groups` is `None`.
+fn render_metrics(counters: &Counted, groups: Option<&ConsumerGroups>) -> String {
+    let mut lines = Vec::new();
+    for Metric { name, kind, help, source } in METRICS {
+        let samples = match (source, groups) {
+            (Source::Node(read), _) => vec![format!("{name} {}", read(counters))],
+            (Source::Groups(read), Some(groups)) => vec![format!("{name} {}", read(groups))],
+            (Source::GroupsByState, Some(groups)) => {
+                groups.states.iter().map(|(state, count)| format!("{name}{{state=\"{state}\"}} {count}")).collect()
+            }
+            (Source::Groups(_) | Source::GroupsByState, None) => continue,
+        };
+        lines.extend([format!("# HELP {name} {help}"), format!("# TYPE {name} {kind}")]);
+        lines.extend(samples);
     }
-    metrics.concat()
+    lines.join("\n")
 }
 
-fn counter(name: &str, help: &str, value: u64) -> String {
-    metric(&format!("{name}_total"), help, "counter", [(String::new(), value)])
-}
-
-/// A metric, and its values by their labels.
-fn metric(name: &str, help: &str, kind: &str, values: impl IntoIterator<Item = (String, u64)>) -> String {
-    let lines = values.into_iter().map(|(labels, value)| format!("tidelog_{name}{labels} {value}\n"));
-    format!("# HELP tidelog_{name} {help}\n# TYPE tidelog_{name} {kind}\n{}", lines.collect::<String>())
-}
-
-/// Whether clients are served, and else what they wait for.
+/// Succeeds if the broker is ready and the client port is open. Otherwise returns the reason.
 async fn readiness(inbox: &Inbox, port: &watch::Receiver<Port>) -> Result<(), String> {
-    let status = status(inbox).await.ok_or("the broker does not answer")?;
+    let status = status(inbox).await.ok_or(UNRESPONSIVE)?;
     if !status.ready {
         return Err(format!("waiting for {}", status.waiting_for));
     }
     match *port.borrow() {
         Port::Open => Ok(()),
         Port::Shut => Err("waiting for the port to open".to_owned()),
-        Port::Closed => Err("the node is to end".to_owned()),
+        Port::Closed => Err("the node is shutting down".to_owned()),
     }
 }
 
-async fn answer(
+impl Handler {
+    /// Returns the body of a 200 response, or of a 503 response as the error.
+    async fn run(&self, inbox: &Inbox, port: &watch::Receiver<Port>, counters: &Counted) -> Result<String, String> {
+        match self {
+            Self::Liveness => status(inbox).await.map(|_| "ok".to_owned()).ok_or_else(|| UNRESPONSIVE.to_owned()),
+            Self::Readiness => readiness(inbox, port).await.map(|()| "ready".to_owned()),
+            Self::Metrics => {
+                let groups = status(inbox).await.map(|status| status.consumer_groups);
+                Ok(render_metrics(counters, groups.as_ref()))
+            }
+        }
+    }
+}
+
+async fn handle_request(
     mut stream: TcpStream,
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
-    counted: &Counted,
+    counters: &Counted,
 ) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.windows(4).any(|window| window == b"\r\n\r\n") {
@@ -128,18 +228,16 @@ async fn answer(
     let mut words = line.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let path = target.split('?').next().unwrap_or_default();
-    let (code, text) = match (method, path) {
-        ("GET", "/livez") => match status(inbox).await {
-            Some(_) => ("200 OK", "ok".to_owned()),
-            None => ("503 Service Unavailable", "the broker does not answer".to_owned()),
+    let (code, text) = match ROUTES.iter().find(|route| route.path == path) {
+        Some(route) if method == "GET" => match route.handler.run(inbox, port, counters).await {
+            Ok(body) => ("200 OK", body),
+            Err(reason) => ("503 Service Unavailable", reason),
         },
-        ("GET", "/readyz") => match readiness(inbox, port).await {
-            Ok(()) => ("200 OK", "ready".to_owned()),
-            Err(why) => ("503 Service Unavailable", why),
-        },
-        ("GET", "/metrics") => ("200 OK", metrics(counted, status(inbox).await).trim_end().to_owned()),
-        (_, "/livez" | "/readyz" | "/metrics") => ("405 Method Not Allowed", "GET only".to_owned()),
-        _ => ("404 Not Found", "there are /livez, /readyz and /metrics".to_owned()),
+        Some(_) => ("405 Method Not Allowed", "only GET is supported".to_owned()),
+        None => {
+            let paths: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
+            ("404 Not Found", format!("unknown path; available paths: {}", paths.join(", ")))
+        }
     };
     let length = text.len() + 1;
     let response = format!(

@@ -51,6 +51,8 @@ pub mod connect;
 mod host;
 #[cfg(not(madsim))]
 mod porch;
+#[cfg(all(test, not(madsim)))]
+mod reference;
 #[cfg(not(madsim))]
 pub mod server;
 #[cfg(not(madsim))]

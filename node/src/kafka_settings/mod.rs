@@ -1,0 +1,383 @@
+//! Broker settings under their Apache Kafka names, from a `server.properties` file or `--config KEY=VALUE`.
+//!
+//! Unknown settings are ignored, but security settings (TLS, SASL, ACLs) are always rejected. An operator who
+//! configured a secured broker must never get an open one.
+
+pub(crate) mod table;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use tidelog_core::connect::properties;
+use tidelog_core::controller::configs;
+use tidelog_core::level::FeatureLevel;
+
+use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
+use crate::advertise::Advertise;
+use crate::cluster::Cluster;
+use crate::options::Options;
+
+/// The only supported security protocol.
+const PLAINTEXT: &str = "PLAINTEXT";
+/// The host of a listener that names none.
+const WILDCARD_HOST: &str = "0.0.0.0";
+
+/// Broker settings as unvalidated keys and values.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct KafkaSettings(BTreeMap<String, String>);
+
+/// The result of validating [`KafkaSettings`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ParsedSettings {
+    /// The default options with the settings applied.
+    pub options: Options,
+    /// The keys that were ignored, in ascending order.
+    pub unused: Vec<String>,
+}
+
+#[doc(hidden)]
+pub use ParsedSettings as Told;
+
+impl KafkaSettings {
+    /// Reads a properties file.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message for the user if the file is unreadable or is not text.
+    pub fn read(file: &Path) -> Result<Self, String> {
+        let name = file.display();
+        let bytes = std::fs::read(file)
+            .map_err(|error| format!("could not read {name} ({error}): check the path and its permissions"))?;
+        // Java reads properties files as Latin-1, but most are written in UTF-8. Accept both.
+        let text =
+            String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
+        if text.contains('\0') {
+            return Err(format!("{name} is not a text file: pass a properties file"));
+        }
+        Ok(Self::parse(&text))
+    }
+
+    /// Parses text in the format of Java's `Properties`.
+    pub fn parse(text: &str) -> Self {
+        let mut settings = Self::default();
+        properties::parse(text).into_iter().for_each(|(key, value)| settings.set(&key, &value));
+        settings
+    }
+
+    /// Sets a key, replacing any earlier value.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.0.insert(key.trim().to_owned(), value.trim().to_owned());
+    }
+
+    /// Validates the settings and applies them to the default options.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message for the user about the first setting that is invalid or unsupported.
+    pub fn options(&self) -> Result<ParsedSettings, String> {
+        let mut options = Options::default();
+        let mut unused = Vec::new();
+        // Keys are applied in ascending order, which gives Kafka's precedence among synonyms: `node.id` overrides
+        // `broker.id`, `log.dirs` overrides `log.dir`, and `.ms` overrides `.minutes` and `.hours`.
+        for (key, value) in &self.0 {
+            if let Some(rejection) = REJECTIONS.iter().find(|rejection| (rejection.applies)(key, value)) {
+                let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
+                return Err(format!("cannot start with {setting}: {}", rejection.reason));
+            }
+            if let Some(setting) = SETTINGS.iter().find(|setting| setting.name == key) {
+                self.apply(setting, value, &mut options).map_err(|reason| invalid(key, value, &reason))?;
+            } else if let Some((config, factor)) = topic_config(key) {
+                let scaled =
+                    parse_topic_default(config, factor, value).map_err(|reason| invalid(key, value, &reason))?;
+                options.topics.insert(config.to_owned(), scaled);
+            } else {
+                unused.push(key.clone());
+            }
+        }
+        if self.get("listeners").is_none() {
+            // The protocol map can make Kafka's default listener a secured one.
+            self.listeners("PLAINTEXT://:9092")
+                .map_err(|reason| format!("invalid listener.security.protocol.map: {reason}"))?;
+        }
+        if options.groups.session_min > options.groups.session_max {
+            let problem = "group.min.session.timeout.ms is greater than group.max.session.timeout.ms";
+            return Err(format!("{problem}, so no consumer could join a group: change one of them"));
+        }
+        self.check_is_voter()?;
+        Ok(ParsedSettings { options, unused })
+    }
+
+    fn apply(&self, setting: &Setting, value: &str, options: &mut Options) -> Result<(), String> {
+        match setting.parser {
+            Parser::Integer { min, max, set } => {
+                let number = value.parse::<i64>().ok().filter(|number| (min..=max).contains(number));
+                set(options, number.ok_or_else(|| format!("must be an integer from {min} to {max}"))?);
+                Ok(())
+            }
+            Parser::Custom(parse) => parse(self, value, options),
+            Parser::None => Ok(()),
+        }
+    }
+
+    /// Rejects a broker that expects separate controllers. It would silently form a cluster of its own.
+    fn check_is_voter(&self) -> Result<(), String> {
+        let (roles, id) = (self.get("process.roles"), self.get("node.id").or_else(|| self.get("broker.id")));
+        let voters = self.get("controller.quorum.voters");
+        let hint = "every tidelog broker is also a controller, so list all brokers in controller.quorum.voters, with \
+                    the ports of their controller listeners";
+        if let Some((voters, id)) = voters.zip(id)
+            && !voters.split(',').any(|voter| voter.trim().split('@').next() == Some(id))
+        {
+            return Err(format!("controller.quorum.voters={voters} does not include this broker ({id}): {hint}"));
+        }
+        if voters.is_none() && roles.is_some_and(|roles| !has_role(roles, "controller")) {
+            return Err(format!("process.roles does not include `controller`: {hint}"));
+        }
+        Ok(())
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    fn apply_listeners(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        let (client, controller): (Vec<_>, Vec<_>) =
+            self.listeners(value)?.into_iter().partition(|listener| !self.is_controller(&listener.0));
+        let [(_, address)] = &client[..] else {
+            return Err(format!("found {} client listeners, but exactly one is required", client.len()));
+        };
+        options.listen.clone_from(address);
+        if self.get("controller.quorum.voters").is_some_and(|voters| voters.contains(',')) {
+            options.peer_listen = controller.into_iter().next().map(|(_, address)| address);
+        }
+        Ok(())
+    }
+
+    fn apply_advertised_listeners(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        let client = self.listeners(value)?.into_iter().find(|listener| !self.is_controller(&listener.0));
+        options.advertise = client.map(|(_, address)| Advertise::parse(&address)).transpose()?;
+        Ok(())
+    }
+
+    fn apply_log_dir(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        if value.is_empty() {
+            return Err("must not be empty".to_owned());
+        }
+        if value.contains(',') {
+            return Err("tidelog supports only one data directory".to_owned());
+        }
+        options.data_dir = value.into();
+        Ok(())
+    }
+
+    fn apply_voters(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        // A list with one voter is the same as no list: a single-node cluster.
+        options.cluster = Some(Cluster::parse(value)?).filter(|cluster| cluster.voters().count() > 1);
+        Ok(())
+    }
+
+    fn check_bootstrap_servers(&self, value: &str) -> Result<(), String> {
+        if value.contains(',') && self.get("controller.quorum.voters").is_none() {
+            let example = "controller.quorum.voters=1@host1:9093,2@host2:9093,3@host3:9093";
+            return Err(format!("tidelog needs the IDs of the voters, so add a list such as {example}"));
+        }
+        Ok(())
+    }
+
+    fn is_controller(&self, listener: &str) -> bool {
+        self.get("controller.listener.names")
+            .unwrap_or("CONTROLLER")
+            .split(',')
+            .any(|name| name.trim().eq_ignore_ascii_case(listener))
+    }
+
+    /// Parses `NAME://HOST:PORT,...` into names and addresses. Fails unless every listener uses PLAINTEXT.
+    fn listeners(&self, value: &str) -> Result<Vec<(String, String)>, String> {
+        let map = self.get("listener.security.protocol.map").unwrap_or_default();
+        let protocol = |name: &str| {
+            let mapped = map
+                .split(',')
+                .filter_map(|pair| pair.split_once(':'))
+                .find(|pair| pair.0.trim().eq_ignore_ascii_case(name));
+            match mapped {
+                Some((_, protocol)) => protocol.trim().to_owned(),
+                None if self.is_controller(name) => PLAINTEXT.to_owned(),
+                None => name.to_owned(),
+            }
+        };
+        let listener = |text: &str| {
+            let (name, address) = text.trim().split_once("://").ok_or("expected a form like PLAINTEXT://host:9092")?;
+            let protocol = protocol(name);
+            if !protocol.eq_ignore_ascii_case(PLAINTEXT) {
+                let hint = "use PLAINTEXT on a trusted network or behind a proxy";
+                return Err(format!("listener {name} uses {protocol}, which tidelog does not support; {hint}"));
+            }
+            let address =
+                if address.starts_with(':') { format!("{WILDCARD_HOST}{address}") } else { address.to_owned() };
+            Ok((name.to_owned(), address))
+        };
+        value.split(',').map(listener).collect()
+    }
+}
+
+fn invalid(key: &str, value: &str, reason: &str) -> String {
+    format!("invalid value `{value}` for {key}: {reason}")
+}
+
+fn has_role(roles: &str, role: &str) -> bool {
+    roles.split(',').any(|it| it.trim() == role)
+}
+
+/// Returns the topic config whose default `key` sets, and the factor that converts to that config's unit.
+fn topic_config(key: &str) -> Option<(&'static str, i64)> {
+    let scaled = SCALED_TOPIC_DEFAULTS.iter().find(|scaled| scaled.name == key);
+    scaled.map(|scaled| (scaled.config, scaled.unit.millis)).or_else(|| {
+        configs::DEFINITIONS.iter().find(|config| config.broker_name == Some(key)).map(|config| (config.name, 1))
+    })
+}
+
+/// Converts `value` to the unit of the topic config `config`, and validates it.
+fn parse_topic_default(config: &str, factor: i64, value: &str) -> Result<String, String> {
+    let value = match factor {
+        1 => value.to_owned(),
+        _ => match value.parse::<i64>() {
+            Ok(-1) => "-1".to_owned(),
+            Ok(number) => number.saturating_mul(factor).to_string(),
+            Err(_) => return Err("must be an integer".to_owned()),
+        },
+    };
+    if config == "retention.ms" && value == "0" {
+        return Err("this would delete every record immediately; use -1 (no limit) or at least 1".to_owned());
+    }
+    configs::validate(config, &value, FeatureLevel::NEWEST).map_err(|error| error.to_string())?;
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_core::id::NodeId;
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<ParsedSettings, String> {
+        KafkaSettings::parse(text).options()
+    }
+
+    /// An excerpt of the `server.properties` that ships with Apache Kafka 4.
+    const SAMPLE: &str = "\
+process.roles=broker,controller
+node.id=1
+controller.quorum.bootstrap.servers=localhost:9093
+listeners=PLAINTEXT://:9092,CONTROLLER://:9093
+inter.broker.listener.name=PLAINTEXT
+advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT
+num.network.threads=3
+log.dirs=/tmp/kraft-combined-logs
+num.partitions=1
+offsets.topic.replication.factor=1
+log.retention.hours=168
+";
+
+    #[test]
+    fn kafkas_sample_configuration_is_accepted() {
+        let ParsedSettings { options, unused } = parse(SAMPLE).expect("the settings are valid");
+        assert_eq!(options.listen, "0.0.0.0:9092");
+        assert_eq!(options.advertise, Some(Advertise { host: "localhost".to_owned(), port: 9092 }));
+        assert_eq!((options.cluster, options.peer_listen), (None, None));
+        assert_eq!(options.data_dir, Path::new("/tmp/kraft-combined-logs"));
+        assert_eq!((options.defaults.partitions, options.groups.offsets_replicas), (1, 1));
+        assert_eq!(options.topics.get("retention.ms").map(String::as_str), Some("604800000"));
+        assert_eq!(unused, ["num.network.threads"]);
+    }
+
+    #[test]
+    fn broker_settings_set_the_defaults_of_topic_configs() {
+        let topics = |text: &str| parse(text).map(|parsed| parsed.options.topics.into_iter().collect::<Vec<_>>());
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let exact = "log.retention.hours=1\nlog.retention.ms=5\nlog.retention.minutes=2";
+        assert_eq!(topics(exact), Ok(vec![pair("retention.ms", "5")]));
+        assert_eq!(topics("log.retention.hours=1\nlog.retention.minutes=2"), Ok(vec![pair("retention.ms", "120000")]));
+        assert_eq!(topics("log.retention.hours=-1"), Ok(vec![pair("retention.ms", "-1")]));
+        let all = [pair("max.message.bytes", "7"), pair("min.insync.replicas", "2"), pair("segment.bytes", "2000000")];
+        assert_eq!(topics("message.max.bytes=7\nlog.segment.bytes=2000000\nmin.insync.replicas=2"), Ok(all.into()));
+    }
+
+    #[test]
+    fn documented_defaults_match_the_default_options() {
+        for Setting { name, default, .. } in SETTINGS {
+            if let table::DefaultValue::Literal(value) = default {
+                assert_eq!(parse(&format!("{name}={value}")).expect(name).options, Options::default(), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn rejection_does_not_reveal_a_password() {
+        let error = parse("ssl.keystore.password=hunter2").expect_err("TLS is not supported");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn files_are_parsed_like_java_properties() {
+        let text = "a b\n  c : d = e\r\nf=g\\\n   h\ni\\:j=\\u006b\\\\\n!no\nl\nm = n \\t o\n";
+        let read: Vec<_> = KafkaSettings::parse(text).0.into_iter().collect();
+        let plain = [("a", "b"), ("c", "d = e"), ("f", "gh"), ("i:j", "k\\"), ("l", ""), ("m", "n \t o")];
+        assert_eq!(read, plain.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn voters_and_controller_listener_configure_the_cluster() {
+        let text = "node.id=2\nlisteners = PLAINTEXT://a:1,\\\n   CONTROLLER://a:2\n# no\ncontroller.quorum.voters:1@b:2,2@a:2";
+        let options = parse(text).expect("the settings are valid").options;
+        assert_eq!(
+            (options.node, options.listen.as_str(), options.peer_listen.as_deref()),
+            (NodeId(2), "a:1", Some("a:2"))
+        );
+        assert_eq!(options.cluster.map(|cluster| cluster.to_string()), Some("1@b:2,2@a:2".to_owned()));
+    }
+
+    #[test]
+    fn invalid_and_unsupported_settings_are_rejected() {
+        for (text, why) in [
+            ("listeners=SSL://:9092", "uses SSL"),
+            ("listeners=OUT://:9092\nlistener.security.protocol.map=OUT:SASL_SSL", "uses SASL_SSL"),
+            (
+                "listeners=PLAINTEXT://:1,EXTRA://:2\nlistener.security.protocol.map=EXTRA:PLAINTEXT",
+                "found 2 client listeners",
+            ),
+            ("listeners=9092", "PLAINTEXT://host:9092"),
+            ("sasl.enabled.mechanisms=PLAIN", "TLS, SASL or ACLs"),
+            ("ssl.keystore.location=/k", "TLS, SASL or ACLs"),
+            ("listener.name.out.ssl.keystore.location=/k", "TLS, SASL or ACLs"),
+            ("authorizer.class.name=x", "TLS, SASL or ACLs"),
+            ("log.dirs=/a,/b", "only one data directory"),
+            ("process.roles=controller", "add `broker`"),
+            ("zookeeper.connect=a:2181", "does not use ZooKeeper"),
+            ("delete.topic.enable=false", "any client can delete topics"),
+            ("log.retention.hours=0", "at least 1"),
+            ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
+            ("node.id=0", "integer from 1"),
+            ("group.max.size=many", "integer from 1"),
+            ("auto.create.topics.enable=yes", "true or false"),
+            ("security.inter.broker.protocol=SSL", "only PLAINTEXT"),
+            ("authorizer.class.name org.apache.kafka.Authorizer", "TLS, SASL or ACLs"),
+            ("# a comment has no continuation line \\\nauthorizer.class.name=x", "TLS, SASL or ACLs"),
+            ("listeners=plaintext://:1\nlistener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
+            ("listeners=PLAINTEXT://:1\nlistener.security.protocol.map=plaintext:SASL_SSL", "uses SASL_SSL"),
+            ("listener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
+            ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "no consumer could join"),
+            ("node.id=2\ncontroller.quorum.voters=1@a:1", "does not include this broker"),
+            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "does not include `controller`"),
+            ("log.dirs=", "must not be empty"),
+            ("log.retention.hours=long", "must be an integer"),
+            ("log.segment.bytes=1", "must be at least 1048576"),
+            ("compression.type=zstd", "would have no effect yet"),
+        ] {
+            let error = parse(text).expect_err(text);
+            assert!(error.contains(why), "{text}: {error}");
+            assert!(error.contains(": "), "{error} gives no reason");
+        }
+    }
+}

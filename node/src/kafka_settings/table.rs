@@ -1,0 +1,328 @@
+//! The tables of broker settings. They drive the parser, and `docs/reference/broker-settings.md` is generated from
+//! them. Settings that are defaults for topic configs come from the controller's table of topic configs instead.
+
+use tidelog_core::id::NodeId;
+use tidelog_core::time::Duration;
+
+use self::DefaultValue::{Described, Literal};
+use super::{KafkaSettings, PLAINTEXT, has_role};
+use crate::options::Options;
+
+const INT_MAX: i64 = i32::MAX as i64;
+const SHORT_MAX: i64 = i16::MAX as i64;
+
+/// A supported broker setting.
+#[allow(dead_code, reason = "`default` and `doc` are read by the test that generates the reference page")]
+pub(crate) struct Setting {
+    pub(crate) name: &'static str,
+    pub(crate) default: DefaultValue,
+    /// The effect of the setting, in Markdown.
+    pub(crate) doc: &'static str,
+    pub(crate) parser: Parser,
+}
+
+/// The documented default of a setting. The effective defaults are those of [`Options::default`].
+#[allow(dead_code, reason = "read by the test that generates the reference page")]
+pub(crate) enum DefaultValue {
+    /// A value of the setting. A test checks that it yields the default options.
+    Literal(&'static str),
+    /// A description, for a default that no single value expresses.
+    Described(&'static str),
+}
+
+/// How a setting's value is validated and applied.
+pub(crate) enum Parser {
+    /// An integer in `min..=max`.
+    Integer { min: i64, max: i64, set: fn(&mut Options, i64) },
+    /// A function that can consult the other settings. Its error is the reason that the value is invalid.
+    Custom(fn(&KafkaSettings, &str, &mut Options) -> Result<(), String>),
+    /// The setting changes no option itself, but other settings and checks may read it.
+    None,
+}
+
+pub(crate) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "node.id",
+        default: Literal("1"),
+        doc: "The ID of this broker. Same as `--node-id`.",
+        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
+    },
+    Setting {
+        name: "broker.id",
+        default: Literal("1"),
+        doc: "A synonym of `node.id`, which takes precedence.",
+        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
+    },
+    Setting {
+        name: "broker.rack",
+        default: Described("none"),
+        doc: "The rack of this broker, used for replica placement. Same as `--rack`.",
+        parser: Parser::Custom(apply_rack),
+    },
+    Setting {
+        name: "log.dirs",
+        default: Literal("./tidelog-data"),
+        doc: "The data directory. A list of several directories is rejected. Same as `--data-dir`.",
+        parser: Parser::Custom(KafkaSettings::apply_log_dir),
+    },
+    Setting {
+        name: "log.dir",
+        default: Literal("./tidelog-data"),
+        doc: "A synonym of `log.dirs`, which takes precedence.",
+        parser: Parser::Custom(KafkaSettings::apply_log_dir),
+    },
+    Setting {
+        name: "listeners",
+        default: Literal("PLAINTEXT://127.0.0.1:9092"),
+        doc: "Exactly one client listener (`--listen`), and optionally a controller listener. With more than one \
+              voter, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty host \
+              means `0.0.0.0`. A listener that does not use PLAINTEXT is rejected.",
+        parser: Parser::Custom(KafkaSettings::apply_listeners),
+    },
+    Setting {
+        name: "advertised.listeners",
+        default: Described("the listen address"),
+        doc: "The first listener that is not a controller listener is the address advertised to clients. Same as \
+              `--advertise`.",
+        parser: Parser::Custom(KafkaSettings::apply_advertised_listeners),
+    },
+    Setting {
+        name: "controller.listener.names",
+        default: Literal("CONTROLLER"),
+        doc: "The names of the controller listeners in `listeners` and `advertised.listeners`.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "listener.security.protocol.map",
+        default: Described("none"),
+        doc: "Maps listener names to security protocols. Every listener in use must map to PLAINTEXT. Without an \
+              entry, a controller listener uses PLAINTEXT, and the name of any other listener is its protocol.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "security.inter.broker.protocol",
+        default: Literal("PLAINTEXT"),
+        doc: "Must be PLAINTEXT.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "inter.broker.listener.name",
+        default: Described("none"),
+        doc: "Has no effect, because brokers connect to the addresses in `controller.quorum.voters`.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "process.roles",
+        default: Literal("broker,controller"),
+        doc: "Only validated, because every node is both a broker and a controller. Must include `broker`, and \
+              also `controller` unless `controller.quorum.voters` is set.",
+        parser: Parser::None,
+    },
+    Setting {
+        name: "controller.quorum.voters",
+        default: Described("a single-node cluster"),
+        doc: "The voters of the controller quorum, as `1@host1:9093,2@host2:9093,3@host3:9093`. Must include \
+              this broker. Same as `--cluster`.",
+        parser: Parser::Custom(KafkaSettings::apply_voters),
+    },
+    Setting {
+        name: "controller.quorum.bootstrap.servers",
+        default: Described("none"),
+        doc: "Only validated: more than one address is rejected unless `controller.quorum.voters` is also set.",
+        parser: Parser::Custom(|settings, value, _| settings.check_bootstrap_servers(value)),
+    },
+    Setting {
+        name: "auto.create.topics.enable",
+        default: Literal("true"),
+        doc: "Whether a producer's request for a missing topic creates it. Same as `--auto-create`.",
+        parser: Parser::Custom(apply_auto_create),
+    },
+    Setting {
+        name: "num.partitions",
+        default: Literal("1"),
+        doc: "The number of partitions of a topic that is created without one.",
+        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.defaults.partitions = n as i32 },
+    },
+    Setting {
+        name: "default.replication.factor",
+        default: Literal("3"),
+        doc: "The replication factor of a topic that is created without one. It is capped at the number of \
+              brokers.",
+        parser: Parser::Integer {
+            min: 1,
+            max: SHORT_MAX,
+            set: |options, n| options.defaults.replication_factor = n as i16,
+        },
+    },
+    Setting {
+        name: "log.retention.check.interval.ms",
+        default: Literal("300000"),
+        doc: "How often partition leaders check for records that exceed the retention limits.",
+        parser: Parser::Integer { min: 1, max: i64::MAX, set: |options, n| options.retention_look_every = millis(n) },
+    },
+    Setting {
+        name: "group.initial.rebalance.delay.ms",
+        default: Described("0 on a single node, 500 in a cluster"),
+        doc: "How long an empty consumer group waits for more members before its first rebalance.",
+        parser: Parser::Integer {
+            min: 0,
+            max: INT_MAX,
+            set: |options, n| options.groups.initial_delay = Some(millis(n)),
+        },
+    },
+    Setting {
+        name: "group.min.session.timeout.ms",
+        default: Literal("6000"),
+        doc: "The shortest session timeout that a consumer may request. Must not exceed \
+              `group.max.session.timeout.ms`.",
+        parser: Parser::Integer { min: 0, max: INT_MAX, set: |options, n| options.groups.session_min = millis(n) },
+    },
+    Setting {
+        name: "group.max.session.timeout.ms",
+        default: Literal("1800000"),
+        doc: "The longest session timeout that a consumer may request.",
+        parser: Parser::Integer { min: 0, max: INT_MAX, set: |options, n| options.groups.session_max = millis(n) },
+    },
+    Setting {
+        name: "group.max.size",
+        default: Literal("2000"),
+        doc: "The maximum number of members of a consumer group.",
+        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.groups.size_max = n as u32 },
+    },
+    Setting {
+        name: "offsets.topic.num.partitions",
+        default: Literal("50"),
+        doc: "The number of partitions of `__consumer_offsets`. Has no effect once that topic exists.",
+        parser: Parser::Integer { min: 1, max: 10_000, set: |options, n| options.groups.offsets_partitions = n as i32 },
+    },
+    Setting {
+        name: "offsets.topic.replication.factor",
+        default: Described("3, or the number of voters if lower"),
+        doc: "The replication factor of `__consumer_offsets`. Has no effect once that topic exists.",
+        parser: Parser::Integer {
+            min: 1,
+            max: SHORT_MAX,
+            set: |options, n| options.groups.offsets_replicas = n as u16,
+        },
+    },
+    Setting {
+        name: "offsets.retention.minutes",
+        default: Literal("10080"),
+        doc: "How long the committed offsets of a consumer group without members are kept.",
+        parser: Parser::Integer {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.groups.offsets_retention = millis(n * MINUTES.millis),
+        },
+    },
+    Setting {
+        name: "offsets.retention.check.interval.ms",
+        default: Literal("600000"),
+        doc: "How often the group coordinator checks for expired offsets.",
+        parser: Parser::Integer {
+            min: 0,
+            max: INT_MAX,
+            set: |options, n| options.groups.offsets_look_every = millis(n),
+        },
+    },
+    Setting {
+        name: "offset.metadata.max.bytes",
+        default: Literal("4096"),
+        doc: "The maximum size of the metadata of a committed offset.",
+        parser: Parser::Integer {
+            min: 0,
+            max: INT_MAX,
+            set: |options, n| options.groups.metadata_bytes_max = n as u32,
+        },
+    },
+];
+
+/// A unit of time.
+pub(crate) struct Unit {
+    #[allow(dead_code, reason = "read by the test that generates the reference page")]
+    pub(crate) name: &'static str,
+    pub(crate) millis: i64,
+}
+
+const MINUTES: Unit = Unit { name: "minutes", millis: 60 * 1_000 };
+const HOURS: Unit = Unit { name: "hours", millis: 60 * 60 * 1_000 };
+
+/// A setting that gives the default of a topic config in a larger unit than the config's milliseconds.
+pub(crate) struct ScaledTopicDefault {
+    pub(crate) name: &'static str,
+    pub(crate) config: &'static str,
+    pub(crate) unit: Unit,
+}
+
+pub(crate) const SCALED_TOPIC_DEFAULTS: &[ScaledTopicDefault] = &[
+    ScaledTopicDefault { name: "log.retention.hours", config: "retention.ms", unit: HOURS },
+    ScaledTopicDefault { name: "log.retention.minutes", config: "retention.ms", unit: MINUTES },
+    ScaledTopicDefault { name: "log.roll.hours", config: "segment.ms", unit: HOURS },
+    ScaledTopicDefault { name: "log.roll.jitter.hours", config: "segment.jitter.ms", unit: HOURS },
+];
+
+/// A setting that stops the broker from starting, because ignoring it would mislead the operator.
+pub(crate) struct Rejection {
+    /// The condition that `applies` tests, in Markdown.
+    #[allow(dead_code, reason = "read by the test that generates the reference page")]
+    pub(crate) doc: &'static str,
+    /// Tests a key and its value.
+    pub(crate) applies: fn(&str, &str) -> bool,
+    /// Whether the error message must omit the value.
+    pub(crate) may_be_secret: bool,
+    pub(crate) reason: &'static str,
+}
+
+pub(crate) const REJECTIONS: &[Rejection] = &[
+    Rejection {
+        doc: "A non-empty value for any key that starts with `ssl.` or `sasl.` or contains `.ssl.` or `.sasl.`, \
+              or for `authorizer.class.name`, `super.users` or `principal.builder.class`",
+        applies: |key, value| is_security_key(key) && !value.is_empty(),
+        may_be_secret: true,
+        reason: "tidelog does not support TLS, SASL or ACLs; remove the setting, and run the broker on a trusted \
+                 network or behind a proxy",
+    },
+    Rejection {
+        doc: "`security.inter.broker.protocol` other than PLAINTEXT",
+        applies: |key, value| key == "security.inter.broker.protocol" && !value.eq_ignore_ascii_case(PLAINTEXT),
+        may_be_secret: false,
+        reason: "tidelog supports only PLAINTEXT between brokers",
+    },
+    Rejection {
+        doc: "A non-empty `zookeeper.connect`",
+        applies: |key, value| key == "zookeeper.connect" && !value.is_empty(),
+        may_be_secret: false,
+        reason: "tidelog does not use ZooKeeper; remove the setting",
+    },
+    Rejection {
+        doc: "`delete.topic.enable=false`",
+        applies: |key, value| key == "delete.topic.enable" && value.eq_ignore_ascii_case("false"),
+        may_be_secret: false,
+        reason: "any client can delete topics in tidelog; remove the setting",
+    },
+    Rejection {
+        doc: "`process.roles` without `broker`",
+        applies: |key, value| key == "process.roles" && !has_role(value, "broker"),
+        may_be_secret: false,
+        reason: "every tidelog node is a broker; add `broker` to the roles",
+    },
+];
+
+fn is_security_key(key: &str) -> bool {
+    let prefixes = ["sasl.", "ssl.", "authorizer.class.name", "super.users", "principal.builder.class"];
+    prefixes.iter().any(|prefix| key.starts_with(prefix)) || key.contains(".ssl.") || key.contains(".sasl.")
+}
+
+fn millis(number: i64) -> Duration {
+    Duration::from_millis(number.unsigned_abs())
+}
+
+fn apply_rack(_: &KafkaSettings, value: &str, options: &mut Options) -> Result<(), String> {
+    options.rack = Some(value.to_owned()).filter(|rack| !rack.is_empty());
+    Ok(())
+}
+
+fn apply_auto_create(_: &KafkaSettings, value: &str, options: &mut Options) -> Result<(), String> {
+    options.auto_create = value.to_ascii_lowercase().parse().map_err(|_| "must be true or false")?;
+    Ok(())
+}

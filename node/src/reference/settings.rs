@@ -1,0 +1,79 @@
+//! Renders `broker-settings.md` from the tables that the settings parser uses.
+
+use tidelog_core::controller::configs::{DEFINITIONS, Standing};
+
+use super::{Page, code, escape};
+use crate::kafka_settings::table::{DefaultValue, Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
+
+#[test]
+fn broker_settings_page_is_current() {
+    let mut page = Page::new("Broker settings", "node/src/kafka_settings/table.rs");
+    page.block(
+        "`tidelog node` accepts broker settings under their Apache Kafka names, from a properties file or from the \
+         command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides `--config-file`. Settings \
+         are read once, at startup.",
+    );
+    page.block("```sh\ntidelog node --config-file server.properties --config num.partitions=3\n```");
+
+    page.block("## Supported settings");
+    page.table(["Setting", "Default", "Description"], SETTINGS.iter().map(setting_row));
+
+    render_topic_defaults(&mut page);
+
+    page.block("## Rejected settings");
+    page.block(
+        "The broker does not start with any of these settings, because ignoring them would hide that they have no \
+         effect. It also does not start with an invalid value for a setting above.",
+    );
+    page.table(
+        ["Setting", "Error"],
+        REJECTIONS.iter().map(|rejection| [rejection.doc.to_owned(), escape(rejection.reason)]),
+    );
+
+    page.block("## Ignored settings");
+    page.block(
+        "Every other key, such as `num.network.threads`, is ignored. The broker logs the ignored keys at startup, at \
+         level info. Check that line for misspelled keys.",
+    );
+    page.check("broker-settings.md");
+}
+
+fn setting_row(setting: &Setting) -> [String; 3] {
+    let default = match setting.default {
+        DefaultValue::Literal(value) => code(value),
+        DefaultValue::Described(text) => text.to_owned(),
+    };
+    let range = match setting.parser {
+        Parser::Integer { min, max: i64::MAX, .. } => format!(" At least {min}."),
+        Parser::Integer { min, max, .. } => format!(" From {min} to {max}."),
+        Parser::Custom(_) | Parser::None => String::new(),
+    };
+    [code(setting.name), default, format!("{}{range}", setting.doc)]
+}
+
+fn render_topic_defaults(page: &mut Page) {
+    page.block("## Defaults for topic configs");
+    page.block(
+        "Each of these settings applies to the topics that do not set the corresponding topic config. An \
+         **effective** setting works as in Kafka. An **accepted** setting takes any valid value but has no effect. A \
+         **default only** setting rejects every value except its default. A retention time of 0 is rejected.",
+    );
+    let mut rows: Vec<[String; 5]> = Vec::new();
+    for config in DEFINITIONS {
+        let support = match config.standing {
+            Standing::Effective => "effective",
+            Standing::Given => "accepted",
+            Standing::Fixed => "default only",
+        };
+        let Some(name) = config.broker_name else { continue };
+        let default = if config.default.is_empty() { "none".to_owned() } else { code(config.default) };
+        rows.push([code(name), code(config.name), default, support.to_owned(), escape(config.doc)]);
+        for scaled in SCALED_TOPIC_DEFAULTS.iter().filter(|scaled| scaled.config == config.name) {
+            let doc =
+                format!("Same as `{name}`, in {}. A setting with a smaller unit takes precedence.", scaled.unit.name);
+            rows.push([code(scaled.name), code(config.name), String::new(), support.to_owned(), doc]);
+        }
+    }
+    rows.sort();
+    page.table(["Setting", "Topic config", "Default", "Support", "Description"], rows);
+}
