@@ -61,7 +61,7 @@ pub(crate) struct Metric {
 
 enum Source {
     /// A counter of the node, which is available even if the broker does not respond.
-    Node(fn(&Counted) -> u64),
+    Node(fn(&Counters) -> u64),
     /// A value from the broker's status.
     Groups(fn(&ConsumerGroups) -> u64),
     /// The number of consumer groups, with one sample per `state` label.
@@ -128,7 +128,7 @@ pub(crate) const METRICS: &[Metric] = &[
 
 /// The counters that the node maintains outside the broker.
 #[derive(Clone, Debug)]
-pub(crate) struct Counted {
+pub(crate) struct Counters {
     pub(crate) disk: Arc<Counts>,
     /// Inter-broker connections closed after a failed handshake or an invalid message.
     pub(crate) peers_refused: Arc<AtomicU64>,
@@ -140,7 +140,7 @@ pub(crate) async fn serve(
     connections_max: usize,
     inbox: Inbox,
     port: watch::Receiver<Port>,
-    counters: Counted,
+    counters: Counters,
 ) {
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut acceptor = Acceptor::new(socket, "health checks");
@@ -165,7 +165,7 @@ pub(crate) async fn status(inbox: &Inbox) -> Option<Status> {
 }
 
 /// Renders [`METRICS`] in the Prometheus text format. Omits the consumer group metrics if `groups` is `None`.
-fn render_metrics(counters: &Counted, groups: Option<&ConsumerGroups>) -> String {
+fn render_metrics(counters: &Counters, groups: Option<&ConsumerGroups>) -> String {
     let mut lines = Vec::new();
     for Metric { name, kind, help, source } in METRICS {
         let samples = match (source, groups) {
@@ -197,7 +197,7 @@ async fn readiness(inbox: &Inbox, port: &watch::Receiver<Port>) -> Result<(), St
 
 impl Handler {
     /// Returns the body of a 200 response, or of a 503 response as the error.
-    async fn run(&self, inbox: &Inbox, port: &watch::Receiver<Port>, counters: &Counted) -> Result<String, String> {
+    async fn run(&self, inbox: &Inbox, port: &watch::Receiver<Port>, counters: &Counters) -> Result<String, String> {
         match self {
             Self::Liveness => status(inbox).await.map(|_| "ok".to_owned()).ok_or_else(|| UNRESPONSIVE.to_owned()),
             Self::Readiness => readiness(inbox, port).await.map(|()| "ready".to_owned()),
@@ -213,7 +213,7 @@ async fn handle_request(
     mut stream: TcpStream,
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
-    counters: &Counted,
+    counters: &Counters,
 ) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.windows(4).any(|window| window == b"\r\n\r\n") {

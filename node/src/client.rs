@@ -87,7 +87,7 @@ impl Connections {
                 let _ = (&mut conn.task).await;
             }
         };
-        let _ = tokio::time::timeout(limits::CLIENT_FAREWELL_MAX, drained).await;
+        let _ = tokio::time::timeout(limits::CLIENT_DRAIN_TIMEOUT, drained).await;
     }
 }
 

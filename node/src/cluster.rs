@@ -50,7 +50,7 @@ impl Cluster {
             if voters.len() > VOTERS_MAX {
                 return Err(format!(
                     "the list has more than {VOTERS_MAX} voters: use 3 or 5, because each additional voter \
-                         slows down commits"
+                     slows down commits"
                 ));
             }
         }

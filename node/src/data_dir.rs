@@ -22,7 +22,7 @@ use tidelog_core::broker::Boot;
 use tidelog_core::id::{DirectoryId, NodeId};
 
 use crate::disk::is_full;
-use crate::error::{StartError, no_room};
+use crate::error::{StartError, disk_full_message};
 use crate::host::{free_bytes, random};
 
 /// The layout of the directory that this version writes and reads.
@@ -70,7 +70,7 @@ pub struct NoRoom {
 
 impl fmt::Display for NoRoom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&no_room(Some(&self.directory), self.needed, self.free, true))
+        f.write_str(&disk_full_message(Some(&self.directory), self.needed, self.free, true))
     }
 }
 

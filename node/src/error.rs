@@ -238,7 +238,7 @@ impl StartError {
 impl std::error::Error for StartError {}
 
 /// Describes a full disk: the space needed, the space available, and the consequence.
-pub(crate) fn no_room(directory: Option<&Path>, needed: u64, free: Option<u64>, starting: bool) -> String {
+pub(crate) fn disk_full_message(directory: Option<&Path>, needed: u64, free: Option<u64>, starting: bool) -> String {
     let location = directory.map_or_else(String::new, |directory| format!(" that holds {}", directory.display()));
     let (shortage, free) = match free {
         // With this much free space, the disk is out of inodes or over quota.
@@ -274,9 +274,9 @@ mod tests {
 
     #[test]
     fn disk_full_message_names_the_exhausted_resource() {
-        let bytes = no_room(None, 4096, Some(100), true);
+        let bytes = disk_full_message(None, 4096, Some(100), true);
         assert!(bytes.contains("4096 more bytes are needed to start, 100 are free"), "{bytes}");
-        let files = no_room(None, 4096, Some(1 << 30), false);
+        let files = disk_full_message(None, 4096, Some(1 << 30), false);
         assert!(files.contains("free inodes (`df -i`)") && !files.contains("4096"), "{files}");
     }
 

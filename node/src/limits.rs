@@ -37,7 +37,7 @@ pub const WRITE_BYTES: usize = 1024 * 1024;
 /// The number of threads that run the broker's CPU-heavy jobs.
 pub const COMPUTE_THREADS: usize = 2;
 /// How long clients have to read their last responses when the node stops.
-pub const FAREWELL_MAX: Duration = Duration::from_secs(2);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a health check waits for the driver.
 pub const HEALTH_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The maximum size of a request to the admin port.
@@ -71,12 +71,12 @@ pub const CLIENT_POLL_RECORDS: usize = 1_000;
 /// The poll timeout of `tidelog consume`, in milliseconds.
 pub const CLIENT_POLL_MS: u64 = 1_000;
 /// How long an exiting command waits for brokers to read its last requests.
-pub const CLIENT_FAREWELL_MAX: Duration = Duration::from_secs(5);
+pub const CLIENT_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of connections to the inter-broker port, including those that have not completed the handshake. A
 /// low open file limit reduces it.
 pub const PEER_CONNECTIONS_MAX: usize = 64;
 /// The timeout for connecting to another broker, and separately for the handshake.
-pub const PEER_GREETING_MAX: Duration = Duration::from_secs(1);
+pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial backoff for reconnecting to a broker. It doubles after each failure.
 pub const PEER_RETRY_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff for reconnecting to a broker. A connection that lasts longer than this resets the backoff.
@@ -92,11 +92,11 @@ pub const PEER_INBOX_BYTES_MAX: u32 = 256 * 1024 * 1024;
 /// The most memory allocated for a frame based on its length prefix alone, before the data arrives.
 pub const PEER_FRAME_BYTES_AHEAD: usize = 1024 * 1024;
 /// How long the node tries to send queued envelopes when it stops.
-pub const PEER_FAREWELL_MAX: Duration = Duration::from_millis(900);
+pub const PEER_DRAIN_TIMEOUT: Duration = Duration::from_millis(900);
 /// How often a node that cannot start on a full disk checks for free space.
-pub const ROOM_LOOK_EVERY: Duration = Duration::from_millis(500);
+pub const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often that node logs a warning.
-pub const ROOM_TOLD_EVERY: Duration = Duration::from_secs(10);
+pub const DISK_FULL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The `session.timeout.ms` of `tidelog consume --group`.
 pub const CLIENT_SESSION: tidelog_core::time::Duration = tidelog_core::time::Duration::from_secs(10);
 /// The `metadata.max.age.ms` of `tidelog consume`.
@@ -107,3 +107,17 @@ pub const CLIENT_IDLE_MAX: Duration = Duration::from_secs(5);
 pub const CLIENT_BROKER_MAX: Duration = Duration::from_secs(5);
 /// The default memory limit of `tidelog consume --table`.
 pub const CLIENT_TABLE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+// Released names of the constants above.
+#[doc(hidden)]
+pub use CLIENT_DRAIN_TIMEOUT as CLIENT_FAREWELL_MAX;
+#[doc(hidden)]
+pub use DISK_FULL_LOG_INTERVAL as ROOM_TOLD_EVERY;
+#[doc(hidden)]
+pub use DISK_FULL_POLL_INTERVAL as ROOM_LOOK_EVERY;
+#[doc(hidden)]
+pub use DRAIN_TIMEOUT as FAREWELL_MAX;
+#[doc(hidden)]
+pub use PEER_DRAIN_TIMEOUT as PEER_FAREWELL_MAX;
+#[doc(hidden)]
+pub use PEER_HANDSHAKE_TIMEOUT as PEER_GREETING_MAX;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tracing::warn;
 
 use crate::data_dir::NoRoom;
-use crate::limits::{HEALTH_REQUEST_BYTES_MAX, ROOM_LOOK_EVERY, ROOM_TOLD_EVERY};
+use crate::limits::{DISK_FULL_LOG_INTERVAL, DISK_FULL_POLL_INTERVAL, HEALTH_REQUEST_BYTES_MAX};
 
 /// How long one health check is waited for.
 const CHECK_MAX: Duration = Duration::from_millis(200);
@@ -25,11 +25,11 @@ pub(crate) struct Porch {
 impl Porch {
     /// Waits a moment for room, and answers the health checks that arrive at `door`, which does not block.
     pub(crate) fn wait(&mut self, door: Option<&TcpListener>, why: &NoRoom) {
-        if self.told.is_none_or(|told| told.elapsed() >= ROOM_TOLD_EVERY) {
+        if self.told.is_none_or(|told| told.elapsed() >= DISK_FULL_LOG_INTERVAL) {
             self.told = Some(Instant::now());
             warn!("{why}");
         }
-        let until = Instant::now() + ROOM_LOOK_EVERY;
+        let until = Instant::now() + DISK_FULL_POLL_INTERVAL;
         while Instant::now() < until {
             match door.map(TcpListener::accept) {
                 // A health check that does not take its answer changes nothing.

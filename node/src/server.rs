@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
-use crate::admin::{self, Counted};
+use crate::admin::{self, Counters};
 use crate::advertise::Advertise;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
@@ -31,7 +31,7 @@ use crate::driver::{Driver, Machine};
 use crate::error::StartError;
 use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
-use crate::limits::{FAREWELL_MAX, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
+use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;
@@ -94,7 +94,7 @@ pub fn start_with<M: Machine>(
     let threads = |error| StartError::file("start threads for", directory.path(), error);
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let disk = Disk::start(directory.path(), shares.data, inbox.clone()).map_err(threads)?;
-    let counted = Counted { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
+    let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
     let compute = Compute::start(&inbox).map_err(threads)?;
     let config = options.config(directory.directory(), &advertised);
     let recorder = options.recorder(&config, &directory.boot())?;
@@ -114,7 +114,7 @@ pub fn start_with<M: Machine>(
     let door = |socket| TcpListener::from_std(socket).map_err(threads);
     let doors =
         Doors { clients, address, peers: peer_socket.map(door).transpose()?, admin: admin.map(door).transpose()? };
-    let shell = Shell::open(doors, opening, links, &inbox, counted, bounds(&shares));
+    let shell = Shell::open(doors, opening, links, &inbox, counters, bounds(&shares));
     drop(entered);
     info!("{shares}");
     Ok(Server {
@@ -261,7 +261,7 @@ impl Server {
         if matches!(ended, Ended::Halted(_)) {
             runtime.block_on(shell.close());
         }
-        runtime.shutdown_timeout(FAREWELL_MAX);
+        runtime.shutdown_timeout(DRAIN_TIMEOUT);
         Some(ended)
     }
 }

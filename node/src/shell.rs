@@ -11,10 +11,10 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::admin::{self, Counted};
+use crate::admin::{self, Counters};
 use crate::host::{Reserved, TcpListener};
 use crate::inbox::Inbox;
-use crate::limits::{FAREWELL_MAX, PEER_FAREWELL_MAX};
+use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
 use crate::net::{Listener, Port, Rooms, all_closed};
 use crate::peer::Links;
 
@@ -76,7 +76,7 @@ impl Shell {
         opening: oneshot::Receiver<()>,
         links: Links,
         inbox: &Inbox,
-        counted: Counted,
+        counters: Counters,
         bounds: Bounds,
     ) -> Self {
         let slots = Arc::new(Semaphore::new(bounds.connections as usize));
@@ -93,9 +93,9 @@ impl Shell {
             port: sender,
         };
         let listener = tokio::spawn(listener.run("--listen"));
-        let links = links.run(doors.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counted.peers_refused);
+        let links = links.run(doors.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counters.peers_refused);
         if let Some(admin) = doors.admin {
-            tokio::spawn(admin::serve(admin, bounds.health, inbox.clone(), port.clone(), counted));
+            tokio::spawn(admin::serve(admin, bounds.health, inbox.clone(), port.clone(), counters));
         }
         Self { listener, links, slots, bounds, closing, port }
     }
@@ -122,7 +122,7 @@ impl Shell {
             }
         };
         // Links that are not done are cut off with the runtime.
-        let _ = timeout(PEER_FAREWELL_MAX, sent).await;
-        all_closed(&self.slots, self.bounds.connections, FAREWELL_MAX).await;
+        let _ = timeout(PEER_DRAIN_TIMEOUT, sent).await;
+        all_closed(&self.slots, self.bounds.connections, DRAIN_TIMEOUT).await;
     }
 }

@@ -112,7 +112,7 @@ fn probe_brokers(servers: &[(String, u16)], setting: &str) -> Result<(), (io::Er
     };
     let message = format!(
         "could not connect to a broker at {host}:{port} ({error}): start one with `tidelog node` and wait \
-             until it is listening, or set {setting}"
+         until it is listening, or set {setting}"
     );
     Err((error.kind(), message))
 }
@@ -122,7 +122,7 @@ pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
     let text = match failure {
         // The generic hint for the error code would mislead when the feature level is the cause.
         Failure::Definite { message, .. } if message.contains("`tidelog cluster upgrade`") => {
-            format!("could not {doing}: {message}")
+            format!("could not {action}: {message}")
         }
         Failure::Definite { error, message } => {
             format!("could not {action}: {}{}", message.trim_end_matches('.'), hint(*error))
@@ -152,7 +152,7 @@ fn hint(error: ErrorCode) -> &'static str {
         ErrorCode::GroupIdNotFound => "; list the consumer groups with `tidelog group list`",
         ErrorCode::CoordinatorNotAvailable => {
             "; check that at least offsets.topic.replication.factor brokers are running (by default 3 in a \
-                 cluster)"
+             cluster)"
         }
         ErrorCode::UnknownMemberId => "; the group has active members, so stop them first",
         ErrorCode::NonEmptyGroup => "; stop the group's consumers first (`tidelog group describe` lists them)",

@@ -103,8 +103,8 @@ fn no_leader_hint(members: &[QuorumMember]) -> Result<String, String> {
     } else {
         Err(format!(
             "the controller has lost its quorum: it needs {majority} of the {voters} voters with their \
-                 original data directories, but {replaced} restarted with an empty one; restore an original data \
-                 directory (no broker can be admitted until then, and no data was discarded)"
+             original data directories, but {replaced} restarted with an empty one; restore an original data \
+             directory (no broker can be admitted until then, and no data was discarded)"
         ))
     }
 }
@@ -196,7 +196,7 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
     let Some(pending) = pending else {
         return Err(CommandError::Failed(format!(
             "broker {node} is not waiting for admission: start it with an empty data directory and the same \
-                 --cluster list as the other brokers, then check `tidelog cluster status`"
+             --cluster list as the other brokers, then check `tidelog cluster status`"
         )));
     };
     if state.leader.is_none()

@@ -171,7 +171,7 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
         unreachable!("unexpected outcome of DescribeGroup")
     };
     let mut rows = Vec::new();
-    for (topic, partition, position) in positions(driver, name).await? {
+    for (topic, partition, position) in committed_offsets(driver, name).await? {
         let end = offset(driver, &topic, partition, Position::Latest).await?;
         rows.push(PartitionLag { topic, partition, position: Some(position.0), end });
     }
@@ -233,7 +233,7 @@ fn member_label(member: &GroupMember) -> String {
     format!("{} at {}", member.instance.as_ref().unwrap_or(&member.id), member.host.trim_start_matches('/'))
 }
 
-async fn positions(driver: &mut Driver, group: &str) -> Result<Vec<(String, i32, Offset)>, CommandError> {
+async fn committed_offsets(driver: &mut Driver, group: &str) -> Result<Vec<(String, i32, Offset)>, CommandError> {
     let outcome = driver.run(Operation::GroupPositions { group: group.to_owned() }).await;
     let outcome = outcome
         .map_err(|failure| operation_error(&format!("read the committed offsets of group {group}"), &failure))?;
@@ -261,7 +261,7 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
             format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first");
         return Err(CommandError::Failed(why));
     }
-    let committed = positions(driver, name).await?;
+    let committed = committed_offsets(driver, name).await?;
     let mut rows: Vec<(String, i32)> = Vec::new();
     for (topic, partition) in &args.topics {
         let all = find_topic(driver, topic).await?.partitions;
@@ -303,7 +303,7 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
     if let Some(offset) = args.to_offset.filter(|offset| *offset > max_end) {
         return Err(CommandError::Failed(format!(
             "offset {offset} is beyond the end of every selected partition: use at most {max_end}, or \
-                 --to-latest"
+             --to-latest"
         )));
     }
     if args.execute {

@@ -183,7 +183,7 @@ fn banner(server: &Server, options: &Options) -> String {
     if server.directory().boot().counter == 1 && !has_retention_setting {
         text.push_str(
             "\nAs in Kafka, records are kept for 7 days. To keep them forever, create the topic with --config \
-                 retention.ms=-1.",
+             retention.ms=-1.",
         );
     }
     text.push_str("\nCtrl-C stops the broker.\n");

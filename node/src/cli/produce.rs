@@ -118,7 +118,8 @@ impl<'a> LineProducer<'a> {
                 line = lines.recv(), if has_capacity => match line {
                     Some(line) => {
                         let line = line.map_err(|error| {
-                            CommandError::Failed(format!("could not read stdin ({error}): run the command again with the remaining input"))
+                            let hint = "run the command again with the remaining input";
+                            CommandError::Failed(format!("could not read stdin ({error}): {hint}"))
                         })?;
                         self.send(line);
                     }
@@ -135,7 +136,7 @@ impl<'a> LineProducer<'a> {
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             Some(error) => Err(CommandError::Failed(format!(
                 "every line was written to topic {}, but the offsets could not be printed to stdout \
-                     ({error}): running the command again would duplicate the records",
+                 ({error}): running the command again would duplicate the records",
                 self.args.topic
             ))),
         }

@@ -27,7 +27,7 @@ pub(super) fn run(args: &ReplayArgs) -> Result<(), CommandError> {
     if let Some(Header { version, .. }) = header.filter(|header| header.version != VERSION)
         && let Err(ReplayError::Format | ReplayError::Malformed { .. } | ReplayError::Differs { .. }) = result
     {
-        return Err(Stop::Failed(format!(
+        return Err(CommandError::Failed(format!(
             "cannot replay {name}: it was recorded by tidelog {version}, and this is tidelog {VERSION}. A recording \
              belongs to the version that made it: replay it with that version"
         )));
@@ -44,7 +44,7 @@ pub(super) fn run(args: &ReplayArgs) -> Result<(), CommandError> {
         ))),
         Err(error @ ReplayError::Differs { .. }) => Err(CommandError::Failed(format!(
             "{name}: {error}\nreplay it with the version of tidelog that recorded it; if it still differs, \
-                 please report a bug"
+             please report a bug"
         ))),
         Err(error @ (ReplayError::Io(_) | ReplayError::Malformed { .. })) => {
             Err(CommandError::Failed(format!("{name}: {error}: copy the file again from the machine that recorded it")))

@@ -90,7 +90,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
             if table.bytes > args.table_bytes_max {
                 return Err(CommandError::Failed(format!(
                     "the latest values of topic {} need more than {} bytes of memory: raise \
-                         --table-bytes-max, or read one partition at a time with --partition",
+                     --table-bytes-max, or read one partition at a time with --partition",
                     args.topic, args.table_bytes_max
                 )));
             }

@@ -120,7 +120,7 @@ impl Plan {
             Err(error) if *is_default => {
                 info!(
                     "running without a REST API: could not listen on {host}:{port} ({error}); choose another \
-                         port with listeners=http://HOST:PORT"
+                     port with listeners=http://HOST:PORT"
                 );
                 Ok((None, format!("process {}", std::process::id())))
             }

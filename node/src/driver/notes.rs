@@ -7,7 +7,7 @@ use tidelog_core::event::Event;
 use tidelog_core::time::{Duration, Instant};
 use tracing::{debug, info, trace, warn};
 
-use crate::error::no_room;
+use crate::error::disk_full_message;
 use crate::host::free_bytes;
 
 /// How long after it was told the same note is told again.
@@ -57,7 +57,7 @@ pub(super) fn log(event: Event, now: Instant, notes: &mut Notes) {
         },
         Event::NoRoom { needed, starting } => {
             let directory = notes.directory.as_deref();
-            warn!("{}", no_room(directory, needed, directory.and_then(free_bytes), starting));
+            warn!("{}", disk_full_message(directory, needed, directory.and_then(free_bytes), starting));
         }
         Event::LevelRaised { level } => info!("feature level {level} is in force: older versions can not come back"),
         Event::Progress(what) => info!("{what}"),

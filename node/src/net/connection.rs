@@ -12,7 +12,7 @@ use super::session::Session;
 use super::writer;
 use crate::host::{OwnedReadHalf, TcpStream};
 use crate::inbox::{Inbox, Message};
-use crate::limits::{FAREWELL_MAX, READ_BYTES_MIN};
+use crate::limits::{DRAIN_TIMEOUT, READ_BYTES_MIN};
 use crate::link::{Link, Outgoing};
 
 /// Serves one connection until it is gone.
@@ -45,7 +45,7 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
                 // Fails if the writer has gone, which is what this is for.
                 let _ = queue.send(Outgoing::Close);
             }
-            if timeout(FAREWELL_MAX, &mut writer).await.is_err() {
+            if timeout(DRAIN_TIMEOUT, &mut writer).await.is_err() {
                 writer.abort();
             } else if parting.is_fault() {
                 linger(&mut read).await;
@@ -60,5 +60,5 @@ async fn linger(read: &mut OwnedReadHalf) {
     let mut scratch = vec![0; READ_BYTES_MIN];
     let drain = async { while matches!(read.read(&mut scratch).await, Ok(more) if more > 0) {} };
     // A client that keeps sending is cut off.
-    let _ = timeout(FAREWELL_MAX, drain).await;
+    let _ = timeout(DRAIN_TIMEOUT, drain).await;
 }

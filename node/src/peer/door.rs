@@ -25,7 +25,7 @@ use super::hello::{self, Caller, Failed, Refusal};
 use super::link::prepare;
 use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
-use crate::limits::PEER_GREETING_MAX;
+use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::net::{Acceptor, take_room};
 
 /// How many faults are told apart.
@@ -139,12 +139,12 @@ impl Door {
         }
         let challenge = u64::from_ne_bytes(random());
         let greeting = hello::accept(&mut stream, self.own, challenge, |caller| self.welcome(caller));
-        let Caller { node: from, directory } = match timeout(PEER_GREETING_MAX, greeting).await {
+        let Caller { node: from, directory } = match timeout(PEER_HANDSHAKE_TIMEOUT, greeting).await {
             Ok(Ok(caller)) => caller,
             Ok(Err(Failed::Refused(refusal))) => {
                 self.fault(peer, None, &Fault::Refused(refusal));
                 // A process that keeps sending is cut off.
-                let _ = timeout(PEER_GREETING_MAX, linger(&mut stream)).await;
+                let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
                 return;
             }
             Ok(Err(failed @ (Failed::Io(_) | Failed::Other(_) | Failed::Unwelcome(_)))) => {

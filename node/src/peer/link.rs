@@ -24,7 +24,7 @@ use tracing::{debug, info, warn};
 use super::hello::{self, Caller};
 use super::queue::{Receiver, Taken};
 use crate::host::{TcpStream, sockopt};
-use crate::limits::{PEER_GREETING_MAX, PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
+use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
 use crate::net::Pending;
 
 /// The sending side of the connection to another broker.
@@ -106,18 +106,18 @@ impl Link {
 
     async fn connect(&self) -> Result<TcpStream, String> {
         let late = |_| "it does not answer".to_owned();
-        let found = timeout(PEER_GREETING_MAX, lookup_host(&self.address)).await;
+        let found = timeout(PEER_HANDSHAKE_TIMEOUT, lookup_host(&self.address)).await;
         let found: Vec<SocketAddr> = match found.map_err(|_| "its name is not resolved in time".to_owned())? {
             Ok(found) => found.collect(),
             Err(error) => return Err(format!("its name is not resolved: {error}")),
         };
         let mut why = "its name has no address".to_owned();
         for address in found {
-            match timeout(PEER_GREETING_MAX, TcpStream::connect(address)).await.map_err(late) {
+            match timeout(PEER_HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.map_err(late) {
                 Ok(Ok(mut stream)) => {
                     prepare(&stream).map_err(|error| error.to_string())?;
                     let greeting = hello::connect(&mut stream, self.own, self.to);
-                    match timeout(PEER_GREETING_MAX, greeting).await.map_err(late)? {
+                    match timeout(PEER_HANDSHAKE_TIMEOUT, greeting).await.map_err(late)? {
                         Ok(()) => return Ok(stream),
                         Err(failed) => why = failed.to_string(),
                     }

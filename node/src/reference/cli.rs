@@ -21,7 +21,7 @@ fn cli_page_is_current() {
             ["0", "Success."],
             ["1", "The command failed, or `connector diff` or `connector validate` found something to report."],
             ["2", "The arguments are invalid."],
-            ["130", "A second stop signal interrupted the shutdown of `consume --group` or `connect`."],
+            ["130", "A second stop signal interrupted a graceful shutdown."],
             ["141", "The reader of stdout closed the pipe."],
         ]
         .map(|row| row.map(str::to_owned)),

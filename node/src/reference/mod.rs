@@ -50,7 +50,8 @@ impl Page {
         let line = 1 + rendered.lines().zip(committed.lines()).take_while(|(new, old)| new == old).count();
         assert!(
             rendered == committed,
-            "docs/reference/{file} is missing or differs from the code at line {line}. To write it, run: {UPDATE_COMMAND}"
+            "docs/reference/{file} is missing or differs from the code at line {line}. To write it, run: \
+             {UPDATE_COMMAND}"
         );
     }
 }

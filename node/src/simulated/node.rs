@@ -10,7 +10,7 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::{Disk, Platter, Receiver, Reserved, TcpListener, random};
-use crate::admin::Counted;
+use crate::admin::Counters;
 use crate::compute::Compute;
 use crate::driver::{Driver, Ended, Machine};
 use crate::error::StartError;
@@ -57,7 +57,7 @@ pub async fn run<M: Machine>(
     let boot = Boot { counter: platter.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let disk = Disk::start(platter, inbox.clone());
-    let counted = Counted { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
+    let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
     let config = options.config(platter.directory(), &advertised);
     let recorder = options.recorder(&config, &boot)?;
     let machine = machine(config, boot);
@@ -69,7 +69,7 @@ pub async fn run<M: Machine>(
     }
     inbox.send(Message::WhenReady(ready));
     let driving = tokio::spawn(drive(driver, messages));
-    let shell = Shell::open(doors, opening, links, &inbox, counted, BOUNDS);
+    let shell = Shell::open(doors, opening, links, &inbox, counters, BOUNDS);
     let stop = shell.stop();
     tokio::spawn(async move {
         // Fails only where the system takes no handler.

@@ -146,7 +146,7 @@ fn reset(args: &NameArgs) -> Result<(), CommandError> {
     if status["connector"]["state"] != "STOPPED" {
         return Err(CommandError::Failed(format!(
             "cannot reset the offsets of connector {name} unless it is stopped: run `tidelog connector stop` \
-                 first"
+             first"
         )));
     }
     client.call(
