@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_core::event::{Fate, Judged};
+use tidelog_core::event::{AppliedBatch, BatchOutcome};
 use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 
@@ -57,17 +57,17 @@ struct Known {
 
 impl Known {
     /// What is to come of a batch of this epoch.
-    fn judge(&self, first: i32, count: i32) -> Option<Fate> {
+    fn judge(&self, first: i32, count: i32) -> Option<BatchOutcome> {
         let at = self.next - (self.next - i64::from(first)).rem_euclid(ROUND);
         let end = at + i64::from(count);
         if at == self.next {
             return None;
         }
         if let Some((.., offset)) = self.last.iter().find(|(first, many, _)| (*first, *many) == (at, count)) {
-            return Some(Fate::Duplicate(*offset));
+            return Some(BatchOutcome::Duplicate(*offset));
         }
         let known = at >= self.began && end <= self.next && self.next - at <= BEHIND_MAX;
-        Some(Fate::Refused(match known {
+        Some(BatchOutcome::Refused(match known {
             true => ErrorCode::DuplicateSequenceNumber,
             false => ErrorCode::OutOfOrderSequenceNumber,
         }))
@@ -112,18 +112,18 @@ impl Partition {
     }
 
     /// What is to come of a batch.
-    fn judge(&self, sequence: Option<Sequence>, count: i32) -> Fate {
+    fn judge(&self, sequence: Option<Sequence>, count: i32) -> BatchOutcome {
         let refused = match sequence {
             None => None,
             Some((id, epoch, first)) => match self.known.get(&id) {
                 None if first == 0 || id < self.heirs_below || self.may_be_forgotten(id) => None,
-                Some(known) if epoch < known.epoch => Some(Fate::Refused(ErrorCode::InvalidProducerEpoch)),
+                Some(known) if epoch < known.epoch => Some(BatchOutcome::Refused(ErrorCode::InvalidProducerEpoch)),
                 Some(known) if epoch > known.epoch && first == 0 => None,
                 Some(known) if epoch == known.epoch => known.judge(first, count),
-                Some(_) | None => Some(Fate::Refused(ErrorCode::OutOfOrderSequenceNumber)),
+                Some(_) | None => Some(BatchOutcome::Refused(ErrorCode::OutOfOrderSequenceNumber)),
             },
         };
-        refused.unwrap_or(Fate::Appended(Offset(self.end)))
+        refused.unwrap_or(BatchOutcome::Appended(Offset(self.end)))
     }
 
     fn append(&mut self, sequence: Option<Sequence>, count: i32, capacity: usize) {
@@ -212,12 +212,12 @@ impl Producers {
         &mut self,
         group: RaftGroupId,
         index: Index,
-        judged: &Judged,
+        judged: &AppliedBatch,
         place: Option<(TopicId, i32, ProducerId)>,
     ) {
         self.moment += 1;
-        let Judged { stamp, sequence, count, fate } = *judged;
-        if let Fate::Refused(error) = fate {
+        let AppliedBatch { stamp, sequence, count, fate } = *judged;
+        if let BatchOutcome::Refused(error) = fate {
             self.refused.insert((Offer { group, sequence, count }, error.code()), self.moment);
         }
         if self.strange.contains(&group) {
@@ -239,7 +239,7 @@ impl Producers {
         };
         partition.index = index;
         partition.time = partition.time.max(stamp.0);
-        if fate == Fate::NoBatch {
+        if fate == BatchOutcome::NoBatch {
             return;
         }
         if partition.put.is_empty() {
@@ -260,7 +260,7 @@ impl Producers {
                 (sentence, vec![why, format!("entry {index} of Group {group}")])
             });
         }
-        if matches!(fate, Fate::Appended(_)) {
+        if matches!(fate, BatchOutcome::Appended(_)) {
             partition.append(sequence, count, self.capacity);
         }
     }
@@ -393,11 +393,11 @@ fn named(sequence: Option<Sequence>, count: i32) -> String {
     }
 }
 
-fn told(fate: Fate) -> String {
+fn told(fate: BatchOutcome) -> String {
     match fate {
-        Fate::Appended(offset) => format!("put at offset {offset}"),
-        Fate::Duplicate(offset) => format!("known from offset {offset}"),
-        Fate::Refused(error) => format!("refused with {}", error.name()),
-        Fate::NoBatch => "passed over".to_owned(),
+        BatchOutcome::Appended(offset) => format!("put at offset {offset}"),
+        BatchOutcome::Duplicate(offset) => format!("known from offset {offset}"),
+        BatchOutcome::Refused(error) => format!("refused with {}", error.name()),
+        BatchOutcome::NoBatch => "passed over".to_owned(),
     }
 }

@@ -1,6 +1,6 @@
 //! A second account of what becomes of the batches of idempotent producers: right ones pass, each wrong one is told.
 
-use tidelog_core::event::{Fate, Judged};
+use tidelog_core::event::{AppliedBatch, BatchOutcome};
 use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Timestamp;
@@ -13,9 +13,9 @@ const GROUP: RaftGroupId = RaftGroupId(7);
 const NODE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(2);
 const TOPIC: TopicId = TopicId([3; 16]);
-const GAP: Fate = Fate::Refused(ErrorCode::OutOfOrderSequenceNumber);
-const OLD: Fate = Fate::Refused(ErrorCode::DuplicateSequenceNumber);
-const FENCED: Fate = Fate::Refused(ErrorCode::InvalidProducerEpoch);
+const GAP: BatchOutcome = BatchOutcome::Refused(ErrorCode::OutOfOrderSequenceNumber);
+const OLD: BatchOutcome = BatchOutcome::Refused(ErrorCode::DuplicateSequenceNumber);
+const FENCED: BatchOutcome = BatchOutcome::Refused(ErrorCode::InvalidProducerEpoch);
 const MAX: i32 = i32::MAX;
 
 /// A partition that remembers two producers for a second, and heirs below 3.
@@ -27,10 +27,10 @@ impl Log {
     }
 
     /// A batch of a producer, its epoch, first sequence and count, and its fate.
-    fn batch(&mut self, (id, epoch, first, count): (i64, i16, i32, i32), fate: Fate) -> &mut Self {
+    fn batch(&mut self, (id, epoch, first, count): (i64, i16, i32, i32), fate: BatchOutcome) -> &mut Self {
         self.1 = self.1.next();
         let sequence = Some((ProducerId(id), epoch, first));
-        let judged = Judged { stamp: Timestamp(self.2), sequence, count, fate };
+        let judged = AppliedBatch { stamp: Timestamp(self.2), sequence, count, fate };
         self.0.judged(GROUP, self.1, &judged, Some((TOPIC, 0, ProducerId(3))));
         self
     }
@@ -38,7 +38,7 @@ impl Log {
     /// An entry without a batch.
     fn command(&mut self) -> &mut Self {
         self.1 = self.1.next();
-        let judged = Judged { stamp: Timestamp(self.2), sequence: None, count: 0, fate: Fate::NoBatch };
+        let judged = AppliedBatch { stamp: Timestamp(self.2), sequence: None, count: 0, fate: BatchOutcome::NoBatch };
         self.0.judged(GROUP, self.1, &judged, Some((TOPIC, 0, ProducerId(3))));
         self
     }
@@ -62,12 +62,12 @@ impl Log {
     }
 }
 
-fn at(offset: i64) -> Fate {
-    Fate::Appended(Offset(offset))
+fn at(offset: i64) -> BatchOutcome {
+    BatchOutcome::Appended(Offset(offset))
 }
 
-fn known(offset: i64) -> Fate {
-    Fate::Duplicate(Offset(offset))
+fn known(offset: i64) -> BatchOutcome {
+    BatchOutcome::Duplicate(Offset(offset))
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use tidelog_core::controller::ORIGIN_WINDOW;
 use tidelog_core::controller::command::Origin;
-use tidelog_core::event::{Event, Ruling};
+use tidelog_core::event::{CommandOutcome, Event};
 use tidelog_core::id::{Index, NodeId};
 use tidelog_properties::whitebox::Whitebox;
 
 /// What is wrong with a log of these numbers and rulings, which two brokers apply one after the other.
-fn wrong(log: &[(u64, Ruling)]) -> Vec<String> {
+fn wrong(log: &[(u64, CommandOutcome)]) -> Vec<String> {
     let mut whitebox = Whitebox::new();
     for node in [NodeId(1), NodeId(2)] {
         for (index, (sequence, ruling)) in (1..).zip(log) {
@@ -21,21 +21,21 @@ fn wrong(log: &[(u64, Ruling)]) -> Vec<String> {
 #[test]
 fn a_command_may_stand_in_the_log_often_and_is_decided_once() {
     let once = [
-        (7, Ruling::OtherBoot),
-        (8, Ruling::Decided),
-        (7, Ruling::Decided),
-        (7, Ruling::Repeated),
-        (8, Ruling::Stands),
+        (7, CommandOutcome::OtherBoot),
+        (8, CommandOutcome::Decided),
+        (7, CommandOutcome::Decided),
+        (7, CommandOutcome::Repeated),
+        (8, CommandOutcome::Stands),
     ];
     assert!(wrong(&once).is_empty());
-    for first in [Ruling::Decided, Ruling::Stands] {
-        assert_eq!(wrong(&[(7, first), (7, Ruling::Decided)]), ["command-twice"]);
+    for first in [CommandOutcome::Decided, CommandOutcome::Stands] {
+        assert_eq!(wrong(&[(7, first), (7, CommandOutcome::Decided)]), ["command-twice"]);
     }
 }
 
 #[test]
 fn a_new_command_is_taken_for_a_repetition_only_behind_many_later_ones_of_its_disk() {
-    let behind = |by| wrong(&[(7 + by, Ruling::Decided), (7, Ruling::Repeated)]);
+    let behind = |by| wrong(&[(7 + by, CommandOutcome::Decided), (7, CommandOutcome::Repeated)]);
     assert!(behind(ORIGIN_WINDOW).is_empty());
     assert_eq!(behind(ORIGIN_WINDOW - 1), ["command-ignored"]);
     assert_eq!(behind(1 << 40), ["command-ignored"]);

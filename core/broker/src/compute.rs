@@ -1,4 +1,5 @@
-//! Pure functions that are too long for the driver thread: decompression for a time lookup, compaction.
+//! Pure computations that are too slow for the thread that drives the broker: timestamp lookups, which decompress
+//! batches, and compaction.
 
 use bytes::Bytes;
 
@@ -9,51 +10,51 @@ use crate::time::Timestamp;
 /// A computation for the host to run on another thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Job {
-    /// Find the first record at or after a timestamp in stored batches.
+    /// Finds the first record at or after a timestamp.
     FindTimestamp {
-        /// Whole v2 batches, ascending.
+        /// Complete v2 batches in offset order.
         batches: Bytes,
-        /// Records before this offset do not count.
+        /// Records before this offset are ignored.
         from: Offset,
-        /// The timestamp asked for.
+        /// The target timestamp.
         at_least: Timestamp,
     },
-    /// Find the first record with the largest timestamp in stored batches.
+    /// Finds the first record with the largest timestamp.
     FindMaxTimestamp {
-        /// Whole v2 batches, ascending.
+        /// Complete v2 batches in offset order.
         batches: Bytes,
-        /// Records before this offset do not count.
+        /// Records before this offset are ignored.
         from: Offset,
     },
-    /// Find the last record of each key.
+    /// Finds the offset of the last record for each key.
     LastOffsets {
-        /// Whole v2 batches, ascending.
+        /// Complete v2 batches in offset order.
         batches: Bytes,
-        /// What was found in batches before them.
+        /// The offsets found in earlier batches.
         last: LastOffsets,
     },
-    /// Take records out that are replaced by newer ones.
+    /// Removes records that newer ones have superseded.
     Compact {
-        /// Whole v2 batches, ascending.
+        /// Complete v2 batches in offset order.
         batches: Bytes,
-        /// Which records stay.
+        /// Selects the records to keep.
         survivors: Survivors,
     },
 }
 
-/// What a computation gave.
+/// The result of a [`Job`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// The offset and timestamp of the record found.
+    /// The offset and timestamp of the matching record, if there is one.
     FoundTimestamp(Option<(Offset, Timestamp)>),
-    /// The last record of each key, in all batches so far; or what is wrong with a batch.
+    /// The last offset of each key in all batches so far, or the damage found in a batch.
     LastOffsets(Result<LastOffsets, Damage>),
-    /// What is left of the batches; or what is wrong with one.
+    /// The compacted batches, or the damage found in a batch.
     Compacted(Result<Bytes, Damage>),
 }
 
 impl Job {
-    /// Runs the computation. Pure: hosts may run it anywhere, any time.
+    /// Runs the computation. It has no side effects, so the host may run it on any thread at any time.
     pub fn run(self) -> Output {
         match self {
             Job::FindTimestamp { batches, from, at_least } => {

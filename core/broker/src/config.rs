@@ -1,4 +1,5 @@
-//! The configuration of a broker, given before its first step: lasting identity, sizes, and what is new at every start.
+//! Broker configuration, fixed before the first step: the broker's identity, its settings, and the values that change
+//! on every start.
 
 use crate::controller::command::Defaults;
 use crate::controller::configs::{Overrides, TopicConfig};
@@ -9,148 +10,157 @@ use crate::mutants::Mutants;
 use crate::partition::producers::Bounds;
 use crate::time::Duration;
 
-/// Lasting identity and settings of a broker.
+/// The identity and settings of a broker, which persist across restarts.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This broker.
+    /// This broker's id.
     pub node: NodeId,
-    /// This broker's formatted disk.
+    /// The id of this broker's data directory, assigned when it was formatted.
     pub directory: DirectoryId,
-    /// The brokers that form the cluster, as all of them are told: this one among them or not. None is a single node.
+    /// The initial voters of the cluster. Every broker must be configured with the same list, which need not include
+    /// this broker. Empty for a single-node cluster.
     pub voters: Vec<NodeId>,
-    /// The host clients are told to connect to.
+    /// The host name advertised to clients.
     pub host: String,
-    /// The port clients are told to connect to.
+    /// The port advertised to clients.
     pub port: u16,
     /// The rack of the broker, if it has one.
     pub rack: Option<String>,
-    /// The path of its data directory, as clients are told it.
+    /// The path of the data directory, as reported to clients.
     pub log_dir: String,
-    /// Whether Metadata requests of producers create topics that are not there (Kafka: `auto.create.topics.enable`).
+    /// Whether a producer's Metadata request creates missing topics (Kafka: `auto.create.topics.enable`).
     pub auto_create: bool,
-    /// Sizes and times.
+    /// Sizes, limits and intervals.
     pub settings: Settings,
-    /// The newest feature level that the broker knows: [`FeatureLevel::NEWEST`], but where an older version is simulated.
+    /// The newest feature level that this broker supports. It is [`FeatureLevel::NEWEST`] except when simulating an
+    /// older version.
     pub newest_level: FeatureLevel,
     /// Planted bugs; none in a normal build.
     pub mutants: Mutants,
 }
 
-/// What is new at every start of a broker.
+/// The values that change on every start of a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Boot {
-    /// How often this directory was started, this time included; from 1. Durably counted by the host before the first step.
+    /// The number of starts on this data directory, including this one, so at least 1. The host makes it durable before
+    /// the first step.
     pub counter: u64,
-    /// A seed no other incarnation of any broker has.
+    /// A random seed that is unique to this incarnation across all brokers.
     pub seed: u64,
 }
 
-/// Sizes and times of a broker, in one place; [`Settings::node`] for servers, the simulator draws its own.
+/// A broker's sizes, limits and intervals. Servers use [`Settings::node`], and the simulator draws its own values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// The time between two ticks of a Raft group.
+    /// The interval between Raft ticks.
     pub tick: Duration,
-    /// The fewest ticks without a leader before a replica campaigns.
+    /// The minimum election timeout, in ticks.
     pub election_ticks_min: u32,
-    /// One more than the most ticks without a leader before a replica campaigns.
+    /// The exclusive upper bound of the election timeout, in ticks.
     pub election_ticks_max: u32,
-    /// Ticks between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats, in ticks.
     pub heartbeat_ticks: u32,
-    /// The size of a journal file in bytes, once much is written.
+    /// The maximum size of a journal file in bytes, reached under sustained writes.
     pub journal_file_bytes: u64,
-    /// The size of the first journal file of a life; each that is filled makes the next twice as large.
+    /// The size of the first journal file after a start. Each file that fills up doubles the size of the next.
     pub journal_file_bytes_first: u64,
-    /// What the files of the journal may take when little is written; what is above it is given back then.
+    /// The disk space that the journal keeps when write traffic is low. Space above this is released.
     pub journal_rest_bytes: u64,
-    /// How often the journal looks whether little is written: less than a first file holds.
+    /// The interval at which the journal measures write traffic. Traffic is low if less than `journal_file_bytes_first`
+    /// was written in one interval.
     pub journal_look_every: Duration,
-    /// The most bytes gathered into one block of the journal; one larger frame makes a block of its own.
+    /// The maximum size of a journal block in bytes. A larger frame gets a block of its own.
     pub journal_block_bytes: u64,
-    /// How many journal files are used before groups are asked to release the oldest.
+    /// The number of journal files in use at which replicas start releasing the oldest.
     pub journal_files_target: u32,
-    /// How many journal files there may be at most; beyond it produces are refused. Meant for what no checkpoint releases: a
-    /// full disk, a member that is away.
+    /// The maximum number of journal files, beyond which produce requests are rejected. It is reached only when
+    /// checkpoints cannot release files, for example because the disk is full or a member is down.
     pub journal_files_max: u32,
     /// The alignment of journal blocks: the disk's sector size in bytes.
     pub sector_bytes: u32,
-    /// The distance of two entries in the sparse index of a segment, in bytes.
+    /// The number of segment bytes between entries of its sparse index.
     pub index_interval_bytes: u64,
-    /// How much of a segment compaction reads at once, unless a batch is larger.
+    /// The number of bytes that compaction reads at a time. A larger batch is read whole.
     pub compaction_bytes: u64,
-    /// When compaction knows so many keys it takes no further segment: what is left is done in another pass. A key takes 24 bytes, and up to
-    /// three times as many while the table grows.
+    /// The number of keys at which a compaction pass stops adding segments and leaves the rest for another pass. A key
+    /// takes 24 bytes, and up to three times that while the table grows.
     pub compaction_keys_max: u64,
-    /// A segment is sealed before it grows beyond this, even if its topic allows more (`segment.bytes`).
+    /// The maximum segment size in bytes, which caps each topic's `segment.bytes`.
     pub segment_bytes_max: u64,
-    /// How many bytes a segment file is first allocated; then it doubles.
+    /// The initial allocation of a segment file in bytes. The allocation doubles as the segment grows.
     pub segment_allocate_bytes_first: u64,
-    /// By how many bytes a segment file is allocated at a time, at most.
+    /// The maximum number of bytes by which a segment file is extended at a time.
     pub segment_allocate_bytes: u64,
-    /// How many unwritten bytes of a segment start a write.
+    /// The number of unwritten bytes in a segment that triggers a write.
     pub segment_write_bytes: u64,
-    /// How many bytes, over all segments, may be applied and not yet written before connections that produce are muted; they
-    /// are heard again at half of it.
+    /// The number of applied but unwritten bytes, over all segments, above which producing connections are muted. They
+    /// are unmuted at half this value.
     pub unwritten_bytes_max: u64,
-    /// With how many journal files in use connections that produce are muted while a checkpoint is under way, which will
-    /// release some; they are heard again at one less.
+    /// The number of journal files in use at which producing connections are muted, provided that a checkpoint is in
+    /// flight to release some. They are unmuted below one file fewer.
     pub journal_files_busy: u32,
-    /// How many bytes of recent batches all partitions together keep in memory.
+    /// The memory budget in bytes for caching recent batches, shared by all partitions.
     pub tail_bytes: u64,
-    /// How many bytes answers to Fetch may take, over all connections, from when they are read until they have been sent.
+    /// The memory budget in bytes for Fetch responses, shared by all connections. A response counts from when it is
+    /// read until it has been sent.
     pub fetch_bytes: u64,
-    /// How many bytes of entries all groups together keep in memory for followers; a follower that needs older ones copies
-    /// files.
+    /// The memory budget in bytes for Raft entries kept for followers, shared by all Raft groups. A follower that needs
+    /// older entries receives a snapshot.
     pub window_bytes: u64,
-    /// How many bytes of entries one message to a follower carries, or one entry if that has more.
+    /// The maximum size in bytes of the entries in one AppendEntries message. A larger entry is sent alone.
     pub append_bytes: u64,
-    /// How many bytes of a file a follower asks for at a time.
+    /// The number of bytes that a follower requests at a time during a snapshot transfer.
     pub copy_piece_bytes: u32,
-    /// How many bytes of entries a group applies before it checkpoints.
+    /// The number of entry bytes that a replica applies between checkpoints.
     pub checkpoint_bytes: u64,
-    /// How long a journal is idle before it is sealed.
+    /// How long the journal must be idle before it is sealed.
     pub seal_after: Duration,
-    /// How often a leader tells the other brokers that it leads, and a broker without a cluster that it waits.
+    /// The interval at which leaders announce themselves to other brokers, and at which a broker without a cluster
+    /// resends its formation messages.
     pub gossip_every: Duration,
-    /// How long a request to the controller, or a read barrier, may take before it is given up.
+    /// The timeout of a controller command or a read barrier.
     pub request_timeout: Duration,
-    /// The most producers remembered per partition; the longest silent one makes room. Decides what is appended: the same on every
-    /// broker of a cluster, for ever.
+    /// The maximum number of producers tracked per partition. The producer that has been inactive longest is evicted
+    /// first. This affects which batches are appended, so it must be the same on every broker and must never change.
     pub producers_max: u32,
-    /// How long a producer may be silent in a partition before it is forgotten there (Kafka: `producer.id.expiration.ms`). As above.
+    /// How long a producer may be inactive on a partition before its state expires (Kafka:
+    /// `producer.id.expiration.ms`). Like `producers_max`, it must be the same on every broker and must never change.
     pub producer_expires_after: Duration,
-    /// What new topics get whose clients do not say.
+    /// Defaults for values that a client omits when it creates a topic.
     pub defaults: Defaults,
-    /// What topics have that have it not set, by the names of topic configs (Kafka: `log.retention.ms` and the like). Each was
-    /// [validated](crate::controller::configs::validate_all).
+    /// Broker-wide defaults for topic configs, keyed by topic config name (Kafka: `log.retention.ms` and similar). They
+    /// must already be [validated](crate::controller::configs::validate_all).
     pub topics: Overrides,
-    /// How often a leader looks whether records are too old, or too many (Kafka: `log.retention.check.interval.ms`).
+    /// The interval at which a leader checks each log's time and size retention (Kafka:
+    /// `log.retention.check.interval.ms`).
     pub retention_look_every: Duration,
-    /// How consumer groups are coordinated.
+    /// Settings of the consumer group coordinator.
     pub groups: GroupSettings,
 }
 
-/// How a broker coordinates consumer groups, with the defaults of Apache Kafka.
+/// Settings of the consumer group coordinator. They correspond to Apache Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
-    /// How long a group without members waits for more than the first; none is 0 for a broker alone, and 500 ms in a cluster (Kafka:
-    /// `group.initial.rebalance.delay.ms`).
+    /// How long an empty consumer group waits for more members after the first joins. `None` means 0 on a single broker
+    /// and 500 ms in a cluster (Kafka: `group.initial.rebalance.delay.ms`).
     pub initial_delay: Option<Duration>,
-    /// The shortest session of a member (Kafka: `group.min.session.timeout.ms`).
+    /// The minimum session timeout (Kafka: `group.min.session.timeout.ms`).
     pub session_min: Duration,
-    /// The longest session of a member (Kafka: `group.max.session.timeout.ms`).
+    /// The maximum session timeout (Kafka: `group.max.session.timeout.ms`).
     pub session_max: Duration,
-    /// The most members of a group, and the most consumers that were only given an id (Kafka: `group.max.size`).
+    /// The maximum number of members of a consumer group, and also of pending member ids (Kafka: `group.max.size`).
     pub size_max: u32,
-    /// How many partitions `__consumer_offsets` gets when it is made, for ever (Kafka: `offsets.topic.num.partitions`).
+    /// The partition count of `__consumer_offsets`, fixed when the topic is created (Kafka:
+    /// `offsets.topic.num.partitions`).
     pub offsets_partitions: i32,
-    /// How many replicas each gets; 0 is three, or as many as there are members of the controller if they are fewer (Kafka:
-    /// `offsets.topic.replication.factor`).
+    /// The replication factor of `__consumer_offsets`. Zero means three, or the number of controller members if that is
+    /// smaller (Kafka: `offsets.topic.replication.factor`).
     pub offsets_replicas: u16,
-    /// How long the positions of a group without members are remembered (Kafka: `offsets.retention.minutes`).
+    /// How long the committed offsets of an empty consumer group are kept (Kafka: `offsets.retention.minutes`).
     pub offsets_retention: Duration,
-    /// How often positions are looked through for such (Kafka: `offsets.retention.check.interval.ms`).
+    /// The interval between scans for expired offsets (Kafka: `offsets.retention.check.interval.ms`).
     pub offsets_look_every: Duration,
-    /// The most bytes of metadata beside a position (Kafka: `offset.metadata.max.bytes`).
+    /// The maximum size in bytes of a committed offset's metadata (Kafka: `offset.metadata.max.bytes`).
     pub metadata_bytes_max: u32,
 }
 
@@ -171,32 +181,33 @@ impl Default for GroupSettings {
 }
 
 impl Settings {
-    /// What partitions remember of producers.
+    /// Returns the limits of each partition's producer table.
     pub(crate) fn producers(&self) -> Bounds {
         Bounds { producers: self.producers_max as usize, silence_ms: self.producer_expires_after.0 / 1_000 }
     }
 
-    /// How long it is remembered that a member asked for files in the place of damaged ones: it asks again sooner.
-    pub(crate) fn damage_memory(&self) -> Duration {
+    /// Returns how long a leader considers a member damaged after its repair request. A member that is still damaged
+    /// repeats the request sooner.
+    pub(crate) fn damage_report_ttl(&self) -> Duration {
         Duration(self.tick.0.saturating_mul(u64::from(COPY_RETRY_TICKS) * 3))
     }
 
-    /// The time between two heartbeats of a leader.
+    /// Returns the interval between a leader's heartbeats.
     pub(crate) fn heartbeat_every(&self) -> Duration {
         Duration(self.tick.0.saturating_mul(self.heartbeat_ticks.into()))
     }
 
-    /// The longest time without a leader before a replica campaigns.
-    pub(crate) fn longest_election(&self) -> Duration {
+    /// Returns the maximum election timeout.
+    pub(crate) fn election_timeout_max(&self) -> Duration {
         Duration(self.tick.0.saturating_mul(self.election_ticks_max.into()))
     }
 
-    /// How long the segments of a topic of this configuration grow.
+    /// Returns the effective segment size of a topic.
     pub(crate) fn segment_bytes(&self, topic: &TopicConfig) -> u64 {
         u64::try_from(topic.segment_bytes).unwrap_or(u64::MAX).min(self.segment_bytes_max)
     }
 
-    /// What a server uses.
+    /// Returns the settings of a production server.
     pub fn node() -> Self {
         Self {
             tick: Duration::from_millis(50),
@@ -238,7 +249,7 @@ impl Settings {
         }
     }
 
-    /// What a simulation uses unless it draws its own: everything small, so that every boundary is met often.
+    /// Returns the simulator's default settings. All sizes are small, so that runs often reach their limits.
     pub fn simulation() -> Self {
         Self {
             tick: Duration::from_millis(20),

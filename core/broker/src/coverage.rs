@@ -1,70 +1,71 @@
-//! Rare situations by name: a simulation that never meets one of them has a blind spot there.
+//! Names of rare situations that simulations should reach. A situation that is never reached is a gap in test coverage.
 //!
-//! Met ones are told as [`Event::Sometimes`](crate::event::Event::Sometimes); campaigns count them against [`ALL`].
+//! The broker reports each one as [`Event::Sometimes`](crate::event::Event::Sometimes), and campaigns count them
+//! against [`ALL`].
 
-/// Recovery found the journal's last block torn, and cut it.
+/// Recovery found a torn last block in the journal and truncated it.
 pub const JOURNAL_CUT: &str = "journal-cut";
-/// A follower threw away entries that another leader replaced.
+/// A follower truncated entries that conflicted with a new leader's.
 pub const CONFLICT_TRUNCATED: &str = "conflict-truncated";
-/// A leader lost its office with proposals of its own under way.
+/// A leader lost its leadership with proposals in flight.
 pub const PROPOSALS_LOST: &str = "proposals-lost";
-/// A batch that was sent twice was answered with its first offset.
+/// A duplicate batch was acknowledged with its original offset.
 pub const DUPLICATE_ANSWERED: &str = "duplicate-answered";
-/// A batch came before the one that precedes it.
+/// A batch arrived before its predecessor in the producer's sequence.
 pub const SEQUENCE_GAP: &str = "sequence-gap";
-/// Entries were written into the journal again, so that an old file could be reused.
+/// Entries were relocated to the end of the journal so that an old file could be recycled.
 pub const ENTRIES_CARRIED: &str = "entries-carried";
-/// A fetch was answered from the disk.
+/// A fetch was served from disk.
 pub const FETCHED_FROM_DISK: &str = "fetched-from-disk";
-/// A fetch waited until what was answered before it on its connection had been sent.
+/// A fetch waited until an earlier response on its connection had been sent.
 pub const FETCH_BEHIND_ANOTHER: &str = "fetch-behind-another";
-/// A group came back with committed entries that its checkpoint did not cover.
+/// Recovery reapplied committed entries that the checkpoint did not cover.
 pub const REAPPLIED: &str = "reapplied";
-/// A formation file was torn, and counted as absent.
+/// A torn formation file was treated as absent.
 pub const FORMATION_TORN: &str = "formation-torn";
-/// A voter turned from a founder's wiped disk to its new one.
+/// An initial voter cast a new bootstrap vote because the bootstrapping broker's disk was wiped.
 pub const PLEDGED_AGAIN: &str = "pledged-again";
-/// A charter was learned from a member that did not write it.
+/// A broker received the bootstrap record from a member other than its author.
 pub const CHARTER_PASSED_ON: &str = "charter-passed-on";
-/// An empty disk met a cluster that was formed without it.
+/// A broker with an empty disk found that the cluster had formed without it, and became an observer.
 pub const BECAME_OBSERVER: &str = "became-observer";
-/// A replica leads because its predecessor asked it to.
+/// A replica became leader through a leadership transfer.
 pub const HANDED_OVER: &str = "handed-over";
 
-/// A leader asked the first replica of its partition to take over.
+/// A leader started a transfer to its partition's preferred leader.
 pub const PREFERRED_ASKED: &str = "preferred-asked";
-/// A connection that produces was muted because the disk was behind.
+/// A producing connection was muted because the disk lagged.
 pub const PRODUCER_HELD_BACK: &str = "producer-held-back";
 /// A follower copied segments from its leader.
 pub const SEGMENTS_COPIED: &str = "segments-copied";
-/// A follower copied only what it did not have of its leader's segments.
+/// A follower reused its own segment data and copied only the missing suffix.
 pub const SUFFIX_COPIED: &str = "suffix-copied";
-/// What was copied took the place of what a follower had.
+/// A follower installed a snapshot.
 pub const SNAPSHOT_INSTALLED: &str = "snapshot-installed";
-/// A follower was silent for too long, and its leader's files are its no more.
+/// A snapshot lease expired because the follower stopped responding.
 pub const LEASE_EXPIRED: &str = "lease-expired";
-/// A broker whose disk was empty was admitted.
+/// A broker with an empty disk was admitted to the cluster.
 pub const ADMITTED: &str = "admitted";
-/// Damage in the journal took what a broker had promised in some groups.
+/// Journal damage suspended Raft groups whose votes or acknowledgements may have been lost.
 pub const SUSPENDED: &str = "suspended";
-/// A broker whose journal was damaged is another replica of partitions.
+/// A broker with a damaged journal received new replica ids for its partitions.
 pub const REPLICAS_RENEWED: &str = "replicas-renewed";
-/// A broker whose journal was damaged is another replica of the controller.
+/// A broker with a damaged journal received a new replica id for the controller.
 pub const CONTROLLER_RENEWED: &str = "controller-renewed";
-/// A file of a replica was found damaged.
+/// A replica found damage in one of its files.
 pub const DAMAGE_FOUND: &str = "damage-found";
-/// Files copied from a leader took the place of damaged ones.
+/// A replica replaced its damaged files with copies from its leader.
 pub const HEALED: &str = "healed";
-/// A topic was deleted, and a replica of it is given up.
+/// A replica was removed because its topic was deleted.
 pub const REPLICA_DROPPED: &str = "replica-dropped";
 
-/// A log starts later, and loses what was before.
+/// A log start offset advanced, deleting the records before it.
 pub const LOG_START_MOVED: &str = "log-start-moved";
 
-/// A log was compacted: other files took the place of its segments.
+/// Compaction replaced segments of a log.
 pub const COMPACTED: &str = "compacted";
 
-/// Every mark there is.
+/// All coverage names.
 pub const ALL: &[&str] = &[
     JOURNAL_CUT,
     CONFLICT_TRUNCATED,

@@ -1,88 +1,89 @@
-//! What the core asks of a disk, and what it hears back: files are numbers, content is bytes. The host knows the rest.
+//! The disk interface between the core and its host. The core identifies files by number; paths and system calls belong
+//! to the host.
 
 use bytes::Bytes;
 
 use crate::id::FileId;
 
-/// What can be done with a disk. Files have opaque ids that are never reused.
+/// A disk operation. File ids are opaque and are never reused.
 ///
-/// A `Write` that is done is visible to reads; it is durable if it said so, else after a `Sync`. `Allocate` and `Remove` are
-/// durable, directory entry included, when done. Only `Allocate` may meet a full disk: everything is written into allocated
-/// space, and one that is refused leaves the file as long as it was. The core never removes or reuses a file with a read
-/// outstanding, and never shortens one into what is being read or written.
+/// A completed `Write` is visible to reads. It is durable if `durable` was set, and otherwise after a `Sync`. A
+/// completed `Allocate` or `Remove` is durable, including the directory entry. Only `Allocate` can fail with a full
+/// disk, because all writes go to allocated space, and a failed `Allocate` leaves the file's length unchanged. The core
+/// never removes or reuses a file while a read is in flight, and never truncates a range that is being read or written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskCommand {
-    /// Which files are there, and how long are they?
+    /// Lists all files with their lengths.
     List,
-    /// Read up to `len` bytes from `at`; fewer at the end of the file.
+    /// Reads up to `len` bytes starting at `at`. Returns fewer at the end of the file.
     Read {
-        /// The file.
+        /// The file to read.
         file: FileId,
-        /// The first byte.
+        /// The byte offset to read from.
         at: u64,
-        /// How many.
+        /// The maximum number of bytes to read.
         len: u64,
     },
-    /// Write the slices, one after the other, from `at`, within what was allocated.
+    /// Writes the slices consecutively, starting at `at`. The range must already be allocated.
     Write {
-        /// The file.
+        /// The file to write.
         file: FileId,
-        /// The first byte.
+        /// The byte offset to write at.
         at: u64,
-        /// The slices.
+        /// The data to write.
         bytes: Vec<Bytes>,
-        /// Whether done means durable.
+        /// Whether the data must be durable when the operation completes.
         durable: bool,
-        /// Whether no read of it is expected soon: a hint to keep no memory for it longer than it takes to store it.
+        /// A hint that the data will not be read soon, so the host need not cache it after writing it.
         cold: bool,
     },
-    /// Make everything written to these files so far durable.
+    /// Makes all completed writes to these files durable.
     Sync {
-        /// The files.
+        /// The files to sync.
         files: Vec<FileId>,
     },
-    /// Create the file if it is not there, and give it at least `len` bytes; new ones read as zero.
+    /// Creates the file if it does not exist and extends it to at least `len` bytes. New bytes read as zero.
     Allocate {
-        /// The file.
+        /// The file to create or extend.
         file: FileId,
-        /// The length it has at least when done.
+        /// The minimum length in bytes.
         len: u64,
     },
-    /// Shorten the file to `len` bytes. Not durable: a power loss may bring back what was behind.
+    /// Shortens the file to `len` bytes. This is not durable: the removed bytes may reappear after a power loss.
     Truncate {
-        /// The file.
+        /// The file to shorten.
         file: FileId,
-        /// The new length.
+        /// The new length in bytes.
         len: u64,
     },
-    /// Remove the file. Not an error if it is not there.
+    /// Removes the file. Succeeds if the file does not exist.
     Remove {
-        /// The file.
+        /// The file to remove.
         file: FileId,
     },
 }
 
-/// How a disk operation ended.
+/// The result of a disk operation.
 pub type DiskResult = Result<DiskOutput, DiskError>;
 
-/// What a disk operation gave.
+/// The output of a successful disk operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOutput {
-    /// The files and their lengths, ascending by id.
+    /// All files with their lengths, in ascending order of id.
     Listed(Vec<(FileId, u64)>),
-    /// What was read; shorter than asked at the end of the file.
+    /// The bytes read, which are fewer than requested at the end of the file.
     Read(Bytes),
-    /// It is done.
+    /// The operation completed and returns no data.
     Done,
 }
 
 /// Why a disk operation failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskError {
-    /// No space is left (only `Allocate`).
+    /// The disk is full. Only `Allocate` returns this.
     Full,
-    /// There is no such file.
+    /// The file does not exist.
     Missing,
-    /// Anything else, in the system's words.
+    /// Any other failure, with the operating system's message.
     Io(String),
 }

@@ -1,8 +1,9 @@
-//! The inputs that a host gives the broker core, and the effects that the core asks the host for. Plain printable data, no
-//! closure, channel or future.
+//! The interface between the broker and its host: [`Input`]s go in and [`Effect`]s come out. Both are plain printable
+//! data, with no closures, channels or futures.
 //!
-//! **Order.** A host may run effects in any order and overlap them, except that the responses and flushes of one connection stay in
-//! line. Where order matters anywhere else, the core has not asked for the second thing until the first came back.
+//! **Ordering.** The host may perform effects concurrently and in any order, except that the responses and flushes of
+//! one connection must stay in order. Wherever else order matters, the core emits the second effect only after the
+//! first has completed.
 
 use crate::disk::{DiskCommand, DiskResult};
 use crate::event::Event;
@@ -12,135 +13,141 @@ use crate::kafka::{Request, Response};
 use crate::peer::Envelope;
 use crate::time::Instant;
 
-/// What happened outside.
+/// An external event that the host passes to the broker.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The moment asked for by [`Effect::WakeAt`] has come. Early, late and extra wakes are harmless. The first input of a life.
+    /// The time requested by [`Effect::WakeAt`] has arrived. Early, late and extra wake-ups are harmless. This is also
+    /// the first input after a start.
     Wake,
     /// A client connected.
     Opened {
         /// The new connection.
         conn: ConnId,
-        /// The client's end, for logs.
+        /// The client's address, for logs.
         peer: String,
     },
-    /// A client asked. Decoded and validated by [`crate::kafka::decode_request`], which hosts call before the step.
+    /// A client sent a request. The host decodes and validates it with [`crate::kafka::decode_request`] before the
+    /// step.
     Request {
-        /// On which connection.
+        /// The connection that it arrived on.
         conn: ConnId,
-        /// The host's number for it; ascending within the connection.
+        /// An id that the host assigns, increasing within the connection.
         id: RequestId,
-        /// What is asked.
+        /// The decoded request.
         request: Request,
     },
-    /// What was answered on a connection before an [`Effect::Flush`] has been sent. Once for each, unless the connection is closed.
+    /// All responses that preceded an [`Effect::Flush`] have been sent. Delivered once per flush, unless the connection
+    /// closes first.
     Flushed {
         /// The connection.
         conn: ConnId,
     },
-    /// A connection is closed, by either end.
+    /// A connection was closed by either side.
     Closed {
         /// The connection.
         conn: ConnId,
     },
-    /// Another broker sent something.
+    /// Another broker sent an envelope.
     Peer {
-        /// The broker at the other end.
+        /// The sending broker.
         from: NodeId,
-        /// Decoded by [`Envelope::decode`].
+        /// The envelope, decoded by [`Envelope::decode`].
         envelope: Envelope,
     },
-    /// The connection over which another broker sent has ended, and it has no newer one: most likely it is down. A hint that may
-    /// come late, or never, or of a broker that is well.
+    /// Another broker's inbound connection closed and it has no newer one, so that broker is probably down. This is
+    /// only a hint: it may be late, missing or wrong.
     Lost {
-        /// The broker.
+        /// The broker that is probably down.
         node: NodeId,
     },
-    /// A disk operation came to its end. Exactly once for each [`Effect::Disk`].
+    /// A disk operation completed. Delivered exactly once per [`Effect::Disk`].
     DiskDone {
-        /// Which one.
+        /// The id from the [`Effect::Disk`].
         op: OpId,
-        /// How it ended.
+        /// The operation's result.
         result: DiskResult,
     },
-    /// A computation came to its end. Exactly once for each [`Effect::Compute`].
+    /// A background job completed. Delivered exactly once per [`Effect::Compute`].
     Computed {
-        /// Which one.
+        /// The id from the [`Effect::Compute`].
         job: JobId,
-        /// What it gave.
+        /// The job's result.
         output: crate::compute::Output,
     },
-    /// The operator wants the broker to end. What that means is the core's to say: it answers with [`Effect::Halt`] in time.
+    /// The operator requested a shutdown. The broker transfers leadership and emits [`Effect::Halt`] within a bounded
+    /// time.
     Stop,
 }
 
-/// What the broker wants done.
+/// An action that the host must perform for the broker.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Answer a request. Once for each that is answered (`acks=0` is not), in the order of the requests of the connection.
+    /// Send a response. Emitted once per request that has one (a produce with `acks=0` does not), in the connection's
+    /// request order.
     Respond {
-        /// On which connection.
+        /// The connection to send it on.
         conn: ConnId,
-        /// Which request.
+        /// The request that it responds to.
         id: RequestId,
-        /// Encoded by [`Response::encode`].
+        /// The response, to be encoded by [`Response::encode`].
         response: Response,
     },
-    /// Say `Flushed` once what was answered on the connection has been sent, and takes no memory any more.
+    /// Deliver [`Input::Flushed`] once all earlier responses on the connection have been sent and their memory is
+    /// freed.
     Flush {
         /// The connection.
         conn: ConnId,
     },
-    /// Close the connection once what was answered has been sent. `Closed` follows.
+    /// Close the connection after sending its earlier responses, then deliver [`Input::Closed`].
     Close {
         /// The connection.
         conn: ConnId,
-        /// Why, for the log.
+        /// The reason, for the log.
         reason: String,
     },
-    /// Stop reading from the connection: a memory bound was reached.
+    /// Stop reading from the connection, because a memory limit was reached.
     Mute {
         /// The connection.
         conn: ConnId,
     },
-    /// Read from the connection again.
+    /// Resume reading from the connection.
     Unmute {
         /// The connection.
         conn: ConnId,
     },
-    /// Send to another broker. May be lost, delayed, doubled, reordered.
+    /// Send an envelope to another broker. It may be lost, delayed, duplicated or reordered.
     Send {
-        /// The broker.
+        /// The receiving broker.
         to: NodeId,
-        /// Encoded by [`Envelope::encode`].
+        /// The envelope, to be encoded by [`Envelope::encode`].
         envelope: Envelope,
     },
-    /// Do something with the disk, and say `DiskDone` exactly once unless the process dies.
+    /// Perform a disk operation, then deliver [`Input::DiskDone`] exactly once, unless the process dies.
     Disk {
-        /// The name of the operation.
+        /// The id to return with the result.
         op: OpId,
-        /// What to do.
+        /// The operation to perform.
         command: DiskCommand,
     },
-    /// Run a pure function elsewhere, and say `Computed` exactly once unless the process dies.
+    /// Run a job in the background, then deliver [`Input::Computed`] exactly once, unless the process dies.
     Compute {
-        /// The name of the computation.
+        /// The id to return with the result.
         job: JobId,
-        /// Run by [`crate::compute::Job::run`].
+        /// The job, to be run by [`crate::compute::Job::run`].
         job_input: crate::compute::Job,
     },
-    /// Say `Wake` at this moment. Replaces the moment asked for before.
+    /// Deliver [`Input::Wake`] at this time. Replaces any earlier `WakeAt`.
     WakeAt(Instant),
     /// End the process. No step follows.
     Halt(Halt),
 }
 
-/// What a step gave: effects for the host to carry out, and events for checkers, traces and logs.
+/// The output of a step: effects for the host to perform, and events for checkers, traces and logs.
 #[derive(Default, Debug)]
 pub struct Effects {
-    /// In no order but that of one connection's responses.
+    /// The effects. Their order matters only among the responses and flushes of one connection.
     pub effects: Vec<Effect>,
-    /// In the order they happened.
+    /// The events, in the order in which they happened.
     pub events: Vec<Event>,
 }
 

@@ -1,6 +1,7 @@
-//! What a broker reports as it happens, for white-box checkers, the trace and the log.
+//! Events that a broker reports for white-box checkers, traces and logs.
 //!
-//! Events change nothing. The simulator hashes them into the trace; the node logs a few.
+//! Events do not affect the broker's behaviour. The simulator hashes them into its trace, and the node logs some of
+//! them.
 
 use std::fmt;
 
@@ -11,48 +12,52 @@ use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::time::Timestamp;
 
-/// An entry of a partition that bears a time, and what came of its batch.
+#[doc(hidden)]
+pub use self::{AppliedBatch as Judged, BatchOutcome as Fate, CommandOutcome as Ruling};
+
+/// A timestamped partition entry that was applied, with the outcome of its batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Judged {
-    /// When its leader proposed it, by that broker's clock.
+pub struct AppliedBatch {
+    /// When the leader proposed the entry, by the leader's clock.
     pub stamp: Timestamp,
-    /// Its producer, the epoch of that, and the sequence of its first record; none without a producer id.
+    /// The batch's producer id, producer epoch and base sequence, or `None` if it has no producer id.
     pub sequence: Option<(ProducerId, i16, i32)>,
-    /// How many records it has.
+    /// The number of records in the batch.
     pub count: i32,
-    /// What came of it.
-    pub fate: Fate,
+    /// The outcome of the batch.
+    pub fate: BatchOutcome,
 }
 
-/// What comes of a batch.
+/// The outcome of applying a record batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
-    /// It stands in the log from this offset on.
+pub enum BatchOutcome {
+    /// The batch was appended at this base offset.
     Appended(Offset),
-    /// It stood there already.
+    /// The batch duplicates one that is already stored at this base offset.
     Duplicate(Offset),
-    /// It consumes no offset.
+    /// The batch was rejected and consumed no offsets.
     Refused(ErrorCode),
-    /// There is none: the entry says where the log starts or what is compacted, and its time counts.
+    /// The entry has no batch. It sets the log start offset or the compaction target, and its timestamp still advances
+    /// the Raft group's time.
     NoBatch,
 }
 
-/// What the controller makes of a command that a broker has numbered.
+/// How the controller handled a command that carries an origin.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ruling {
-    /// It is carried out, or refused for what it asks.
+pub enum CommandOutcome {
+    /// The command was evaluated: it either took effect or was rejected as invalid.
     Decided,
-    /// What it asks for stands already, and nothing is done.
+    /// The requested change was already in effect, so nothing changed.
     Stands,
-    /// It is refused, since it was decided before or may have been.
+    /// The command was rejected because it was, or may have been, evaluated before.
     Repeated,
-    /// It is refused, since it is not of the boot that is registered.
+    /// The command was rejected because it does not come from the broker's registered incarnation.
     OtherBoot,
-    /// It is refused, since it was made on a disk that has been replaced.
+    /// The command was rejected because it comes from a data directory that has been replaced.
     OtherDisk,
 }
 
-impl Ruling {
+impl CommandOutcome {
     pub(crate) fn of(result: &Result<Applied, Rejection>) -> Self {
         match result {
             Ok(
@@ -68,14 +73,14 @@ impl Ruling {
     }
 }
 
-/// What a member of a consumer group did not do in time.
+/// The deadline that a consumer group member missed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Missed {
-    /// It was not heard of for as long as its session lasts.
+    /// The member's session timed out.
     Session,
-    /// It did not join the next generation.
+    /// The member did not rejoin during a rebalance.
     Join,
-    /// It did not ask for its assignment.
+    /// The member did not send SyncGroup to get its assignment.
     Assignment,
 }
 
@@ -92,26 +97,26 @@ impl fmt::Display for Missed {
 /// Something that happened inside one broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A group came back from the disk (or was made, with zeros).
+    /// A replica started from its state on disk. For a new replica the terms and indexes are zero.
     Recovered {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// Which replica of it this broker is.
+        /// This replica's id.
         replica: ReplicaId,
-        /// Its term on disk.
+        /// The persisted term.
         term: Term,
-        /// Its vote in that term; zero is none.
+        /// The replica that it voted for in that term, or zero.
         vote: ReplicaId,
-        /// What it knows to be committed.
+        /// The commit index.
         commit: Index,
-        /// What its checkpoint covers.
+        /// The last index covered by the checkpoint.
         applied: Index,
-        /// The end of its log.
+        /// The last index in the Raft log.
         last: Index,
     },
-    /// An entry was put at the end of a replica's log, in memory; what stood at this index or after is gone.
+    /// An entry was appended to a replica's in-memory Raft log, replacing any entries at or after its index.
     Appended {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
         /// The entry's index.
         index: Index,
@@ -120,164 +125,166 @@ pub enum Event {
         /// A digest of the entry's bytes.
         digest: u64,
     },
-    /// Everything up to this entry of this term is durable on this replica.
+    /// The replica's Raft log is durable up to and including this entry.
     Persisted {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
         /// The last durable index.
         index: Index,
-        /// The term of the entry there.
+        /// The term of that entry.
         term: Term,
     },
-    /// A hard state became durable.
+    /// A replica's term and vote became durable.
     HardStatePersisted {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
         /// The term.
         term: Term,
-        /// The vote in it; zero is none.
+        /// The replica that it voted for in that term, or zero.
         vote: ReplicaId,
     },
     /// An entry was applied.
     Applied {
-        /// The group.
-        group: RaftGroupId,
-        /// Its index.
-        index: Index,
-        /// Its term.
-        term: Term,
-        /// A digest of the state machine's externally visible result: chained over every entry applied so far.
-        digest: u64,
-        /// The offset the next record will get (partitions; zero for the controller).
-        next_offset: Offset,
-        /// The first offset served.
-        log_start: Offset,
-    },
-    /// What came of the batch of an entry that is applied, or when one without was proposed.
-    Judged {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
         /// The entry's index.
         index: Index,
-        /// What was decided.
-        judged: Judged,
+        /// The entry's term.
+        term: Term,
+        /// A digest of the state machine's externally visible results, chained over all entries applied so far.
+        digest: u64,
+        /// The offset that the next record will get. Zero for the controller.
+        next_offset: Offset,
+        /// The log start offset.
+        log_start: Offset,
     },
-    /// What came of a numbered command in the log of the controller.
+    /// A timestamped partition entry was applied. Reports its timestamp and the outcome of its batch, if it has one.
+    Judged {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The entry's index.
+        index: Index,
+        /// The timestamp and outcome.
+        judged: AppliedBatch,
+    },
+    /// A controller command that carries an origin was applied.
     Commanded {
         /// The entry's index.
         index: Index,
-        /// Who made the command, and its number.
+        /// The broker and incarnation that submitted the command, and its sequence number.
         origin: Origin,
-        /// What was decided.
-        ruling: Ruling,
+        /// How the controller handled it.
+        ruling: CommandOutcome,
     },
     /// A replica won an election.
     Elected {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// The term it leads.
+        /// The leader's term.
         term: Term,
     },
-    /// A leader applied its own term's first entry and serves.
+    /// A leader applied the first entry of its term and started serving clients.
     Serving {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// The term it leads.
+        /// The leader's term.
         term: Term,
     },
-    /// A leader no longer leads.
+    /// A leader stepped down.
     Deposed {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// The term it now knows.
+        /// The replica's current term.
         term: Term,
     },
-    /// The voters and learners of a group changed, or were learned at recovery.
+    /// A Raft group's configuration changed, or was loaded during recovery.
     Configured {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// The index the configuration comes from; zero is the first.
+        /// The log index of the configuration, or zero for the initial one.
         index: Index,
-        /// Voters; in a joint configuration the incoming ones.
+        /// The voters. In a joint configuration, these are the incoming voters.
         voters: Vec<(NodeId, ReplicaId)>,
-        /// Voters of the outgoing half of a joint configuration.
+        /// The outgoing voters of a joint configuration.
         outgoing: Vec<ReplicaId>,
     },
-    /// A checkpoint mark became durable.
+    /// A checkpoint record became durable.
     Checkpointed {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// What it covers.
+        /// The last index that the checkpoint covers.
         applied: Index,
     },
-    /// The broker durably knows its cluster: at every start, before any group comes back, and when it changes.
+    /// The broker's cluster membership is durable. Reported on every start, before any replica is recovered, and
+    /// whenever the membership changes.
     Chartered {
-        /// The cluster.
+        /// The cluster id.
         cluster: ClusterId,
-        /// This broker's disk.
+        /// The id of this broker's data directory.
         directory: DirectoryId,
-        /// Its replica id in the controller group; zero if it observes.
+        /// This broker's replica id in the controller's Raft group, or zero for an observer.
         replica: ReplicaId,
-        /// The first voters of the controller group, as the charter lists them.
+        /// The controller's initial voters, from the bootstrap record.
         members: Vec<(NodeId, DirectoryId, ReplicaId)>,
-        /// The feature level in force, as far as the disk says it.
+        /// The current feature level, as recorded on disk.
         level: FeatureLevel,
     },
-    /// Copied files are durable, and the mark that puts them in the place of all a replica has is on its way to the disk.
+    /// A downloaded snapshot is durable, and the checkpoint record that installs it is being written.
     Installing {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// What they cover.
+        /// The last index that the snapshot covers.
         index: Index,
-        /// The term of the entry there.
+        /// The term of that entry.
         term: Term,
-        /// They take the place of damaged files, and the replica keeps its log.
+        /// Whether the snapshot replaces damaged files. If so, the replica keeps its Raft log.
         repairs_files: bool,
     },
-    /// That mark is durable, and the replica is what it says.
+    /// A snapshot was installed: its checkpoint record is durable, and it has replaced the replica's state and log.
     Installed {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// What the files cover.
+        /// The last index that the snapshot covers.
         index: Index,
-        /// The term of the entry there.
+        /// The term of that entry.
         term: Term,
         /// The digest of the state machine, as in [`Event::Applied`].
         digest: u64,
-        /// The offset the next record will get (partitions; zero for the controller).
+        /// The offset that the next record will get. Zero for the controller.
         next_offset: Offset,
-        /// The first offset served.
+        /// The log start offset.
         log_start: Offset,
     },
-    /// Files that were copied took the place of damaged ones, durably; the log of the group is what it was.
+    /// A snapshot durably replaced a replica's damaged files. The Raft log is unchanged.
     Healed {
-        /// The group.
+        /// The Raft group.
         group: RaftGroupId,
-        /// What the files cover: no less than what was applied.
+        /// The last index that the snapshot covers, which is at least the previous applied index.
         index: Index,
-        /// The term of the entry there.
+        /// The term of that entry.
         term: Term,
         /// The digest of the state machine, as in [`Event::Applied`].
         digest: u64,
-        /// The offset the next record will get (partitions; zero for the controller).
+        /// The offset that the next record will get. Zero for the controller.
         next_offset: Offset,
-        /// The first offset served.
+        /// The log start offset.
         log_start: Offset,
     },
-    /// The broker has recovered everything it holds, and takes part.
+    /// The broker has finished recovery and is participating in its Raft groups.
     Started,
-    /// A rare situation, named in [`crate::coverage`], was met.
+    /// A rare situation named in [`crate::coverage`] occurred.
     Sometimes(&'static str),
-    /// Something an operator should read.
+    /// A warning for the operator.
     Note(String),
-    /// The disk refused room. Said once, and again only after there was room, or when the broker has started meanwhile.
+    /// The disk is full. Reported once, and again only after space has been available or the broker has finished
+    /// starting.
     NoRoom {
-        /// How many bytes it was asked for.
+        /// The size in bytes of the failed allocation.
         needed: u64,
-        /// Whether the broker cannot start without them; one that runs refuses writes only.
+        /// Whether this blocks the broker's startup. A running broker only rejects writes.
         starting: bool,
     },
-    /// The coordinator of a consumer group removes a member that did not leave.
+    /// The coordinator removed a consumer group member that missed a deadline.
     MemberRemoved {
         /// The consumer group.
         group: String,
@@ -285,14 +292,14 @@ pub enum Event {
         member: String,
         /// Whether it is a static member (KIP-345).
         named: bool,
-        /// What it did not do in time.
+        /// The deadline that the member missed.
         missed: Missed,
     },
-    /// A higher feature level is in force.
+    /// The cluster's feature level was raised.
     LevelRaised {
-        /// The level.
+        /// The new level.
         level: FeatureLevel,
     },
-    /// Something that takes its time began, goes on or ended, as it should.
+    /// An informational message for the operator about a long-running operation.
     Progress(String),
 }

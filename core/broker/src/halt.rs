@@ -1,59 +1,61 @@
-//! Why a broker ends, and why it cannot read what a broker has written.
+//! Reasons for a broker to stop, and errors from decoding stored data.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// Why a broker ends.
+/// The reason that a broker stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Halt {
-    /// It was asked to, and is done.
+    /// A requested shutdown completed.
     Stopped,
-    /// A write or fsync failed: it is unknown what is on the disk.
+    /// A disk operation failed, so the contents of the disk are unknown.
     DiskFailed(String),
-    /// Something is damaged that the broker needs to keep its promises, and that the others cannot restore: its journal where
-    /// they are no majority, or the only copy of the metadata.
+    /// Data that the broker needs for its guarantees is damaged, and other brokers cannot restore it. This is either
+    /// the journal, when the other brokers are not a majority, or the only copy of the metadata.
     Corrupt(String),
     /// The data directory belongs to another node or cluster.
     Foreign(String),
-    /// A newer version wrote something that this one does not know. The data is whole: that version, or a newer one, goes on with it.
+    /// The broker found data written by a newer version. The data is intact, and that version or a later one can use
+    /// it.
     Newer(String),
 }
 
-/// Why something that a broker has written cannot be read.
+/// An error from decoding data that a broker wrote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unreadable {
-    /// A newer version wrote it: it is not damaged.
+    /// A newer version wrote the data. It is not damaged.
     Newer(String),
     Malformed(String),
 }
 
 impl Unreadable {
-    /// Judges the version of a format, of which this broker knows those up to `known`.
+    /// Checks that format version `found` is in the supported range `1..=known`.
     pub(crate) fn version(found: u32, known: u32) -> Result<(), Self> {
-        let what = || format!("it is of version {found}, this broker reads up to {known}");
+        let reason = || format!("it is of version {found}, this broker reads up to {known}");
         match found {
-            0 => Err(Self::Malformed(what())),
-            _ if found > known => Err(Self::Newer(what())),
+            0 => Err(Self::Malformed(reason())),
+            _ if found > known => Err(Self::Newer(reason())),
             _ => Ok(()),
         }
     }
 
-    pub(crate) fn malformed(what: impl fmt::Display) -> Self {
-        Self::Malformed(what.to_string())
+    pub(crate) fn malformed(reason: impl fmt::Display) -> Self {
+        Self::Malformed(reason.to_string())
     }
 
-    /// What that means for a broker that needs it.
-    pub(crate) fn halt(self, needed: impl fmt::Display) -> Halt {
+    /// Converts the error into a halt reason. `subject` names the data that could not be read.
+    pub(crate) fn halt(self, subject: impl fmt::Display) -> Halt {
         match self {
-            Self::Newer(what) => Halt::Newer(format!("{needed}: {what}")),
-            Self::Malformed(what) => Halt::Corrupt(format!("{needed}: {what}")),
+            Self::Newer(reason) => Halt::Newer(format!("{subject}: {reason}")),
+            Self::Malformed(reason) => Halt::Corrupt(format!("{subject}: {reason}")),
         }
     }
 }
 
-/// The message in these bytes. Protobuf passes over fields that it does not know without a word: here they are a newer version's.
-pub(crate) fn whole<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Unreadable> {
+/// Decodes a protobuf message and rejects unknown fields. Protobuf would skip them silently, but here they mean that a
+/// newer version wrote the data.
+pub(crate) fn decode_exact<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Unreadable> {
     let length = bytes.len();
     let message = M::decode(bytes).map_err(Unreadable::malformed)?;
     match message.encoded_len() < length {
@@ -64,7 +66,7 @@ pub(crate) fn whole<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Unre
 
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Newer(what) | Self::Malformed(what)) = self;
-        f.write_str(what)
+        let (Self::Newer(reason) | Self::Malformed(reason)) = self;
+        f.write_str(reason)
     }
 }

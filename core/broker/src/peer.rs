@@ -1,7 +1,9 @@
-//! What brokers say to each other: one envelope per peer and step, a prost header and then the payloads as raw slices.
+//! The broker-to-broker protocol. A broker batches each step's messages for one peer into an [`Envelope`], encoded as a
+//! protobuf header followed by the raw payloads.
 //!
-//! The wire format is ours and versioned; messages of raft-rs are translated in [`crate::raft`]. Decoding never panics and
-//! never allocates more than the frame holds; what an envelope says is still to be judged by its reader.
+//! The wire format is specific to tidelog and is versioned. [`crate::raft`] translates to and from raft-rs messages.
+//! Decoding never panics and never allocates more than the frame's size. It checks only the structure, so the receiver
+//! must still validate the contents.
 
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
@@ -11,146 +13,151 @@ use crate::id::{ClusterId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
 
-/// One message between two brokers.
+#[doc(hidden)]
+pub use self::{SnapshotBody as CopyBody, SnapshotMessage as CopyMessage};
+
+/// A batch of messages from one broker to another.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Envelope {
-    /// The sender's cluster; zero in an envelope that carries a formation message, and nothing else.
+    /// The sender's cluster id. It is zero in an envelope that carries only a formation message.
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
-    /// The feature level in whose format it is written.
+    /// The feature level that selects the wire format.
     pub level: FeatureLevel,
-    /// The newest feature level that the sender knows.
+    /// The newest feature level that the sender supports.
     pub newest: FeatureLevel,
-    /// Messages between replicas.
+    /// Raft messages between replicas.
     pub messages: Vec<GroupMessage>,
-    /// Groups the sender leads (gossip: a hint for routing, never a proof).
+    /// The Raft groups that the sender leads, with their terms. This is only a routing hint.
     pub leading: Vec<(RaftGroupId, Term)>,
-    /// Encoded controller commands for the receiver to propose, if it leads the controller.
+    /// Encoded controller commands, which the receiver proposes if it is the controller leader.
     pub commands: Vec<Bytes>,
-    /// A message of cluster formation: which broker is in which cluster.
+    /// A cluster formation message.
     pub formation: Option<Message>,
-    /// Of files that a follower copies from its leader.
-    pub copies: Vec<CopyMessage>,
-    /// The quiescent groups that the sender leads with a replica of the receiver's, ascending: a heartbeat of each. From level 1 on.
+    /// Snapshot transfer and compaction progress messages.
+    pub copies: Vec<SnapshotMessage>,
+    /// The quiescent Raft groups that the sender leads and the receiver has a replica of, in ascending order. The list
+    /// serves as a heartbeat for each. Requires feature level 1.
     pub quiescent: Option<Vec<(RaftGroupId, Term)>>,
 }
 
-/// What two replicas of a group say to each other about the files of a checkpoint.
+/// A message between two replicas of a Raft group about a snapshot, which is the set of files of a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CopyMessage {
-    /// The group.
+pub struct SnapshotMessage {
+    /// The Raft group.
     pub group: RaftGroupId,
     /// The sending replica.
     pub from: ReplicaId,
-    /// The replica it is for.
+    /// The receiving replica.
     pub to: ReplicaId,
-    /// What the checkpoint covers: its name between the two.
+    /// The last index that the snapshot covers, which identifies the transfer.
     pub index: Index,
-    /// What is said.
-    pub body: CopyBody,
+    /// The message's kind and contents.
+    pub body: SnapshotBody,
 }
 
-/// What is said about the files of a checkpoint.
+/// The contents of a [`SnapshotMessage`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum CopyBody {
-    /// The leader offers them, and keeps them for a while.
+pub enum SnapshotBody {
+    /// The leader offers a snapshot, and pins its files under a lease.
     Offer(Offer),
-    /// The follower wants a piece of a file.
+    /// The follower requests a byte range of a file.
     Pull {
-        /// The file, as the leader calls it.
+        /// The leader's id for the file.
         file: u64,
-        /// The first byte.
+        /// The byte offset.
         at: u64,
-        /// How many.
+        /// The number of bytes.
         len: u32,
     },
-    /// The piece.
+    /// The leader sends a requested byte range.
     Piece {
-        /// The file.
+        /// The leader's id for the file.
         file: u64,
-        /// The first byte.
+        /// The byte offset.
         at: u64,
-        /// The bytes.
+        /// The data.
         bytes: Bytes,
     },
-    /// The follower has work with what it got, and wants the rest later.
+    /// The follower is still processing the data that it received. This renews the lease.
     Busy,
-    /// The follower cannot use them.
+    /// The follower cannot use the snapshot.
     Failed,
-    /// Files of the follower are damaged: it wants those of a checkpoint that covers `index` or more.
+    /// The follower's files are damaged. It requests a snapshot that covers at least `index`.
     Want,
-    /// The follower has what it wanted.
+    /// The follower has finished its repair.
     Had,
-    /// The leader asks how far the log in the follower's last checkpoint is compacted.
+    /// The leader requests the offset up to which the follower's last checkpoint is compacted.
     HowCompacted,
-    /// So far: below this offset there is one record of each key.
+    /// The response to `HowCompacted`: below this offset the log has at most one record per key.
     Compacted(Offset),
 }
 
-/// The offer of a checkpoint.
+/// A leader's offer of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Offer {
     /// The leader's term.
     pub term: Term,
-    /// The term of the last entry the checkpoint covers.
+    /// The term of the last entry that the snapshot covers.
     pub index_term: Term,
-    /// The group's configuration there, as [`crate::raft::Conf`] encodes it.
+    /// The Raft configuration at that entry, as an encoded [`crate::raft::Conf`].
     pub conf: Bytes,
-    /// Its manifest, as [`crate::log::Manifest`] encodes it.
+    /// The snapshot's encoded [`crate::log::Manifest`].
     pub manifest: Bytes,
 }
 
-/// A message from one replica of a group to another.
+/// A Raft message with its group, sender and receiver.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct GroupMessage {
-    /// The group.
+    /// The Raft group.
     pub group: RaftGroupId,
     /// The sending replica.
     pub from: ReplicaId,
-    /// The replica it is for.
+    /// The receiving replica.
     pub to: ReplicaId,
     /// The Raft message.
     pub raft: RaftMessage,
 }
 
-/// A Raft message in our own terms.
+/// A Raft message, independent of the raft-rs types.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct RaftMessage {
-    /// What it is.
+    /// The message type.
     pub kind: MessageKind,
-    /// The sender's term (in a pre-vote: the term it would campaign in).
+    /// The sender's term. In a pre-vote, it is the term that the sender would campaign in.
     pub term: Term,
     /// The term of the entry at `index`.
     pub log_term: Term,
-    /// The index the message is about; of a heartbeat, how far a leader that serves is committed, or 0.
+    /// The log index that the message refers to. In a heartbeat, it is the leader's commit index if the leader is
+    /// serving, and otherwise 0.
     pub index: Index,
-    /// What is committed, as far as the sender knows.
+    /// The sender's commit index.
     pub commit: Index,
-    /// The term of the committed entry (votes).
+    /// The term of the entry at `commit`. Used in votes.
     pub commit_term: Term,
-    /// Whether it says no.
+    /// Whether this response rejects the request.
     pub reject: bool,
-    /// Where the logs may agree (rejected appends).
+    /// In a rejected append, the index at which the two logs may match.
     pub reject_hint: Index,
-    /// Names a read barrier (heartbeats).
+    /// In a heartbeat, the id of a read barrier (ReadIndex).
     pub context: Bytes,
-    /// Entries, the first at `index + 1`, contiguous.
+    /// Contiguous entries, starting at `index + 1`.
     pub entries: Vec<RaftEntry>,
 }
 
-/// An entry of a group's log.
+/// A Raft log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftEntry {
-    /// The term it was proposed in.
+    /// The term in which the entry was proposed.
     pub term: Term,
-    /// Normal (0) or a configuration change (2).
+    /// The entry type: 0 for a normal entry, 2 for a configuration change.
     pub kind: u8,
-    /// What the proposer says beside the data.
+    /// The header that the proposer attached to the data.
     pub context: Bytes,
-    /// The data, shared and never copied.
+    /// The payload, which is shared and never copied.
     pub data: Bytes,
 }
 
@@ -160,21 +167,21 @@ pub enum MessageKind {
     /// AppendEntries.
     #[default]
     Append = 1,
-    /// Its answer.
+    /// The response to AppendEntries.
     AppendResponse = 2,
     /// RequestVote.
     Vote = 3,
-    /// Its answer.
+    /// The response to RequestVote.
     VoteResponse = 4,
     /// A heartbeat, which may carry a read barrier.
     Heartbeat = 5,
-    /// Its answer.
+    /// The response to a heartbeat.
     HeartbeatResponse = 6,
-    /// Would you vote for me?
+    /// A pre-vote request (section 9.6).
     PreVote = 7,
-    /// Its answer.
+    /// The response to a pre-vote request.
     PreVoteResponse = 8,
-    /// Campaign now: the leader hands over (section 3.10).
+    /// Makes the receiver campaign immediately, to transfer leadership (section 3.10).
     TimeoutNow = 9,
 }
 
@@ -195,16 +202,16 @@ impl MessageKind {
     }
 }
 
-/// Why bytes are not an envelope.
+/// An error from decoding an envelope.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BadEnvelope {
-    /// It ends before it should.
+    /// The frame is shorter than its header, or exceeds the size limit.
     Truncated,
-    /// A version of the format that this broker does not read.
+    /// This broker does not support the format version.
     Version(u16),
-    /// The header is not what it should be.
+    /// The header is malformed.
     Header(String),
-    /// The payloads are not as long as the header says.
+    /// The payload lengths do not match the header.
     Payloads,
 }
 
@@ -217,7 +224,7 @@ impl std::fmt::Display for BadEnvelope {
                 "envelope format {version}, which this version does not read: every broker is to run one that knows the cluster's \
                  feature level"
             ),
-            Self::Header(what) => write!(f, "envelope header: {what}"),
+            Self::Header(detail) => write!(f, "envelope header: {detail}"),
             Self::Payloads => write!(f, "envelope payloads do not have the lengths its header says"),
         }
     }
@@ -242,10 +249,10 @@ mod wire {
         pub(super) formation: Option<crate::formation::Wire>,
         #[prost(message, repeated, tag = "7")]
         pub(super) copies: Vec<Copy>,
-        /// Versions that know no levels neither say this nor read it, and lose nothing by that.
+        /// Versions that predate feature levels neither send nor read this field, which is harmless.
         #[prost(uint32, tag = "9")]
         pub(super) newest: u32,
-        /// Whether quiescent groups are listed; and those, as groups and terms by turns.
+        /// Whether `quiescent` is present, as it may be empty. `quiescent` alternates Raft group ids and terms.
         #[prost(bool, tag = "10")]
         pub(super) lists: bool,
         #[prost(uint64, repeated, tag = "11")]
@@ -277,7 +284,7 @@ mod wire {
         pub(super) file: u64,
         #[prost(uint64, tag = "11")]
         pub(super) at: u64,
-        /// Of a pull, or of the piece among the payloads.
+        /// The requested length of a pull, or the payload length of a piece.
         #[prost(uint32, tag = "12")]
         pub(super) length: u32,
     }
@@ -326,19 +333,20 @@ mod wire {
 }
 
 impl Envelope {
-    /// Whether there is nothing in it.
+    /// Returns whether the envelope carries no messages.
     pub fn is_empty(&self) -> bool {
-        let quiet = self.messages.is_empty() && self.leading.is_empty() && self.commands.is_empty();
-        quiet && self.copies.is_empty() && self.formation.is_none() && self.quiescent.is_none()
+        let no_messages = self.messages.is_empty() && self.leading.is_empty() && self.commands.is_empty();
+        no_messages && self.copies.is_empty() && self.formation.is_none() && self.quiescent.is_none()
     }
 
-    /// Gives `send` the envelope as several, in order, none with more than `bytes_max` of payload unless a single message has more.
+    /// Splits the envelope and passes the parts to `send` in order. Each part has at most `bytes_max` payload bytes,
+    /// unless a single message is larger.
     pub fn split(self, bytes_max: usize, mut send: impl FnMut(Self)) {
-        let of_message = |message: &GroupMessage| -> usize {
+        let payload_bytes = |message: &GroupMessage| -> usize {
             message.raft.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 16).sum()
         };
         let others = self.commands.iter().chain(self.copies.iter().filter_map(piece)).map(Bytes::len);
-        if self.messages.iter().map(of_message).chain(others).sum::<usize>() <= bytes_max {
+        if self.messages.iter().map(payload_bytes).chain(others).sum::<usize>() <= bytes_max {
             return send(self);
         }
         let Self { cluster, from, to, level, newest, .. } = self;
@@ -346,7 +354,7 @@ impl Envelope {
         let (leading, formation, quiescent) = (self.leading, self.formation, self.quiescent);
         let mut parts = vec![Self { leading, formation, quiescent, ..empty() }];
         let mut bytes = 0;
-        let mut room = |parts: &mut Vec<Self>, more: usize| {
+        let mut reserve = |parts: &mut Vec<Self>, more: usize| {
             if bytes > 0 && bytes + more > bytes_max {
                 parts.push(empty());
                 bytes = 0;
@@ -354,33 +362,33 @@ impl Envelope {
             bytes += more;
         };
         for message in self.messages {
-            room(&mut parts, of_message(&message));
+            reserve(&mut parts, payload_bytes(&message));
             parts.last_mut().expect("there is one").messages.push(message);
         }
         for command in self.commands {
-            room(&mut parts, command.len());
+            reserve(&mut parts, command.len());
             parts.last_mut().expect("there is one").commands.push(command);
         }
         for copy in self.copies {
-            room(&mut parts, piece(&copy).map_or(0, Bytes::len));
+            reserve(&mut parts, piece(&copy).map_or(0, Bytes::len));
             parts.last_mut().expect("there is one").copies.push(copy);
         }
         parts.into_iter().for_each(send);
     }
 
-    /// The bytes of the envelope behind a four-byte big-endian length; payloads are shared, not copied.
+    /// Encodes the envelope with a four-byte big-endian length prefix. Payloads are shared, not copied.
     pub fn encode(&self) -> Vec<Bytes> {
         let header = wire::Header {
             cluster: Bytes::copy_from_slice(&self.cluster.0),
             from: self.from.0,
             to: self.to.0,
             messages: self.messages.iter().map(encode_message).collect(),
-            leading: numbers(&self.leading),
+            leading: flatten_pairs(&self.leading),
             lists: self.quiescent.is_some(),
-            quiescent: self.quiescent.as_deref().map(numbers).unwrap_or_default(),
+            quiescent: self.quiescent.as_deref().map(flatten_pairs).unwrap_or_default(),
             command_lengths: self.commands.iter().map(length).collect(),
             formation: self.formation.as_ref().map(Message::to_wire),
-            copies: self.copies.iter().map(encode_copy).collect(),
+            copies: self.copies.iter().map(encode_snapshot_message).collect(),
             newest: self.newest.0,
         };
         let payloads: Vec<Bytes> = self
@@ -404,11 +412,12 @@ impl Envelope {
         slices
     }
 
-    /// The envelope in a frame (without its length), for a broker that knows feature levels up to `newest`. Payloads share the frame's
-    /// memory.
+    /// Decodes a frame without its length prefix, for a broker that supports feature levels up to `newest`. Payloads
+    /// share the frame's memory.
     ///
     /// # Errors
-    /// If the bytes are none, or a newer version wrote them.
+    ///
+    /// Fails if the frame is malformed or was written by a newer version.
     pub fn decode(frame: Bytes, newest: FeatureLevel) -> Result<Self, BadEnvelope> {
         if frame.len() < 6 || frame.len() > ENVELOPE_BYTES_MAX as usize {
             return Err(BadEnvelope::Truncated);
@@ -440,7 +449,7 @@ impl Envelope {
         }
         let mut copies = Vec::with_capacity(header.copies.len());
         for copy in header.copies {
-            copies.push(decode_copy(copy, &mut payloads)?);
+            copies.push(decode_snapshot_message(copy, &mut payloads)?);
         }
         if !payloads.rest.is_empty() {
             return Err(BadEnvelope::Payloads);
@@ -465,12 +474,12 @@ impl Envelope {
     }
 }
 
-fn numbers(groups: &[(RaftGroupId, Term)]) -> Vec<u64> {
+fn flatten_pairs(groups: &[(RaftGroupId, Term)]) -> Vec<u64> {
     groups.iter().flat_map(|(group, term)| [group.0, term.0]).collect()
 }
 
-fn pairs(numbers: &[u64]) -> Vec<(RaftGroupId, Term)> {
-    numbers.chunks_exact(2).map(|pair| (RaftGroupId(pair[0]), Term(pair[1]))).collect()
+fn pairs(values: &[u64]) -> Vec<(RaftGroupId, Term)> {
+    values.chunks_exact(2).map(|pair| (RaftGroupId(pair[0]), Term(pair[1]))).collect()
 }
 
 struct Payloads {
@@ -491,61 +500,63 @@ fn length(payload: &Bytes) -> u32 {
     u32::try_from(payload.len()).expect("a payload is bounded")
 }
 
-fn piece(copy: &CopyMessage) -> Option<&Bytes> {
+fn piece(copy: &SnapshotMessage) -> Option<&Bytes> {
     match &copy.body {
-        CopyBody::Piece { bytes, .. } => Some(bytes),
-        CopyBody::Offer(_)
-        | CopyBody::Pull { .. }
-        | CopyBody::Busy
-        | CopyBody::Failed
-        | CopyBody::Want
-        | CopyBody::Had
-        | CopyBody::HowCompacted
-        | CopyBody::Compacted(_) => None,
+        SnapshotBody::Piece { bytes, .. } => Some(bytes),
+        SnapshotBody::Offer(_)
+        | SnapshotBody::Pull { .. }
+        | SnapshotBody::Busy
+        | SnapshotBody::Failed
+        | SnapshotBody::Want
+        | SnapshotBody::Had
+        | SnapshotBody::HowCompacted
+        | SnapshotBody::Compacted(_) => None,
     }
 }
 
-fn encode_copy(copy: &CopyMessage) -> wire::Copy {
+fn encode_snapshot_message(copy: &SnapshotMessage) -> wire::Copy {
     let (group, from, to, index) = (copy.group.0, copy.from.0, copy.to.0, copy.index.0);
     let plain = |kind| wire::Copy { group, from, to, index, kind, ..wire::Copy::default() };
     match &copy.body {
-        CopyBody::Offer(Offer { term, index_term, conf, manifest }) => wire::Copy {
+        SnapshotBody::Offer(Offer { term, index_term, conf, manifest }) => wire::Copy {
             term: term.0,
             index_term: index_term.0,
             conf: conf.clone(),
             manifest: manifest.clone(),
             ..plain(1)
         },
-        CopyBody::Pull { file, at, len } => wire::Copy { file: *file, at: *at, length: *len, ..plain(2) },
-        CopyBody::Piece { file, at, bytes } => wire::Copy { file: *file, at: *at, length: length(bytes), ..plain(3) },
-        CopyBody::Busy => plain(4),
-        CopyBody::Failed => plain(5),
-        CopyBody::Want => plain(6),
-        CopyBody::Had => plain(7),
-        CopyBody::HowCompacted => plain(8),
-        CopyBody::Compacted(to) => wire::Copy { at: to.0.unsigned_abs(), ..plain(9) },
+        SnapshotBody::Pull { file, at, len } => wire::Copy { file: *file, at: *at, length: *len, ..plain(2) },
+        SnapshotBody::Piece { file, at, bytes } => {
+            wire::Copy { file: *file, at: *at, length: length(bytes), ..plain(3) }
+        }
+        SnapshotBody::Busy => plain(4),
+        SnapshotBody::Failed => plain(5),
+        SnapshotBody::Want => plain(6),
+        SnapshotBody::Had => plain(7),
+        SnapshotBody::HowCompacted => plain(8),
+        SnapshotBody::Compacted(to) => wire::Copy { at: to.0.unsigned_abs(), ..plain(9) },
     }
 }
 
-fn decode_copy(copy: wire::Copy, payloads: &mut Payloads) -> Result<CopyMessage, BadEnvelope> {
+fn decode_snapshot_message(copy: wire::Copy, payloads: &mut Payloads) -> Result<SnapshotMessage, BadEnvelope> {
     let body = match copy.kind {
-        1 => CopyBody::Offer(Offer {
+        1 => SnapshotBody::Offer(Offer {
             term: Term(copy.term),
             index_term: Term(copy.index_term),
             conf: copy.conf,
             manifest: copy.manifest,
         }),
-        2 => CopyBody::Pull { file: copy.file, at: copy.at, len: copy.length },
-        3 => CopyBody::Piece { file: copy.file, at: copy.at, bytes: payloads.take(copy.length)? },
-        4 => CopyBody::Busy,
-        5 => CopyBody::Failed,
-        6 => CopyBody::Want,
-        7 => CopyBody::Had,
-        8 => CopyBody::HowCompacted,
-        9 => CopyBody::Compacted(Offset(i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("offset".into()))?)),
+        2 => SnapshotBody::Pull { file: copy.file, at: copy.at, len: copy.length },
+        3 => SnapshotBody::Piece { file: copy.file, at: copy.at, bytes: payloads.take(copy.length)? },
+        4 => SnapshotBody::Busy,
+        5 => SnapshotBody::Failed,
+        6 => SnapshotBody::Want,
+        7 => SnapshotBody::Had,
+        8 => SnapshotBody::HowCompacted,
+        9 => SnapshotBody::Compacted(Offset(i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("offset".into()))?)),
         kind => return Err(BadEnvelope::Header(format!("copy message kind {kind}"))),
     };
-    Ok(CopyMessage {
+    Ok(SnapshotMessage {
         group: RaftGroupId(copy.group),
         from: ReplicaId(copy.from),
         to: ReplicaId(copy.to),
@@ -634,38 +645,38 @@ mod tests {
         envelope.clone().split(1_000, |part| parts.push(part));
         let sizes: Vec<usize> = parts.iter().map(|part| part.encode().iter().skip(1).map(Bytes::len).sum()).collect();
         assert_eq!(sizes, [900, 2_000, 510]);
-        let whole = parts.into_iter().reduce(|mut all, part| {
+        let merged = parts.into_iter().reduce(|mut all, part| {
             all.messages.extend(part.messages);
             all.leading.extend(part.leading);
             all.commands.extend(part.commands);
             all.copies.extend(part.copies);
             all
         });
-        assert_eq!(whole, Some(envelope));
+        assert_eq!(merged, Some(envelope));
     }
 
     #[test]
-    fn what_is_encoded_is_decoded_and_cuts_are_refused() {
+    fn envelope_round_trips_and_truncation_is_rejected() {
         let envelope = Envelope {
             messages: vec![message(40), message(0)],
             commands: vec![Bytes::from_static(b"do")],
             copies: [
-                CopyBody::Offer(Offer {
+                SnapshotBody::Offer(Offer {
                     term: Term(7),
                     index_term: Term(5),
                     conf: Bytes::from_static(b"who"),
                     manifest: Bytes::from_static(b"what"),
                 }),
-                CopyBody::Pull { file: 1 << 57, at: 9, len: 4 },
-                CopyBody::Piece { file: 1 << 57, at: 9, bytes: Bytes::from_static(b"data") },
-                CopyBody::Busy,
-                CopyBody::Failed,
-                CopyBody::Want,
-                CopyBody::Had,
-                CopyBody::HowCompacted,
-                CopyBody::Compacted(Offset(8)),
+                SnapshotBody::Pull { file: 1 << 57, at: 9, len: 4 },
+                SnapshotBody::Piece { file: 1 << 57, at: 9, bytes: Bytes::from_static(b"data") },
+                SnapshotBody::Busy,
+                SnapshotBody::Failed,
+                SnapshotBody::Want,
+                SnapshotBody::Had,
+                SnapshotBody::HowCompacted,
+                SnapshotBody::Compacted(Offset(8)),
             ]
-            .map(|body| CopyMessage {
+            .map(|body| SnapshotMessage {
                 group: RaftGroupId(1),
                 from: ReplicaId(2),
                 to: ReplicaId(3),
@@ -678,8 +689,8 @@ mod tests {
         let frame: Vec<u8> = envelope.encode().concat().split_off(4);
         assert_eq!(Envelope::decode(frame.clone().into(), FeatureLevel::NEWEST), Ok(envelope));
         for cut in 0..frame.len() {
-            let cut_off = Envelope::decode(Bytes::copy_from_slice(&frame[..cut]), FeatureLevel::NEWEST);
-            assert!(cut_off.is_err(), "cut at {cut}");
+            let truncated = Envelope::decode(Bytes::copy_from_slice(&frame[..cut]), FeatureLevel::NEWEST);
+            assert!(truncated.is_err(), "cut at {cut}");
         }
     }
 }

@@ -15,7 +15,7 @@ const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 
 fn answers(house: &House, node: NodeId) -> bool {
-    house.homes[&node].broker.answers()
+    house.homes[&node].broker.accepts_clients()
 }
 
 /// The brokers that a broker tells of, to a client that connects now.

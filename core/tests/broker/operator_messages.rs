@@ -47,15 +47,15 @@ fn a_broker_that_forms_a_cluster_says_whom_it_waits_for_and_lets_no_client_in_be
     house.pass(SECOND);
     assert_eq!(waits(&house, ONE), "this broker's registration");
     let broker = &house.homes[&ONE].broker;
-    assert!(!broker.answers() && !broker.has_caught_up());
+    assert!(!broker.accepts_clients() && !broker.has_caught_up());
     house.loses = |_, _, _| false;
     house.ready();
     house.pass(house.settings.tick);
     let broker = &house.homes[&ONE].broker;
-    assert!(broker.answers() && broker.has_caught_up());
+    assert!(broker.accepts_clients() && broker.has_caught_up());
     house.inputs.push_back((ONE, Input::Stop));
     house.pass(SECOND);
-    assert!(!house.homes[&ONE].broker.answers(), "it has ended");
+    assert!(!house.homes[&ONE].broker.accepts_clients(), "it has ended");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::effect::{Effect, Input};
-use tidelog_core::event::{Event, Fate};
+use tidelog_core::event::{BatchOutcome, Event};
 use tidelog_core::formation::Message;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::batch::{Check, views};
@@ -12,7 +12,7 @@ use tidelog_core::kafka::messages::{
     DescribeQuorumReplica, DescribeQuorumResponse, MetadataResponse, PartitionData, PartitionProduceResponse,
 };
 use tidelog_core::kafka::{ApiKey, ErrorCode, Records, ResponseBody};
-use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, GroupMessage, MessageKind};
+use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
 
 use crate::support::house::{House, Seen};
 
@@ -57,10 +57,10 @@ fn happened(house: &House, event: &Event) -> Option<String> {
         Event::Deposed { group, term } => format!("leads {} no more: term {term}", name(group)),
         Event::Judged { group, index, judged } => {
             let fate = match judged.fate {
-                Fate::Appended(offset) => format!("offset {offset}"),
-                Fate::Duplicate(offset) => format!("a duplicate of offset {offset}"),
-                Fate::Refused(error) => format!("refused, {error}"),
-                Fate::NoBatch => "no batch".to_owned(),
+                BatchOutcome::Appended(offset) => format!("offset {offset}"),
+                BatchOutcome::Duplicate(offset) => format!("a duplicate of offset {offset}"),
+                BatchOutcome::Refused(error) => format!("refused, {error}"),
+                BatchOutcome::NoBatch => "no batch".to_owned(),
             };
             format!("applies {} entry {index}: {fate}", name(group))
         }
@@ -130,17 +130,17 @@ fn raft(house: &House, message: &GroupMessage) -> Option<String> {
     })
 }
 
-fn copied(house: &House, copy: &CopyMessage) -> String {
+fn copied(house: &House, copy: &SnapshotMessage) -> String {
     let what = match &copy.body {
-        CopyBody::Offer(_) => "here is a checkpoint",
-        CopyBody::Pull { .. } => "send a piece",
-        CopyBody::Piece { .. } => "a piece",
-        CopyBody::Busy => "later",
-        CopyBody::Failed => "no use",
-        CopyBody::Want => "files are damaged, a checkpoint is wanted",
-        CopyBody::Had => "done",
-        CopyBody::HowCompacted => "how far is the log compacted?",
-        CopyBody::Compacted(_) => "so far",
+        SnapshotBody::Offer(_) => "here is a checkpoint",
+        SnapshotBody::Pull { .. } => "send a piece",
+        SnapshotBody::Piece { .. } => "a piece",
+        SnapshotBody::Busy => "later",
+        SnapshotBody::Failed => "no use",
+        SnapshotBody::Want => "files are damaged, a checkpoint is wanted",
+        SnapshotBody::Had => "done",
+        SnapshotBody::HowCompacted => "how far is the log compacted?",
+        SnapshotBody::Compacted(_) => "so far",
     };
     format!("{} up to {}: {what}", name(house, copy.group), copy.index)
 }

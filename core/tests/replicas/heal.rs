@@ -5,7 +5,7 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::id::{FileKind, NodeId};
 use tidelog_core::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};
-use tidelog_core::peer::{CopyBody, Envelope, MessageKind};
+use tidelog_core::peer::{Envelope, MessageKind, SnapshotBody};
 
 use super::support::*;
 use crate::support::house::{House, Seen};
@@ -37,7 +37,7 @@ fn damage_leader(house: &mut House, offset: i64) {
 }
 
 fn wants(house: &House) -> usize {
-    said(house, TWO, |body| *body == CopyBody::Want).len()
+    said(house, TWO, |body| *body == SnapshotBody::Want).len()
 }
 
 fn has_healed(house: &House) -> bool {
@@ -58,7 +58,7 @@ fn outdate(house: &mut House) {
     house.copies.clear();
     ticks(house, 2 * COPY_RETRY_TICKS);
     assert!(is_level(house, TWO, "t") && wants(house) == 0, "while files arrive it applies, and asks for no others");
-    house.spoils = |envelope| envelope.copies.retain(|copy| copy.body != CopyBody::Want);
+    house.spoils = |envelope| envelope.copies.retain(|copy| copy.body != SnapshotBody::Want);
     until(house, |house| wants(house) > 0);
 }
 
@@ -167,7 +167,7 @@ fn a_damaged_leader_that_nobody_relieves_serves_on_lends_nothing_and_asks_again_
     ticks(&mut house, wait);
     write(&mut house, "t", 1);
     let checkpoint = status(&house, ONE, "t").checkpoint;
-    say(&mut house, (TWO, ONE), "t", checkpoint, CopyBody::Want);
+    say(&mut house, (TWO, ONE), "t", checkpoint, SnapshotBody::Want);
     assert_eq!(said(&house, ONE, |_| true), []);
     house.log.clear();
     let waited = wait + until(&mut house, |house| !house.log.is_empty());
@@ -178,7 +178,7 @@ fn a_damaged_leader_that_nobody_relieves_serves_on_lends_nothing_and_asks_again_
 fn a_leader_that_ends_or_is_damaged_hands_over_to_who_has_not_said_lately_that_it_is_damaged() {
     let mut house = laden();
     let beyond = status(&house, ONE, "t").applied.next();
-    say(&mut house, (THREE, ONE), "t", beyond, CopyBody::Want);
+    say(&mut house, (THREE, ONE), "t", beyond, SnapshotBody::Want);
     damage_leader(&mut house, 0);
     ticks(&mut house, 4);
     assert_eq!(house.leader(), TWO);
@@ -187,9 +187,9 @@ fn a_leader_that_ends_or_is_damaged_hands_over_to_who_has_not_said_lately_that_i
     for (silent, healed, heir) in [(memory, false, TWO), (memory + 1, false, THREE), (0, true, THREE)] {
         let mut house = three(&[]);
         ticks(&mut house, 2);
-        say(&mut house, (THREE, ONE), "t", beyond, CopyBody::Want);
+        say(&mut house, (THREE, ONE), "t", beyond, SnapshotBody::Want);
         if healed {
-            say(&mut house, (THREE, ONE), "t", beyond, CopyBody::Had);
+            say(&mut house, (THREE, ONE), "t", beyond, SnapshotBody::Had);
         }
         ticks(&mut house, silent);
         house.inputs.push_back((ONE, Input::Stop));
@@ -258,7 +258,7 @@ fn files_that_are_ahead_of_what_is_durable_wait_for_it_however_long() {
     let applied = status(&house, ONE, "t").applied;
     house.spoils = |_| {};
     for _ in 0..2 {
-        say(&mut house, (TWO, ONE), "t", applied, CopyBody::Want);
+        say(&mut house, (TWO, ONE), "t", applied, SnapshotBody::Want);
     }
     assert!(!said(&house, ONE, is_piece).is_empty());
     house.spoils = loses_copies;

@@ -6,7 +6,7 @@ use tidelog_core::coverage;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{FileId, FileKind, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use tidelog_core::log::Manifest;
-use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, Offer};
+use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_core::raft::Conf;
 use tidelog_core::time::Duration;
 
@@ -55,30 +55,30 @@ fn manifest() -> impl Strategy<Value = Bytes> {
     prop_oneof![4 => made, 1 => proptest::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from)]
 }
 
-fn body() -> impl Strategy<Value = CopyBody> {
+fn body() -> impl Strategy<Value = SnapshotBody> {
     let offer = (mostly(30), mostly(1), conf(), manifest()).prop_map(|(term, index_term, conf, manifest)| {
-        CopyBody::Offer(Offer { term: Term(term), index_term: Term(index_term), conf, manifest })
+        SnapshotBody::Offer(Offer { term: Term(term), index_term: Term(index_term), conf, manifest })
     });
     let piece =
         (mostly(state().0.raw()), mostly(0), mostly(state().1), any::<u8>()).prop_map(|(file, at, len, byte)| {
-            CopyBody::Piece { file, at, bytes: vec![byte; len.min(5_000) as usize].into() }
+            SnapshotBody::Piece { file, at, bytes: vec![byte; len.min(5_000) as usize].into() }
         });
     prop_oneof![
         4 => offer,
-        2 => (file(), number(), any::<u32>()).prop_map(|(file, at, len)| CopyBody::Pull { file, at, len }),
+        2 => (file(), number(), any::<u32>()).prop_map(|(file, at, len)| SnapshotBody::Pull { file, at, len }),
         2 => piece,
-        1 => Just(CopyBody::Busy),
-        1 => Just(CopyBody::Failed),
-        2 => Just(CopyBody::Want),
-        1 => Just(CopyBody::Had),
-        1 => Just(CopyBody::HowCompacted),
-        1 => any::<i64>().prop_map(|to| CopyBody::Compacted(Offset(to.max(0)))),
+        1 => Just(SnapshotBody::Busy),
+        1 => Just(SnapshotBody::Failed),
+        2 => Just(SnapshotBody::Want),
+        1 => Just(SnapshotBody::Had),
+        1 => Just(SnapshotBody::HowCompacted),
+        1 => any::<i64>().prop_map(|to| SnapshotBody::Compacted(Offset(to.max(0)))),
     ]
 }
 
-fn lie() -> impl Strategy<Value = CopyMessage> {
+fn lie() -> impl Strategy<Value = SnapshotMessage> {
     (prop_oneof![6 => Just(0), 1 => 1u64..3], prop_oneof![6 => 2u64..4, 1 => 0u64..5], mostly(39), body()).prop_map(
-        |(group, from, index, body)| CopyMessage {
+        |(group, from, index, body)| SnapshotMessage {
             group: RaftGroupId(group),
             from: ReplicaId(from),
             to: ReplicaId(1),

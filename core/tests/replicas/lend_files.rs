@@ -8,7 +8,7 @@ use tidelog_core::effect::Effect;
 use tidelog_core::id::{FileId, FileKind, Index};
 use tidelog_core::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS};
 use tidelog_core::log::Manifest;
-use tidelog_core::peer::CopyBody;
+use tidelog_core::peer::SnapshotBody;
 
 use super::support::*;
 use crate::support::house::{House, Seen};
@@ -20,7 +20,7 @@ fn lent(house: &House, topic: &str) -> (Index, FileId) {
 }
 
 fn pull(house: &mut House, topic: &str, (index, file): (Index, FileId), at: u64, len: u32) {
-    say(house, (TWO, ONE), topic, index, CopyBody::Pull { file: file.raw(), at, len });
+    say(house, (TWO, ONE), topic, index, SnapshotBody::Pull { file: file.raw(), at, len });
 }
 
 /// Files of `t` and of `u` are lent. Reads wait until the house hurries; each is a line of its log.
@@ -44,16 +44,16 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
     let expired = |house: &House| met(house, ONE, coverage::LEASE_EXPIRED);
     ticks(&mut house, lease - 2);
     assert_eq!(said(&house, ONE, is_offer).len() as u32, 1 + lease / COPY_RETRY_TICKS, "it is offered again and again");
-    say(&mut house, (TWO, ONE), "t", lent.0, CopyBody::Busy);
+    say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Busy);
     ticks(&mut house, lease - 1);
     pull(&mut house, "t", lent, 0, 1);
     ticks(&mut house, lease - 1);
     // None of this is about these files.
-    for body in [CopyBody::Busy, CopyBody::Failed] {
+    for body in [SnapshotBody::Busy, SnapshotBody::Failed] {
         say(&mut house, (TWO, ONE), "t", lent.0.next(), body);
     }
     pull(&mut house, "t", (lent.0.next(), lent.1), 0, 1);
-    say(&mut house, (TWO, ONE), "t", lent.0, CopyBody::Had);
+    say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Had);
     assert_eq!((expired(&house), said(&house, ONE, is_piece).len()), (0, 1));
     ticks(&mut house, 1);
     assert_eq!(expired(&house), 1);
@@ -75,7 +75,7 @@ fn files_that_are_lent_stay_until_the_follower_gives_them_up() {
     assert_eq!(files(&house, THREE, FileKind::Segment), []);
     pull(&mut house, "t", (index, first), 0, 100);
     assert_eq!(said(&house, ONE, is_piece).len(), 1, "its records are deleted, and it is read all the same");
-    say(&mut house, (TWO, ONE), "t", index, CopyBody::Failed);
+    say(&mut house, (TWO, ONE), "t", index, SnapshotBody::Failed);
     assert!(!files(&house, ONE, FileKind::Segment).contains(&first));
     house.copies.clear();
     assert!(
@@ -94,7 +94,7 @@ fn few_pieces_are_read_at_a_time_each_once_and_few_wait_for_one_follower() {
     assert_eq!(house.log.len(), COPY_READS_MAX);
     house.hurry();
     let place = |copy| match copy {
-        CopyBody::Piece { at, .. } => at,
+        SnapshotBody::Piece { at, .. } => at,
         other => panic!("{other:?}"),
     };
     let places: Vec<u64> = said(&house, ONE, is_piece).into_iter().map(|it| place(it.body)).collect();
@@ -116,7 +116,7 @@ fn pieces_of_a_lease_that_ends_are_read_no_more_and_those_of_others_are() {
         if deleted {
             delete(&mut house, "t");
         } else {
-            say(&mut house, (TWO, ONE), "t", lent.0, CopyBody::Failed);
+            say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Failed);
         }
         assert!(files(&house, ONE, FileKind::State).contains(&lent.1), "it is being read");
         house.hurry();
@@ -132,7 +132,7 @@ fn who_wants_files_for_a_repair_is_offered_a_checkpoint_of_all_that_it_has_appli
     house.spoils = loses_copies;
     let want = |house: &mut House, of, index| {
         house.copies.clear();
-        say(house, (TWO, of), "t", index, CopyBody::Want);
+        say(house, (TWO, of), "t", index, SnapshotBody::Want);
         said(house, of, is_offer).iter().map(|it| it.index).collect::<Vec<_>>()
     };
     for _ in 0..2 {
@@ -150,7 +150,7 @@ fn who_wants_files_for_a_repair_is_offered_a_checkpoint_of_all_that_it_has_appli
     house.copies.clear();
     ticks(&mut house, COPY_RETRY_TICKS);
     let lent = lent(&house, "t");
-    say(&mut house, (TWO, ONE), "t", lent.0, CopyBody::Had);
+    say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Had);
     pull(&mut house, "t", lent, 0, 1);
     assert_eq!(said(&house, ONE, is_piece), []);
 }
@@ -162,7 +162,7 @@ fn one_checkpoint_is_made_however_often_it_is_wanted() {
     let applied = status(&house, ONE, "t").applied;
     house.slow = |command| matches!(command, DiskCommand::Sync { .. });
     for _ in 0..2 {
-        say(&mut house, (TWO, ONE), "t", applied, CopyBody::Want);
+        say(&mut house, (TWO, ONE), "t", applied, SnapshotBody::Want);
         write(&mut house, "t", 1);
     }
     house.hurry();
@@ -176,15 +176,15 @@ fn a_follower_is_asked_how_far_it_is_compacted_until_it_is_as_far_and_again_when
     let asked = |house: &mut House| {
         house.copies.clear();
         ticks(house, 2 * COPY_RETRY_TICKS);
-        let questions = house.copies.iter().filter(|(.., copy)| copy.body == CopyBody::HowCompacted);
+        let questions = house.copies.iter().filter(|(.., copy)| copy.body == SnapshotBody::HowCompacted);
         questions.map(|(_, from, to, _)| (*from, *to)).collect::<BTreeSet<_>>()
     };
     write(&mut house, "t", 8);
     assert_eq!(asked(&mut house), [(ONE, TWO), (ONE, THREE)].into());
     assert_eq!(asked(&mut house), [].into());
-    say(&mut house, (TWO, ONE), "t", Index(1), CopyBody::Want);
+    say(&mut house, (TWO, ONE), "t", Index(1), SnapshotBody::Want);
     assert_eq!(asked(&mut house), [(ONE, TWO)].into());
-    say(&mut house, (TWO, ONE), "t", Index(1), CopyBody::Had);
+    say(&mut house, (TWO, ONE), "t", Index(1), SnapshotBody::Had);
     assert_eq!(asked(&mut house), [(ONE, TWO)].into(), "once more, now that it has them");
     assert_eq!(asked(&mut house), [].into());
 }

@@ -7,7 +7,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest};
 use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
-use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Duration;
 
 use crate::support::house;
@@ -104,7 +104,7 @@ fn a_follower_far_behind_copies_what_it_missed() {
 #[test]
 fn a_follower_is_ready_when_it_is_as_far_as_its_leader_was() {
     let (mut house, first, away, home) = one_away(&[], 3, 80);
-    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, CopyBody::Piece { .. }));
+    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
     house.start(away, home.disk, home.boots + 1);
     house.settle();
     house.pass(Duration::from_secs(3));
@@ -177,7 +177,7 @@ fn another_leader_goes_on_where_the_first_one_left_off() {
     let (mut house, first, away, home) = one_away(&[], 3, 200);
     // Pieces of large files are lost, so that the copying lasts.
     house.loses = |_, _, envelope: &Envelope| {
-        envelope.copies.iter().any(|copy| matches!(&copy.body, CopyBody::Piece { at, .. } if *at > 100_000))
+        envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
     house.start(away, home.disk, home.boots + 1);
     house.settle();
@@ -202,7 +202,7 @@ fn what_a_slow_follower_will_need_next_stays_in_memory() {
     let (mut house, first, away, home) = one_away(&[], 3, 80);
     // Pieces of large files are lost, so that the copying lasts.
     house.loses = |_, _, envelope: &Envelope| {
-        envelope.copies.iter().any(|copy| matches!(&copy.body, CopyBody::Piece { at, .. } if *at > 100_000))
+        envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
     house.start(away, home.disk, home.boots + 1);
     house.settle();
@@ -227,7 +227,7 @@ fn what_a_slow_follower_will_need_next_stays_in_memory() {
 fn a_slow_follower_copies_once() {
     let (mut house, first, away, home) = one_away(&[], 3, 80);
     house.loses = |_, _, envelope: &Envelope| {
-        envelope.copies.iter().any(|copy| matches!(&copy.body, CopyBody::Piece { at, .. } if *at > 100_000))
+        envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
     house.start(away, home.disk, home.boots + 1);
     house.settle();
@@ -248,7 +248,7 @@ fn a_silent_follower_loses_its_lease_and_gets_another() {
     let (mut house, first, away, home) = one_away(&[], 3, 80);
     // It is heard as a member, but never as one that copies.
     house.loses =
-        |_, _, envelope: &Envelope| envelope.copies.iter().any(|copy| !matches!(copy.body, CopyBody::Offer(_)));
+        |_, _, envelope: &Envelope| envelope.copies.iter().any(|copy| !matches!(copy.body, SnapshotBody::Offer(_)));
     house.start(away, home.disk, home.boots + 1);
     house.settle();
     house.pass(Duration::from_secs(6));
@@ -263,7 +263,7 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
     let (mut house, first, away, home) = one_away(&[], 3, 80);
     house.spoils = |envelope| {
         for copy in &mut envelope.copies {
-            if let CopyBody::Piece { bytes, at, .. } = &mut copy.body
+            if let SnapshotBody::Piece { bytes, at, .. } = &mut copy.body
                 && *at > 20_000
             {
                 let mut other = bytes.to_vec();
@@ -287,7 +287,7 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
 fn a_pull_beyond_its_lease_is_refused() {
     fn spoil(envelope: &mut Envelope, change: fn(&mut u64, &mut u64, &mut u32)) {
         for copy in &mut envelope.copies {
-            if let CopyBody::Pull { file, at, len } = &mut copy.body {
+            if let SnapshotBody::Pull { file, at, len } = &mut copy.body {
                 change(file, at, len);
             }
         }
@@ -321,7 +321,7 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
     let segment =
         home.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
     segment.expect("it has records").1.flip(100);
-    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, CopyBody::Piece { .. }));
+    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
     house.bring_back(away, home);
     house.pass(Duration::from_secs(2));
     // The mark of the repair stays on its way to the disk, while the replica falls far behind and is offered a snapshot.

@@ -8,7 +8,7 @@ use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::limits::LEASE_ELECTIONS;
-use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, Offer};
+use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_core::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
@@ -171,35 +171,35 @@ pub(super) fn writes_journal(command: &DiskCommand) -> bool {
 }
 
 /// What a broker has said about files, of this kind.
-pub(super) fn said(house: &House, node: NodeId, kind: fn(&CopyBody) -> bool) -> Vec<CopyMessage> {
+pub(super) fn said(house: &House, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
     let of_kind = house.copies.iter().filter(|(_, from, _, copy)| *from == node && kind(&copy.body));
     of_kind.map(|(.., copy)| copy.clone()).collect()
 }
 
-pub(super) fn is_offer(body: &CopyBody) -> bool {
-    matches!(body, CopyBody::Offer(_))
+pub(super) fn is_offer(body: &SnapshotBody) -> bool {
+    matches!(body, SnapshotBody::Offer(_))
 }
 
-pub(super) fn is_pull(body: &CopyBody) -> bool {
-    matches!(body, CopyBody::Pull { .. })
+pub(super) fn is_pull(body: &SnapshotBody) -> bool {
+    matches!(body, SnapshotBody::Pull { .. })
 }
 
-pub(super) fn is_piece(body: &CopyBody) -> bool {
-    matches!(body, CopyBody::Piece { .. })
+pub(super) fn is_piece(body: &SnapshotBody) -> bool {
+    matches!(body, SnapshotBody::Piece { .. })
 }
 
 /// The checkpoint that the first broker offered last, of this topic.
 pub(super) fn offer(house: &House, topic: &str) -> (Index, Offer) {
     match said(house, ONE, is_offer).into_iter().rfind(|it| it.group == group(house, topic)) {
-        Some(CopyMessage { index, body: CopyBody::Offer(offer), .. }) => (index, offer),
+        Some(SnapshotMessage { index, body: SnapshotBody::Offer(offer), .. }) => (index, offer),
         _ => panic!("nothing was offered"),
     }
 }
 
 /// One broker hears this of another, about the files of a topic.
-pub(super) fn say(house: &mut House, (from, to): (NodeId, NodeId), topic: &str, index: Index, body: CopyBody) {
+pub(super) fn say(house: &mut House, (from, to): (NodeId, NodeId), topic: &str, index: Index, body: SnapshotBody) {
     let [sender, receiver] = [from, to].map(|node| status(house, node, topic).replica);
-    let copies = vec![CopyMessage { group: group(house, topic), from: sender, to: receiver, index, body }];
+    let copies = vec![SnapshotMessage { group: group(house, topic), from: sender, to: receiver, index, body }];
     let envelope = Envelope { cluster: house.cluster(to), from, to, copies, ..Envelope::default() };
     house.inputs.push_back((to, Input::Peer { from, envelope }));
     house.settle();

@@ -9,7 +9,7 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{FileId, FileKind, Index, Offset, Term};
 use tidelog_core::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS};
 use tidelog_core::log::Manifest;
-use tidelog_core::peer::{CopyBody, Offer};
+use tidelog_core::peer::{Offer, SnapshotBody};
 use tidelog_core::raft::Conf;
 
 use super::support::*;
@@ -26,7 +26,7 @@ fn offer_of(house: &House, topic: &str, state_len: u64, state_crc: u32) -> Offer
 /// Whether the second broker asks for something that it is offered.
 fn takes(house: &mut House, topic: &str, index: u64, offer: &Offer) -> bool {
     house.copies.clear();
-    say(house, (ONE, TWO), topic, Index(index), CopyBody::Offer(offer.clone()));
+    say(house, (ONE, TWO), topic, Index(index), SnapshotBody::Offer(offer.clone()));
     !said(house, TWO, is_pull).is_empty()
 }
 
@@ -34,9 +34,9 @@ fn takes(house: &mut House, topic: &str, index: u64, offer: &Offer) -> bool {
 fn serve(house: &mut House, content: impl Fn(usize, usize) -> Bytes) {
     while let Some(at) = house.copies.iter().position(|(.., copy)| is_pull(&copy.body)) {
         let (.., copy) = house.copies.remove(at);
-        let CopyBody::Pull { file, at, len } = copy.body else { unreachable!() };
+        let SnapshotBody::Pull { file, at, len } = copy.body else { unreachable!() };
         let bytes = content(at as usize, len as usize);
-        say(house, (ONE, TWO), "t", copy.index, CopyBody::Piece { file, at, bytes });
+        say(house, (ONE, TWO), "t", copy.index, SnapshotBody::Piece { file, at, bytes });
     }
 }
 
@@ -70,7 +70,7 @@ fn only_a_newer_offer_takes_the_place_of_one_that_is_being_copied() {
     assert_eq!(noted(&house, TWO, "from 1 does not fit").len(), 2);
     // Nor is a broker heard that is no replica of the group.
     create(&mut house, "u", &[1, 2], &[]);
-    say(&mut house, (THREE, TWO), "u", Index(1), CopyBody::HowCompacted);
+    say(&mut house, (THREE, TWO), "u", Index(1), SnapshotBody::HowCompacted);
     assert_eq!((house.homes[&TWO].broker.status().copies_refused, said(&house, TWO, |_| true)), (3, vec![]));
 }
 
@@ -85,7 +85,7 @@ fn a_follower_asks_again_until_its_leader_was_silent_for_as_long_as_a_lease_last
         ticks(&mut house, lease + COPY_RETRY_TICKS);
         let again = said(&house, TWO, is_pull).len() as u32;
         assert!((1..lease / COPY_RETRY_TICKS).contains(&again), "{again}");
-        assert_eq!(said(&house, TWO, |body| *body == CopyBody::Busy).len() as u32, again);
+        assert_eq!(said(&house, TWO, |body| *body == SnapshotBody::Busy).len() as u32, again);
         // It is remembered after all.
         takes(&mut house, "t", 50, &offer);
     }
@@ -121,8 +121,8 @@ fn a_long_copy_is_told_in_tenths_and_a_short_one_is_not() {
         let offer = offer_of(&house, "t", pieces * piece.len() as u64, 0);
         assert!(takes(&mut house, "t", index, &offer));
         for copy in said(&house, TWO, is_pull).into_iter().take(3) {
-            let CopyBody::Pull { file, at, .. } = copy.body else { unreachable!() };
-            say(&mut house, (ONE, TWO), "t", copy.index, CopyBody::Piece { file, at, bytes: piece.clone() });
+            let SnapshotBody::Pull { file, at, .. } = copy.body else { unreachable!() };
+            say(&mut house, (ONE, TWO), "t", copy.index, SnapshotBody::Piece { file, at, bytes: piece.clone() });
         }
         assert_eq!(noted(&house, TWO, "copies t-0:"), told);
     }
@@ -138,7 +138,7 @@ fn a_copy_that_failed_is_told_once_and_tried_again_when_it_is_offered_again() {
         serve(&mut house, |_, len| vec![1; len].into());
         ticks(&mut house, 2 * COPY_RETRY_TICKS);
         let bodies: Vec<_> = said(&house, TWO, |_| true).into_iter().map(|it| it.body).collect();
-        assert_eq!((bodies, noted(&house, TWO, "gives up copying t-0").len()), (vec![CopyBody::Failed], failures));
+        assert_eq!((bodies, noted(&house, TWO, "gives up copying t-0").len()), (vec![SnapshotBody::Failed], failures));
     }
 }
 
@@ -211,21 +211,21 @@ fn a_checkpoint_that_a_copy_overtakes_does_not_count() {
 fn a_follower_whose_log_is_about_to_be_replaced_does_not_say_that_it_is_compacted() {
     let mut house = three(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]);
     let how_far = |house: &mut House| {
-        say(house, (ONE, TWO), "t", Index(1), CopyBody::HowCompacted);
-        said(house, TWO, |body| matches!(body, CopyBody::Compacted(_))).pop().expect("it answers").body
+        say(house, (ONE, TWO), "t", Index(1), SnapshotBody::HowCompacted);
+        said(house, TWO, |body| matches!(body, SnapshotBody::Compacted(_))).pop().expect("it answers").body
     };
     write(&mut house, "t", 8);
     ticks(&mut house, 20);
-    assert_ne!(how_far(&mut house), CopyBody::Compacted(Offset(0)));
+    assert_ne!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
     fall_behind(&mut house, &["t"], loses_pieces);
-    assert_eq!(how_far(&mut house), CopyBody::Compacted(Offset(0)));
+    assert_eq!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
     (house.slow, house.slow_on) = (writes_journal, Some(TWO));
     house.spoils = |_| {};
     until(&mut house, |house| house.homes[&TWO].broker.inspect().is_damaged());
-    assert_eq!(how_far(&mut house), CopyBody::Compacted(Offset(0)));
+    assert_eq!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
     house.hurry();
     ticks(&mut house, 20);
-    assert_ne!(how_far(&mut house), CopyBody::Compacted(Offset(0)));
+    assert_ne!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
 }
 
 #[test]
@@ -259,14 +259,20 @@ fn a_follower_whose_pieces_keep_coming_asks_for_none_again() {
     assert!(takes(&mut house, "t", 50, &offer) && takes(&mut house, "t", 51, &offer));
     for copy in said(&house, TWO, is_pull) {
         ticks(&mut house, COPY_RETRY_TICKS - 1);
-        let CopyBody::Pull { file, at, len } = copy.body else { unreachable!() };
-        say(&mut house, (ONE, TWO), "t", copy.index, CopyBody::Piece { file, at, bytes: vec![0; len as usize].into() });
+        let SnapshotBody::Pull { file, at, len } = copy.body else { unreachable!() };
+        say(
+            &mut house,
+            (ONE, TWO),
+            "t",
+            copy.index,
+            SnapshotBody::Piece { file, at, bytes: vec![0; len as usize].into() },
+        );
     }
-    let busy = |house: &House| said(house, TWO, |body| *body == CopyBody::Busy).len();
+    let busy = |house: &House| said(house, TWO, |body| *body == SnapshotBody::Busy).len();
     ticks(&mut house, COPY_RETRY_TICKS - 1);
     assert_eq!(busy(&house), 0);
     // What it has not asked for is no progress.
-    say(&mut house, (ONE, TWO), "t", Index(51), CopyBody::Piece { file: 1, at: 1, bytes: vec![0].into() });
+    say(&mut house, (ONE, TWO), "t", Index(51), SnapshotBody::Piece { file: 1, at: 1, bytes: vec![0].into() });
     ticks(&mut house, 1);
     assert_eq!(busy(&house), 1);
 }
@@ -276,7 +282,7 @@ fn nothing_is_left_of_a_copy_whose_pieces_were_not_what_was_said() {
     let mut house = three(&[]);
     fall_behind(&mut house, &["t"], |envelope| {
         for copy in &mut envelope.copies {
-            if let CopyBody::Piece { file, bytes, .. } = &mut copy.body
+            if let SnapshotBody::Piece { file, bytes, .. } = &mut copy.body
                 && FileId::from_raw(*file).is_some_and(|file| file.kind() == FileKind::Segment)
             {
                 *bytes = vec![0; bytes.len()].into();

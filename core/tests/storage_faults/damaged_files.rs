@@ -7,7 +7,7 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, FileId, FileKind, NodeId};
 use tidelog_core::kafka::messages::{DeleteTopicState, DeleteTopicsRequest, MetadataRequest, PartitionData};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
@@ -200,7 +200,7 @@ fn a_follower_whose_state_is_damaged_votes_and_acknowledges_until_it_heals() {
 }
 
 fn loses_offers(_: NodeId, _: NodeId, envelope: &Envelope) -> bool {
-    envelope.copies.iter().any(|copy| matches!(copy.body, CopyBody::Offer(_)))
+    envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Offer(_)))
 }
 
 #[test]

@@ -19,7 +19,7 @@ use tidelog_core::kafka::{
 };
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
-use tidelog_core::peer::{BadEnvelope, CopyMessage, Envelope};
+use tidelog_core::peer::{BadEnvelope, Envelope, SnapshotMessage};
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 use super::disk::MemoryDisk;
@@ -88,7 +88,7 @@ pub(crate) struct House {
     /// Each step is held to all that its input and the time asked for: that takes twice as long.
     pub(crate) strict: bool,
     /// What brokers said about files, lost or not: when, who, and to whom.
-    pub(crate) copies: Vec<(Instant, NodeId, NodeId, CopyMessage)>,
+    pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
     nodes: u32,
     steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,

@@ -146,7 +146,7 @@ fn how_far_a_log_is_to_be_compacted_only_grows_and_never_beyond_its_end() {
         }
         house.pass(Duration::from_millis(500));
         let follower = &house.homes[&NodeId(3 - leader.0)];
-        assert_eq!((&follower.halted, follower.broker.inspect().is_behind_goal()), (&None, behind), "{goals:?}");
+        assert_eq!((&follower.halted, follower.broker.inspect().is_compaction_behind()), (&None, behind), "{goals:?}");
         let digests = [1, 2].map(|node| house.partition(NodeId(node)).digest);
         assert_ne!(digests[0], digests[1], "replicas that applied other entries can be told apart");
     }

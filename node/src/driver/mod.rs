@@ -37,7 +37,7 @@ pub trait Machine: Send + 'static {
     fn step(&mut self, now: Now, input: Input, out: &mut Effects);
     /// As [`Broker::status`].
     fn status(&self) -> Status;
-    /// As [`Broker::answers`].
+    /// As [`Broker::accepts_clients`].
     fn answers(&self) -> bool;
 }
 
@@ -51,7 +51,7 @@ impl Machine for Broker {
     }
 
     fn answers(&self) -> bool {
-        Broker::answers(self)
+        Broker::accepts_clients(self)
     }
 }
 

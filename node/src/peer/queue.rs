@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use tidelog_core::id::NodeId;
-use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::peer::{Envelope, SnapshotBody};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -54,15 +54,15 @@ fn weight(envelope: &Envelope) -> usize {
     let entries: usize = entries.map(|entry| OVERHEAD_BYTES + entry.data.len() + entry.context.len()).sum();
     let commands: usize = envelope.commands.iter().map(|command| OVERHEAD_BYTES + command.len()).sum();
     let copied = envelope.copies.iter().map(|copy| match &copy.body {
-        CopyBody::Piece { bytes, .. } => OVERHEAD_BYTES + bytes.len(),
-        CopyBody::Offer(offer) => OVERHEAD_BYTES + offer.conf.len() + offer.manifest.len(),
-        CopyBody::Pull { .. }
-        | CopyBody::Busy
-        | CopyBody::Failed
-        | CopyBody::Want
-        | CopyBody::Had
-        | CopyBody::HowCompacted
-        | CopyBody::Compacted(_) => OVERHEAD_BYTES,
+        SnapshotBody::Piece { bytes, .. } => OVERHEAD_BYTES + bytes.len(),
+        SnapshotBody::Offer(offer) => OVERHEAD_BYTES + offer.conf.len() + offer.manifest.len(),
+        SnapshotBody::Pull { .. }
+        | SnapshotBody::Busy
+        | SnapshotBody::Failed
+        | SnapshotBody::Want
+        | SnapshotBody::Had
+        | SnapshotBody::HowCompacted
+        | SnapshotBody::Compacted(_) => OVERHEAD_BYTES,
     });
     let copied: usize = copied.sum();
     OVERHEAD_BYTES * (1 + envelope.messages.len()) + 16 * envelope.leading.len() + entries + commands + copied
@@ -149,7 +149,7 @@ impl Receiver {
 mod tests {
     use bytes::Bytes;
     use tidelog_core::id::{Index, RaftGroupId, ReplicaId};
-    use tidelog_core::peer::CopyMessage;
+    use tidelog_core::peer::SnapshotMessage;
 
     use super::*;
 
@@ -193,7 +193,7 @@ mod tests {
     fn pieces_of_files_take_room() {
         let bytes = Bytes::from(vec![0; PEER_QUEUE_BYTES_MAX / 2]);
         let (group, from, to, index) = (RaftGroupId(1), ReplicaId(1), ReplicaId(2), Index(1));
-        let copy = CopyMessage { group, from, to, index, body: CopyBody::Piece { file: 1, at: 0, bytes } };
+        let copy = SnapshotMessage { group, from, to, index, body: SnapshotBody::Piece { file: 1, at: 0, bytes } };
         let (mut sender, receiver) = queue(NodeId(2));
         for _ in 0..3 {
             sender.send(Envelope { copies: vec![copy.clone()], ..Envelope::default() });

@@ -179,6 +179,6 @@ impl Machine for Watched {
     }
 
     fn answers(&self) -> bool {
-        self.broker.answers()
+        self.broker.accepts_clients()
     }
 }

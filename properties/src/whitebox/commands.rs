@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tidelog_core::controller::ORIGIN_WINDOW;
 use tidelog_core::controller::command::Origin;
-use tidelog_core::event::Ruling;
+use tidelog_core::event::CommandOutcome;
 use tidelog_core::id::Index;
 
 use super::group::At;
@@ -20,11 +20,18 @@ pub(super) struct Commands(BTreeMap<Origin, (Index, At)>);
 
 impl Commands {
     /// A broker has applied the entry at `index`, which holds the command of this origin.
-    pub(super) fn ruled(&mut self, at: At, index: Index, origin: Origin, ruling: Ruling, verdict: &mut Verdict) {
+    pub(super) fn ruled(
+        &mut self,
+        at: At,
+        index: Index,
+        origin: Origin,
+        ruling: CommandOutcome,
+        verdict: &mut Verdict,
+    ) {
         let Origin { node, boot, sequence } = origin;
         let name = || format!("Command {sequence} of broker {node} in its boot {boot}");
         match ruling {
-            Ruling::Decided => {
+            CommandOutcome::Decided => {
                 let (first, when) = *self.0.entry(origin).or_insert((index, at));
                 if first != index {
                     verdict.add("command-twice", String::new(), || {
@@ -37,7 +44,7 @@ impl Commands {
                     });
                 }
             }
-            Ruling::Repeated => {
+            CommandOutcome::Repeated => {
                 let later = |by| Origin { sequence: sequence.saturating_add(by), ..origin };
                 let overtaken = self.0.range(later(ORIGIN_WINDOW)..=later(LIFE_MAX)).next().is_some();
                 if !overtaken && !self.0.contains_key(&origin) {
@@ -47,8 +54,8 @@ impl Commands {
                     });
                 }
             }
-            Ruling::Stands => drop(self.0.entry(origin).or_insert((index, at))),
-            Ruling::OtherBoot | Ruling::OtherDisk => {}
+            CommandOutcome::Stands => drop(self.0.entry(origin).or_insert((index, at))),
+            CommandOutcome::OtherBoot | CommandOutcome::OtherDisk => {}
         }
     }
 }

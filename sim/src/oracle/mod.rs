@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use tidelog_core::broker::{Audit, GroupAudit, GroupStatus};
-use tidelog_core::event::{Event, Fate, Judged, Missed};
+use tidelog_core::event::{AppliedBatch, BatchOutcome, Event, Missed};
 use tidelog_core::id::{
     ConnId, FileId, Index, NodeId, Offset, OpId, ProducerId, RaftGroupId, RequestId, Term, TopicId,
 };
@@ -242,17 +242,19 @@ impl Oracle {
         &mut self,
         group: RaftGroupId,
         index: Index,
-        judged: &Judged,
+        judged: &AppliedBatch,
         place: Option<(TopicId, i32, ProducerId)>,
     ) {
         if let Some((producer, epoch, first)) = judged.sequence {
             let batch = Sent { group, producer, epoch, first, count: judged.count };
             match judged.fate {
-                Fate::Refused(ErrorCode::OutOfOrderSequenceNumber) => self.sequences.out_of_order(batch),
-                Fate::Appended(_) | Fate::Duplicate(_) | Fate::Refused(ErrorCode::DuplicateSequenceNumber) => {
+                BatchOutcome::Refused(ErrorCode::OutOfOrderSequenceNumber) => self.sequences.out_of_order(batch),
+                BatchOutcome::Appended(_)
+                | BatchOutcome::Duplicate(_)
+                | BatchOutcome::Refused(ErrorCode::DuplicateSequenceNumber) => {
                     self.sequences.taken(batch);
                 }
-                Fate::Refused(_) | Fate::NoBatch => {}
+                BatchOutcome::Refused(_) | BatchOutcome::NoBatch => {}
             }
         }
         self.producers.judged(group, index, judged, place);

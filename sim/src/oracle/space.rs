@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::broker::{Settings, Space};
+use tidelog_core::broker::{DiskUsage, Settings};
 use tidelog_core::id::{FileId, FileKind};
 
 use crate::scenario::SECOND;
@@ -40,7 +40,7 @@ fn grown(written: u64, settings: &Settings) -> u64 {
 
 /// What is wrong with the files of a log, whose broker has nothing to do with them: a file that is whole is as long as what is
 /// in it, one that grows a little longer.
-pub(crate) fn of_logs(lengths: &Lengths, held: &Space, settings: &Settings) -> Option<String> {
+pub(crate) fn of_logs(lengths: &Lengths, held: &DiskUsage, settings: &Settings) -> Option<String> {
     held.written.iter().find_map(|(file, written, grows)| {
         let len = lengths.get(file)?;
         let most = if *grows { grown(*written, settings) } else { *written };
@@ -49,7 +49,7 @@ pub(crate) fn of_logs(lengths: &Lengths, held: &Space, settings: &Settings) -> O
 }
 
 /// The same of a broker that is busy: what was sealed may not be cut yet.
-pub(crate) fn of_busy_logs(lengths: &Lengths, held: &Space, settings: &Settings) -> Option<String> {
+pub(crate) fn of_busy_logs(lengths: &Lengths, held: &DiskUsage, settings: &Settings) -> Option<String> {
     held.written.iter().find_map(|(file, written, _)| {
         let len = lengths.get(file).filter(|len| **len > grown(*written, settings))?;
         Some(format!("{file} holds {written} bytes, and takes {len}"))
@@ -57,7 +57,7 @@ pub(crate) fn of_busy_logs(lengths: &Lengths, held: &Space, settings: &Settings)
 }
 
 /// What is wrong with the journal of a broker that has written hardly anything for seconds.
-pub(crate) fn of_resting_journal(lengths: &Lengths, held: &Space, settings: &Settings) -> Option<String> {
+pub(crate) fn of_resting_journal(lengths: &Lengths, held: &DiskUsage, settings: &Settings) -> Option<String> {
     let files = of_kind(lengths, FileKind::Journal);
     let (count, bytes, longest) = files.fold((0, 0, 0), |(count, bytes, longest): (u64, u64, u64), (_, len)| {
         (count + 1, bytes + len, longest.max(len))

@@ -4,7 +4,7 @@
 
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::effect::Input;
-use tidelog_core::event::{Event, Fate};
+use tidelog_core::event::{BatchOutcome, Event};
 use tidelog_core::halt::Halt;
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::peer::{Envelope, GroupMessage};
@@ -186,10 +186,10 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
         }
         Event::Judged { group, index, judged } => {
             let (kind, what) = match judged.fate {
-                Fate::Appended(at) => (0, at.0 as u64),
-                Fate::Duplicate(at) => (1, at.0 as u64),
-                Fate::Refused(error) => (2, error.code() as u16 as u64),
-                Fate::NoBatch => (3, 0),
+                BatchOutcome::Appended(at) => (0, at.0 as u64),
+                BatchOutcome::Duplicate(at) => (1, at.0 as u64),
+                BatchOutcome::Refused(error) => (2, error.code() as u16 as u64),
+                BatchOutcome::NoBatch => (3, 0),
             };
             words(&[18, group.0, index.0, judged.stamp.0 as u64, kind, what]);
         }

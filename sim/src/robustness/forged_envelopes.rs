@@ -10,7 +10,9 @@ use tidelog_core::event::Event;
 use tidelog_core::formation::{Charter, Message};
 use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{CopyBody, CopyMessage, Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage};
+use tidelog_core::peer::{
+    Envelope, GroupMessage, MessageKind, Offer, RaftEntry, RaftMessage, SnapshotBody, SnapshotMessage,
+};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Now;
 
@@ -178,12 +180,13 @@ impl Victim<'_> {
     fn of_copies(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
         let offer = Offer { term: Term(own.term.0 + 1), index_term: own.term, conf: NOISE, manifest: NOISE };
         let forged = [
-            ("an offer that can not be read", from, CopyBody::Offer(offer)),
-            ("a pull of what is no file", from, CopyBody::Pull { file: 0, at: 0, len: 1 }),
-            ("a wish of no member", NOBODY, CopyBody::Want),
+            ("an offer that can not be read", from, SnapshotBody::Offer(offer)),
+            ("a pull of what is no file", from, SnapshotBody::Pull { file: 0, at: 0, len: 1 }),
+            ("a wish of no member", NOBODY, SnapshotBody::Want),
         ];
         for (what, from, body) in forged {
-            let copies = vec![CopyMessage { group: own.group, from, to: own.replica, index: own.last.next(), body }];
+            let copies =
+                vec![SnapshotMessage { group: own.group, from, to: own.replica, index: own.last.next(), body }];
             let refused = Reaction { notes: 1, copies_refused: 1, ..Reaction::default() };
             self.expect(what, Envelope { copies, ..self.blank.clone() }, refused)?;
         }

@@ -14,7 +14,7 @@ use tidelog_core::id::{ClusterId, FileId, FileIds, FileKind, Offset, ReplicaId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::log::{self, Done, Log, Manifest};
 use tidelog_core::partition::producers::Producers;
-use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::raft::{Change, Conf};
 use tidelog_core::rng::Rng;
 
@@ -77,7 +77,7 @@ impl Samples {
         let entries = envelope.messages.iter().flat_map(|message| &message.raft.entries);
         entries.filter(|entry| entry.kind != 0).for_each(|entry| self.keep(Format::Change, &entry.data));
         for copy in &envelope.copies {
-            if let CopyBody::Offer(offer) = &copy.body {
+            if let SnapshotBody::Offer(offer) = &copy.body {
                 self.keep(Format::Conf, &offer.conf);
                 self.keep(Format::Manifest, &offer.manifest);
             }

@@ -36,7 +36,7 @@ impl World {
         {
             self.tally.mark("formats_garbled");
             let mut samples = std::mem::take(&mut self.samples);
-            if !host.rotten && !inspection.moves_files() {
+            if !host.rotten && !inspection.has_file_io() {
                 samples.stored(&host.disk);
             }
             broken.push(("misread", samples.drill(image, &mut Rng::stream(self.scenario.seed, &[streams::FORMATS]))));

@@ -583,7 +583,7 @@ impl World {
         let rest = |host: &crate::machine::host::Host| {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
             let leaders = groups.iter().map(|group| (group.group, group.term, group.leader)).collect();
-            let compacts = host.process.as_ref().is_some_and(|process| process.broker.inspect().is_behind_goal());
+            let compacts = host.process.as_ref().is_some_and(|process| process.broker.inspect().is_compaction_behind());
             Rest { steps: host.steps, writes: host.journal_writes, leaders, compacts }
         };
         self.hosts.iter().map(rest).collect()

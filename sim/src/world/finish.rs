@@ -287,7 +287,7 @@ impl World {
     fn wasted(&self, host: &Host, process: &Process) -> Option<String> {
         let (lengths, held) = (host.disk.lengths(), process.broker.inspect().space());
         let settings = &host.config.settings;
-        let logs = || match process.broker.inspect().moves_files() || host.rotten {
+        let logs = || match process.broker.inspect().has_file_io() || host.rotten {
             true => None,
             false => space::of_logs(&lengths, &held, settings),
         };
@@ -356,7 +356,7 @@ impl World {
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
                 FileKind::Journal | FileKind::Formation => true,
             };
-            if !process.broker.inspect().moves_files()
+            if !process.broker.inspect().has_file_io()
                 && let Some(file) = host.disk.files().find(|file| !known(file))
             {
                 self.oracle.orphaned(self.now, node, file);

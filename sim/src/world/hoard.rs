@@ -6,7 +6,7 @@
 //! same budget serves power losses at marks of groups whose configuration is not settled.
 
 use tidelog_core::controller::command::Origin;
-use tidelog_core::event::Ruling;
+use tidelog_core::event::CommandOutcome;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
@@ -161,17 +161,17 @@ impl World {
     }
 
     /// The controller has ruled on a command of a broker. If it listens to that one, what a former disk of it asked for comes again.
-    pub(super) fn commanded(&mut self, origin: Origin, ruling: Ruling) {
+    pub(super) fn commanded(&mut self, origin: Origin, ruling: CommandOutcome) {
         match ruling {
-            Ruling::Decided => {
+            CommandOutcome::Decided => {
                 let place = origin.node.0 - 1;
                 // Who catches up applies the commands of former disks once more.
                 let nth = origin.sequence.wrapping_sub(Origin::beginning(self.hosts[place as usize].config.directory));
                 let fits = |kept: &Kept| kept.is_last_command() && kept.from == place && nth < u32::MAX.into();
                 self.deliver_kept(500, fits, |rng| distribution::TARGETED_CRASH.draw(rng));
             }
-            Ruling::OtherDisk => self.tally.mark("command_of_former_disk"),
-            Ruling::Stands | Ruling::Repeated | Ruling::OtherBoot => {}
+            CommandOutcome::OtherDisk => self.tally.mark("command_of_former_disk"),
+            CommandOutcome::Stands | CommandOutcome::Repeated | CommandOutcome::OtherBoot => {}
         }
     }
 

@@ -6,7 +6,7 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits;
-use tidelog_core::peer::{BadEnvelope, CopyBody, Envelope, GroupMessage, MessageKind};
+use tidelog_core::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind, SnapshotBody};
 
 use super::brokers::joined;
 use super::{Phase, SimEvent, World};
@@ -92,7 +92,7 @@ impl World {
     /// Now and then a bit flips in a piece of a file, as in bad memory: the checksums of TCP do not see that.
     fn damage_pieces(&mut self, to: u32, envelope: &mut Envelope) {
         for copy in &mut envelope.copies {
-            let CopyBody::Piece { bytes, .. } = &mut copy.body else { continue };
+            let SnapshotBody::Piece { bytes, .. } = &mut copy.body else { continue };
             let may = self.bad_pieces_left > 0 && self.phase == Phase::Chaos && !bytes.is_empty();
             if may && self.piece_rng.per_mille(BAD_PIECES) {
                 self.bad_pieces_left -= 1;

@@ -5,7 +5,7 @@ use tidelog_core::broker::Broker;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
-use tidelog_core::peer::{CopyBody, Envelope};
+use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Now;
 
 /// Kinds are told apart by so many bits of their hash.
@@ -65,14 +65,14 @@ fn of_envelope(envelope: &Envelope) -> u64 {
     match envelope.copies.first().map(|message| &message.body) {
         None if !envelope.leading.is_empty() => 0,
         None => 1 + u64::from(envelope.quiescent.is_some()),
-        Some(CopyBody::Offer(_)) => 3,
-        Some(CopyBody::Pull { .. }) => 4,
-        Some(CopyBody::Piece { .. }) => 5,
-        Some(CopyBody::Busy) => 6,
-        Some(CopyBody::Failed) => 7,
-        Some(CopyBody::Want) => 8,
-        Some(CopyBody::Had) => 9,
-        Some(CopyBody::HowCompacted | CopyBody::Compacted(_)) => 10,
+        Some(SnapshotBody::Offer(_)) => 3,
+        Some(SnapshotBody::Pull { .. }) => 4,
+        Some(SnapshotBody::Piece { .. }) => 5,
+        Some(SnapshotBody::Busy) => 6,
+        Some(SnapshotBody::Failed) => 7,
+        Some(SnapshotBody::Want) => 8,
+        Some(SnapshotBody::Had) => 9,
+        Some(SnapshotBody::HowCompacted | SnapshotBody::Compacted(_)) => 10,
     }
 }
 

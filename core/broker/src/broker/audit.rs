@@ -1,7 +1,7 @@
-//! What a broker holds beyond its public status, for white-box checkers: the whole state of each replica as one number, what is
-//! wrong with its files, and which files it knows.
+//! Read-only access to a broker's internals for white-box checkers: a digest of each replica's state, damage in its
+//! files, and the set of files that it references.
 //!
-//! Costs as much as reading every file: not for running brokers.
+//! [`Inspection::audit`] reads every file, so it is too expensive for a production broker.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -16,54 +16,56 @@ use crate::limits::LEASE_ELECTIONS;
 use crate::replica::Replica;
 use crate::rng::mix;
 
-/// What a broker holds at one moment.
+/// A broker's replicas and files at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Audit {
-    /// Its replicas, ascending by group.
+    /// The broker's replicas, in ascending order of Raft group.
     pub groups: Vec<GroupAudit>,
-    /// Every file it may still need or is about to remove, those of the journal and of the formation excepted.
+    /// Every file that the broker may still need or is about to remove, except journal and formation files.
     pub files: BTreeSet<FileId>,
-    /// How many journal files it cannot let go of, the one being written included.
+    /// The number of journal files that cannot be recycled yet, including the one being written.
     pub journal_files: u64,
-    /// How often files are kept for a member that needs them no more. Only for a moment.
+    /// The number of snapshot leases that should have ended. Nonzero only briefly.
     pub overdue_leases: u64,
-    /// Some of its files it has not read since it was started, and is about to: what is damaged there it cannot know.
+    /// Whether the scrub has files left to read, which may hold damage that the broker has not detected yet.
     pub scrubs: bool,
-    /// Nothing is on its way to the journal, and yet damage in its last block would pass for a torn write. Only for a moment.
+    /// Whether the journal is idle but not sealed, so that damage in its last block would be mistaken for a torn write.
+    /// True only briefly.
     pub unsealed: bool,
 }
 
-/// What one replica holds.
+/// One replica's state and files at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GroupAudit {
-    /// The group.
+    /// The Raft group.
     pub group: RaftGroupId,
-    /// What is applied.
+    /// The last applied index.
     pub applied: Index,
-    /// A digest of all it remembers beside the records, whether a checkpoint would keep it or not: the same on every replica
-    /// that has applied as much.
+    /// A digest of the replicated state other than the records, including parts that checkpoints omit. Replicas with
+    /// the same applied index have the same digest.
     pub state: u64,
-    /// Each leader epoch it knows, and the offset at which it began.
+    /// Each known leader epoch with its start offset.
     pub epochs: Vec<(i32, Offset)>,
-    /// Where each sealed segment ends, and how many bytes it holds. Not told where a file was closed early as it was damaged.
+    /// The end offset and size in bytes of each sealed segment. Omits a segment that was closed early because it was
+    /// damaged.
     pub segments: Vec<(Offset, u64)>,
-    /// Up to where its log is compacted: each replica does that in its own time.
+    /// The offset up to which the log is compacted. Replicas compact independently, so this may differ between them.
     pub compacted_to: Offset,
-    /// What is wrong with its files.
+    /// A description of any damage in the replica's files.
     pub damage: Option<String>,
 }
 
-/// What stands in the files of a broker at one moment.
+/// A broker's disk usage at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Space {
-    /// Files of segments that are written to their ends, of their indexes, and of states: how many bytes are in each, and whether
-    /// more will be.
+pub struct DiskUsage {
+    /// Fully written segment, index and state files, each with the number of bytes it holds and whether it may still
+    /// grow.
     pub written: Vec<(FileId, u64, bool)>,
-    /// How many journal files it cannot let go of, the one being written included.
+    /// The number of journal files that cannot be recycled yet, including the one being written.
     pub journal_files: u64,
 }
 
-/// A digest of what is written to it.
+/// Hashes the text written to it.
 struct Digest(u64);
 
 impl Write for Digest {
@@ -76,7 +78,9 @@ impl Write for Digest {
     }
 }
 
-/// A broker, looked at from outside: what it knows and holds. Nothing here is for clients.
+/// A read-only view of a broker's internals, for checkers and tests. It is never exposed to Kafka clients.
+///
+/// Metadata comes from this broker's own image, which may lag behind the controller.
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'a> {
     broker: &'a Broker,
@@ -87,51 +91,58 @@ impl<'a> Inspection<'a> {
         Self { broker }
     }
 
-    /// The metadata image; none while its state is not here.
+    /// Returns the metadata image, or `None` until the controller's state is available on this broker.
     pub fn image(self) -> Option<&'a Image> {
         self.broker.replicas.image()
     }
 
-    /// The topic of this name as this broker knows it now: its id and the groups of its partitions.
+    /// Returns the id of the named topic and the Raft groups of its partitions.
     pub fn topic(self, name: &str) -> Option<(TopicId, Vec<RaftGroupId>)> {
         let topic = self.image()?.topic_named(name)?;
         Some((topic.id, topic.partitions.iter().map(|partition| partition.group).collect()))
     }
 
-    /// The group of a partition, as far as this broker knows.
+    /// Returns the Raft group of a partition.
     pub fn partition_group(self, topic: TopicId, partition: i32) -> Option<RaftGroupId> {
         let partitions = &self.image()?.topic(topic)?.partitions;
         partitions.get(usize::try_from(partition).ok()?).map(|partition| partition.group)
     }
 
-    /// The topic and number of a partition, and the id below which producers may continue there in mid-sequence, as far as this
-    /// broker knows.
+    /// Returns a Raft group's topic, its partition index, and the producer id below which a producer may start at a
+    /// nonzero sequence number.
     pub fn partition(self, group: RaftGroupId) -> Option<(TopicId, i32, ProducerId)> {
         let (topic, partition, _) = self.image()?.partition_of(group)?;
         Some((topic.id, partition, topic.heirs_below()))
     }
 
-    /// A partition as Kafka's logs name it (`topic-0`), as far as this broker knows the group.
+    /// Returns the name of a Raft group's partition in Kafka's format, such as `orders-0`.
     pub fn partition_name(self, group: RaftGroupId) -> Option<String> {
         let (topic, partition, _) = self.image()?.partition_of(group)?;
         Some(format!("{}-{partition}", topic.name))
     }
 
-    /// The broker that should lead a partition: the one of its first replica, as far as this broker knows.
+    /// Returns a partition's preferred leader: the broker that hosts its first replica.
     pub fn preferred_leader(self, group: RaftGroupId) -> Option<NodeId> {
         let (.., partition) = self.image()?.partition_of(group)?;
         partition.replicas.first().map(|(node, _)| *node)
     }
 
-    /// Whether a log here is not compacted as far as its group wants.
-    pub fn is_behind_goal(self) -> bool {
-        self.broker.replicas.is_behind_goal()
+    /// Returns whether any local log has yet to reach its Raft group's committed compaction target.
+    pub fn is_compaction_behind(self) -> bool {
+        self.broker.replicas.is_compaction_behind()
     }
 
-    /// What it holds; `content` gives a file of its disk, none if it is not there.
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_compaction_behind`")]
+    pub fn is_behind_goal(self) -> bool {
+        self.is_compaction_behind()
+    }
+
+    /// Audits all replicas and their files. `content` returns the bytes of a file on the broker's disk, or `None` if it
+    /// does not exist.
     pub fn audit(self, content: impl Fn(FileId) -> Option<Bytes>) -> Audit {
         let mut files = self.broker.replicas.files();
-        if self.broker.replicas.keeps_unnamed() {
+        if self.broker.replicas.keeps_unreferenced_files() {
             files.extend(self.broker.replicas.listed.keys().copied());
         }
         let mut groups = Vec::new();
@@ -159,23 +170,23 @@ impl<'a> Inspection<'a> {
         Audit { groups, files, journal_files, overdue_leases, scrubs: self.broker.replicas.scrubs(), unsealed }
     }
 
-    /// What is left of deleted topics, as far as it is known here: the index of each deletion and the tombstone.
+    /// Returns the tombstone of each deleted topic, with the controller log index of the deletion.
     pub fn tombstones(self) -> impl Iterator<Item = (Index, &'a Tombstone)> {
         self.image().into_iter().flat_map(|image| image.tombstones().iter().map(|(index, stone)| (*index, stone)))
     }
 
-    /// What stands in its files.
-    pub fn space(self) -> Space {
+    /// Returns the broker's disk usage.
+    pub fn space(self) -> DiskUsage {
         let logs = self.broker.replicas.iter().map(|(_, replica)| &replica.machine.log);
-        Space { written: logs.flat_map(|log| log.written_files()).collect(), journal_files: self.journal_files() }
+        DiskUsage { written: logs.flat_map(|log| log.written_files()).collect(), journal_files: self.journal_files() }
     }
 
-    /// How many journal files it cannot let go of, the one being written included.
+    /// Returns the number of journal files that cannot be recycled yet, including the one being written.
     pub fn journal_files(self) -> u64 {
         self.broker.storage.journal.as_ref().map_or(0, Journal::files_needed)
     }
 
-    /// Whether it counts on what it writes to this file.
+    /// Returns whether the broker relies on the data that it writes to `file`.
     pub fn needs(self, file: FileId) -> bool {
         match file.kind() {
             FileKind::Journal | FileKind::Formation => true,
@@ -185,20 +196,27 @@ impl<'a> Inspection<'a> {
         }
     }
 
-    /// Whether anything of a replica is known to be damaged and not mended yet.
+    /// Returns whether any replica has known damage that is not repaired yet, or is installing a snapshot.
     pub fn is_damaged(self) -> bool {
-        self.broker.replicas.keeps_unnamed()
+        self.broker.replicas.keeps_unreferenced_files()
             || self.broker.replicas.iter().any(|(_, replica)| replica.is_damaged() || replica.is_installing())
     }
 
-    /// A group in which this broker takes a replica of `node` for the leader.
+    /// Returns a Raft group in which this broker considers `node` the leader, if there is one.
     pub fn follows(self, node: NodeId) -> Option<RaftGroupId> {
         let follows = |replica: &Replica| replica.raft.leader().is_some_and(|(leader, _)| leader == node);
         self.broker.replicas.iter().find(|(_, replica)| follows(replica)).map(|(group, _)| group)
     }
 
-    /// Whether a disk operation of it is under way, those of the journal and of the formation excepted: then files come and go.
+    /// Returns whether a disk operation other than a journal or formation one is in flight. While one is, files may
+    /// appear and disappear.
+    pub fn has_file_io(self) -> bool {
+        self.broker.storage.has_file_io()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `has_file_io`")]
     pub fn moves_files(self) -> bool {
-        self.broker.storage.moves_files()
+        self.has_file_io()
     }
 }

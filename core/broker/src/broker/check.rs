@@ -1,7 +1,8 @@
-//! What a step of a running broker has done: all that its input and the time asked for, and nothing without a cause.
+//! Assertions about one step of a running broker: it did all the work that its input and its timers required, and no
+//! other work.
 //!
-//! Clients see little of this, since a later tick or a retry makes up for what is left out. None of it is asserted of a broker with a planted
-//! bug: those are there to try the checkers outside.
+//! Clients rarely notice a violation, because a later tick or a retry makes up for the missed work. These assertions
+//! are disabled in a broker with a planted bug, since planted bugs exist to test the external checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,35 +15,35 @@ use crate::journal::Journal;
 use crate::level::FeatureLevel;
 use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutants;
-use crate::peer::{CopyBody, CopyMessage, Envelope};
+use crate::peer::{Envelope, SnapshotBody, SnapshotMessage};
 use crate::replica::{BeforeRequest, BeforeTick};
 use crate::time::{Instant, Now};
 
-/// A broker before a step, as far as [`Broker::check_after`] compares with it.
+/// The broker state before a step, which [`Broker::check_after`] compares against.
 #[derive(Debug)]
-pub struct Before {
-    /// When a tick, gossip, a look at the journal, a registration and a heartbeat are due.
+pub struct BeforeStep {
+    /// The deadlines of the next tick, gossip round, journal size check, registration and heartbeat.
     timers: [Instant; 5],
     wake_at: Option<Instant>,
     throttling: bool,
     full: Option<Instant>,
-    /// The step begins with a disk that refuses room.
-    refused: bool,
-    retained: RaftGroupId,
+    /// Whether the step's input is a disk-full error.
+    disk_full: bool,
+    retention_cursor: RaftGroupId,
     window_full_at: u64,
     command: Option<(u64, Instant)>,
-    misfits: u64,
+    rejected_messages: u64,
     strays: u64,
     routes: BTreeMap<RaftGroupId, (NodeId, Term, bool)>,
-    cause: Cause,
+    trigger: Trigger,
 }
 
-/// What a step is about, if it is about one thing.
+/// What triggered a step. `Other` covers the remaining inputs, and any input that coincides with a tick.
 #[derive(Debug)]
-enum Cause {
+enum Trigger {
     Tick(Tick),
     Peer(NodeId, Box<Envelope>),
-    /// With the leaders that replicas here knew.
+    /// A broker was lost. Holds the leader that each local replica knew before the step.
     Lost(NodeId, Vec<(RaftGroupId, NodeId)>),
     Request(BeforeRequest),
     Other,
@@ -51,23 +52,24 @@ enum Cause {
 #[derive(Debug)]
 struct Tick {
     replicas: BeforeTick,
-    told: BTreeSet<NodeId>,
-    asked: Option<RaftGroupId>,
+    notified: BTreeSet<NodeId>,
+    transferring: Option<RaftGroupId>,
     waits: Vec<(RaftGroupId, ReplicaId, Instant)>,
     full: bool,
 }
 
 impl Broker {
-    /// Its journal, if it is held to all this.
+    /// Returns the journal if these checks apply: the broker is running and has no planted bug.
     fn check_journal(&self) -> Option<&Journal> {
-        let held = matches!(self.phase, Phase::Running) && self.config.mutants == Mutants::default();
-        self.storage.journal.as_ref().filter(|_| held)
+        let enabled = matches!(self.phase, Phase::Running) && self.config.mutants == Mutants::default();
+        self.storage.journal.as_ref().filter(|_| enabled)
     }
 
-    /// The part of [`Broker::check`] which asserts that all parts agree, and that none has left work undone. It costs less than the whole.
+    /// Asserts that the broker's components agree with each other and have no work left undone. This is a cheaper
+    /// subset of [`Broker::check`].
     pub fn check_settled(&self) {
         let Some(journal) = self.check_journal() else { return };
-        self.replicas.check_settled(journal, &self.config, |group| self.storage.check_out(group));
+        self.replicas.check_settled(journal, &self.config, |group| self.storage.check_in_flight(group));
         self.cluster.leaders.check(&self.replicas, self.config.node);
         for (group, read) in self.reads.keys() {
             assert!(
@@ -78,7 +80,8 @@ impl Broker {
         assert!(!self.requests.changed, "requests have heard of what changed");
     }
 
-    /// What is going on that most steps do not meet, as bits: a step is worth checking when this is new.
+    /// Returns a bit set of the uncommon conditions that hold now. A step is worth checking if this value has not been
+    /// seen before.
     pub fn check_circumstances(&self, now: Now) -> u8 {
         let ticks = now.mono >= self.next_tick;
         let bits = [
@@ -87,93 +90,104 @@ impl Broker {
             self.throttling,
             self.storage.full.is_some(),
             ticks && self.cluster.commands.check_oldest().is_some(),
-            ticks && self.replicas.check_is_mending(),
+            ticks && self.replicas.check_is_repairing(),
             ticks && self.cluster.preferred.check_is_due(now.mono, &self.config),
         ];
         bits.into_iter().fold(0, |all, bit| (all << 1) | u8::from(bit))
     }
 
-    /// Takes note of the broker before it is given this input; nothing unless it runs.
-    pub fn check_before(&self, now: Now, input: &Input) -> Option<Before> {
+    /// Captures the broker's state before it receives `input`. Returns `None` unless the broker is running without a
+    /// planted bug.
+    pub fn check_before(&self, now: Now, input: &Input) -> Option<BeforeStep> {
         let journal = self.check_journal()?;
-        let cause = match (input, now.mono >= self.next_tick) {
+        let trigger = match (input, now.mono >= self.next_tick) {
             (Input::Wake, true) if self.stopping.is_none() => {
-                let (asked, waits) = self.cluster.preferred.check_waits();
+                let (transferring, waits) = self.cluster.preferred.check_waits();
                 let replicas = self.replicas.check_before_tick(journal, &self.config);
                 let full = journal.is_full() || self.replicas.loads.full > 0;
-                Cause::Tick(Tick { replicas, told: self.replicas.check_told(), asked, waits, full })
+                Trigger::Tick(Tick { replicas, notified: self.replicas.check_notified(), transferring, waits, full })
             }
-            (Input::Peer { from, envelope }, false) => Cause::Peer(*from, Box::new(envelope.clone())),
+            (Input::Peer { from, envelope }, false) => Trigger::Peer(*from, Box::new(envelope.clone())),
             (Input::Lost { node }, false) => {
                 let leaders = self.replicas.iter().filter_map(|(group, it)| Some((group, it.raft.leader()?.0)));
-                Cause::Lost(*node, leaders.collect())
+                Trigger::Lost(*node, leaders.collect())
             }
-            (Input::Request { .. }, false) => Cause::Request(self.replicas.check_before_request()),
-            _ => Cause::Other,
+            (Input::Request { .. }, false) => Trigger::Request(self.replicas.check_before_request()),
+            _ => Trigger::Other,
         };
-        let (retained, window_full_at) = self.replicas.check_marks();
-        Some(Before {
+        let (retention_cursor, window_full_at) = self.replicas.check_cursors();
+        Some(BeforeStep {
             timers: self.check_timers(),
             wake_at: self.wake_at.filter(|_| !matches!(input, Input::Wake)),
             throttling: self.throttling,
             full: self.storage.full,
-            refused: matches!(input, Input::DiskDone { result: Err(DiskError::Full), .. }),
-            retained,
+            disk_full: matches!(input, Input::DiskDone { result: Err(DiskError::Full), .. }),
+            retention_cursor,
             window_full_at,
             command: self.cluster.commands.check_oldest(),
-            misfits: self.replicas.refused_messages(),
+            rejected_messages: self.replicas.rejected_messages(),
             strays: self.cluster.strays,
             routes: self.cluster.leaders.check_routes(),
-            cause,
+            trigger,
         })
     }
 
     fn check_timers(&self) -> [Instant; 5] {
-        [self.next_tick, self.next_gossip, self.next_look, self.next_register, self.next_heartbeat]
+        [self.next_tick, self.next_gossip, self.next_journal_check, self.next_register, self.next_heartbeat]
     }
 
-    /// Asserts that the step since [`Broker::check_before`], which gave `out` and nothing else did, has done what it had to.
-    pub fn check_after(&self, before: &Before, out: &Effects) {
+    /// Asserts that the step since [`Broker::check_before`] did all required work. `out` must hold the output of that
+    /// step only.
+    pub fn check_after(&self, before: &BeforeStep, out: &Effects) {
         let Some(journal) = self.check_journal() else { return };
         let sent = self.check_effects(before, out);
-        let [_, gossips, _, _, beats] = self.check_cadence(before);
+        let [_, gossip_due, _, _, heartbeat_due] = self.check_cadence(before);
         self.check_pressure(before, journal, out);
         self.cluster.commands.check_step(before.command, self.now.mono);
-        if self.replicas.check_marks().1 > before.window_full_at {
+        if self.replicas.check_cursors().1 > before.window_full_at {
             self.replicas.check_trimmed(self.config.settings.window_bytes);
         }
         let serves = out.events.iter().any(|event| matches!(event, Event::Serving { .. }));
-        assert!(gossips || serves || sent.iter().all(|it| it.leading.is_empty()), "who leads says so now and then");
-        assert!(beats || sent.iter().all(|it| it.quiescent.is_none()), "lists are sent when heartbeats are due");
-        // What is applied may change anything.
+        assert!(gossip_due || serves || sent.iter().all(|it| it.leading.is_empty()), "who leads says so now and then");
+        assert!(
+            heartbeat_due || sent.iter().all(|it| it.quiescent.is_none()),
+            "lists are sent when heartbeats are due"
+        );
+        // An applied entry may change anything, so the remaining checks do not hold.
         if out.events.iter().any(|event| matches!(event, Event::Applied { .. })) {
             return;
         }
-        let said: Vec<&CopyMessage> = sent.iter().flat_map(|envelope| &envelope.copies).collect();
+        let snapshot_messages: Vec<&SnapshotMessage> = sent.iter().flat_map(|envelope| &envelope.copies).collect();
         self.check_routes(before);
-        match &before.cause {
-            Cause::Tick(tick) => {
-                self.replicas.check_tick(&tick.replicas, &said, &self.config);
-                self.cluster.preferred.check_tick(tick.asked, &tick.waits, self.now.mono, &self.replicas, &self.config);
-                self.check_retention(before.retained, tick.full, &said, out);
+        match &before.trigger {
+            Trigger::Tick(tick) => {
+                self.replicas.check_tick(&tick.replicas, &snapshot_messages, &self.config);
+                self.cluster.preferred.check_tick(
+                    tick.transferring,
+                    &tick.waits,
+                    self.now.mono,
+                    &self.replicas,
+                    &self.config,
+                );
+                self.check_retention(before.retention_cursor, tick.full, &snapshot_messages, out);
                 self.storage.check_seal(self.now.mono, &self.config);
-                self.check_told(tick, gossips, beats, &sent);
+                self.check_notified(tick, gossip_due, heartbeat_due, &sent);
                 assert!(self.has_caught_up() || !self.waits_for().is_empty(), "who is ready has caught up");
             }
-            Cause::Peer(from, envelope) if self.check_is_taken(before, envelope) => {
-                self.check_heard(before, *from, envelope, &said)
+            Trigger::Peer(from, envelope) if self.check_is_accepted(before, envelope) => {
+                self.check_received(before, *from, envelope, &snapshot_messages)
             }
-            Cause::Request(leaders) => self.replicas.check_request(leaders, self.now.mono),
-            Cause::Lost(node, leaders) => {
+            Trigger::Request(leaders) => self.replicas.check_request(leaders, self.now.mono),
+            Trigger::Lost(node, leaders) => {
                 assert_eq!(self.cluster.newest_of(*node), None, "another version may come back");
                 self.replicas.check_lost(*node, leaders, &self.config);
             }
-            Cause::Peer(..) | Cause::Other => {}
+            Trigger::Peer(..) | Trigger::Other => {}
         }
     }
 
-    /// No effect is for nothing. Gives the envelopes.
-    fn check_effects<'a>(&self, before: &Before, out: &'a Effects) -> Vec<&'a Envelope> {
+    /// Asserts that no effect is empty or redundant. Returns the envelopes that were sent.
+    fn check_effects<'a>(&self, before: &BeforeStep, out: &'a Effects) -> Vec<&'a Envelope> {
         let mut sent = Vec::new();
         for effect in &out.effects {
             match effect {
@@ -194,8 +208,9 @@ impl Broker {
         sent
     }
 
-    /// What is done now and then is done when it is due, and then not for its interval. Gives what was due.
-    fn check_cadence(&self, before: &Before) -> [bool; 5] {
+    /// Asserts that each periodic task ran when due and was rescheduled one interval later. Returns which tasks were
+    /// due.
+    fn check_cadence(&self, before: &BeforeStep) -> [bool; 5] {
         let (now, settings) = (self.now.mono, &self.config.settings);
         let every = [
             settings.tick,
@@ -211,39 +226,42 @@ impl Broker {
         due
     }
 
-    /// Producers are held back from one bound down to a lower one, and never by a disk that is full.
-    fn check_pressure(&self, before: &Before, journal: &Journal, out: &Effects) {
+    /// Asserts that producers are throttled from the high threshold down to the low one, and never while the disk is
+    /// full.
+    fn check_pressure(&self, before: &BeforeStep, journal: &Journal, out: &Effects) {
         let (settings, loads) = (&self.config.settings, &self.replicas.loads);
         let full = loads.full > 0 || self.storage.journal_full || journal.is_full();
-        self.storage.check_room(before.full, full, self.now.mono, out);
-        assert!(full || before.refused || self.storage.full <= before.full, "a disk is full when it refuses room");
-        let held = u64::from(before.throttling);
-        let files = loads.checkpointing > 0 && journal.files_needed() + held >= u64::from(settings.journal_files_busy);
-        let bytes = loads.unwritten_bytes > settings.unwritten_bytes_max >> held;
+        self.storage.check_disk_full(before.full, full, self.now.mono, out);
+        assert!(full || before.disk_full || self.storage.full <= before.full, "a disk is full when it refuses room");
+        let enabled = u64::from(before.throttling);
+        let files =
+            loads.checkpointing > 0 && journal.files_needed() + enabled >= u64::from(settings.journal_files_busy);
+        let bytes = loads.unwritten_bytes > settings.unwritten_bytes_max >> enabled;
         assert_eq!(self.throttling, !full && (files || bytes), "producers are held back while the disk is behind");
     }
 
-    fn check_is_taken(&self, before: &Before, envelope: &Envelope) -> bool {
+    fn check_is_accepted(&self, before: &BeforeStep, envelope: &Envelope) -> bool {
         envelope.cluster == self.cluster.id() && self.cluster.strays == before.strays
     }
 
-    /// What was heard of leaders changes by their own word, when they are lost, and when a replica here has missed them.
-    fn check_routes(&self, before: &Before) {
+    /// Asserts that the leader cache changes only when a leader announces itself, a broker is lost, or a local replica
+    /// campaigns.
+    fn check_routes(&self, before: &BeforeStep) {
         let mut routes = before.routes.clone();
-        match &before.cause {
-            Cause::Tick(_) => routes.retain(|group, (_, term, _)| {
+        match &before.trigger {
+            Trigger::Tick(_) => routes.retain(|group, (_, term, _)| {
                 !self.replicas.get(*group).is_some_and(|it| it.raft.campaigning() && *term <= it.raft.term())
             }),
-            Cause::Lost(node, _) => routes.values_mut().for_each(|route| route.2 |= route.0 == *node),
-            Cause::Peer(from, envelope) if self.check_is_taken(before, envelope) => {
+            Trigger::Lost(node, _) => routes.values_mut().for_each(|route| route.2 |= route.0 == *node),
+            Trigger::Peer(from, envelope) if self.check_is_accepted(before, envelope) => {
                 for (group, term) in envelope.leading.iter().filter(|(_, term)| i32::try_from(term.0).is_ok()) {
                     if routes.get(group).is_none_or(|(_, known, lost)| (known, !lost) < (term, true)) {
                         routes.insert(*group, (*from, *term, false));
                     }
                 }
             }
-            Cause::Peer(..) => {}
-            Cause::Request(_) | Cause::Other => return,
+            Trigger::Peer(..) => {}
+            Trigger::Request(_) | Trigger::Other => return,
         }
         assert!(
             routes.len() >= STRANGE_ROUTES_MAX || routes == self.cluster.leaders.check_routes(),
@@ -251,42 +269,52 @@ impl Broker {
         );
     }
 
-    /// An envelope of another broker of the cluster was taken.
-    fn check_heard(&self, before: &Before, from: NodeId, envelope: &Envelope, said: &[&CopyMessage]) {
+    /// Checks a step that accepted an envelope from another broker of this cluster.
+    fn check_received(
+        &self,
+        before: &BeforeStep,
+        from: NodeId,
+        envelope: &Envelope,
+        snapshot_messages: &[&SnapshotMessage],
+    ) {
         assert_eq!(self.cluster.newest_of(from), Some(envelope.newest), "the version of a broker is known");
-        self.replicas.check_heard(from, Some(envelope.quiescent.is_some()));
+        self.replicas.check_received(from, Some(envelope.quiescent.is_some()));
         let ([message], []) = (&envelope.copies[..], &envelope.messages[..]) else { return };
         let Some(replica) = self.replicas.get(message.group) else { return };
-        if self.replicas.refused_messages() == before.misfits {
-            replica.check_answered(message, said);
+        if self.replicas.rejected_messages() == before.rejected_messages {
+            replica.check_response(message, snapshot_messages);
         } else if replica.raft.validate_sender(from, message.group, message.from, message.to).is_ok() {
-            assert!(matches!(message.body, CopyBody::Offer(_) | CopyBody::Pull { .. }), "a complaint has a cause");
+            assert!(
+                matches!(message.body, SnapshotBody::Offer(_) | SnapshotBody::Pull { .. }),
+                "a complaint has a cause"
+            );
         }
     }
 
-    /// With a tick, retention looks at the replicas behind the one that it looked at `last`.
-    fn check_retention(&self, last: RaftGroupId, full: bool, said: &[&CopyMessage], out: &Effects) {
-        let (retained, _) = self.replicas.check_marks();
+    /// Asserts that the tick's retention pass visited the replicas after `last`, where the previous pass stopped.
+    fn check_retention(&self, last: RaftGroupId, full: bool, snapshot_messages: &[&SnapshotMessage], out: &Effects) {
+        let (retention_cursor, _) = self.replicas.check_cursors();
         let moves = self.replicas.level().formats().retention && self.replicas.iter().any(|(group, _)| group > last);
         assert!(
-            if moves { retained > last } else { retained == RaftGroupId::CONTROLLER },
+            if moves { retention_cursor > last } else { retention_cursor == RaftGroupId::CONTROLLER },
             "replicas are looked at in turn"
         );
-        for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retained) {
-            self.replicas.check_horizon(replica, self.now.mono, said, self.config.node);
+        for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retention_cursor) {
+            self.replicas.check_horizon(replica, self.now.mono, snapshot_messages, self.config.node);
             let end = out.events.iter().find_map(|event| match event {
                 Event::Appended { group, index, .. } if *group == id => Some(Index(index.0 - 1)),
                 _ => None,
             });
-            // On a full disk compaction is not proposed, and one that waited may replace segments later in the step.
+            // Skip a full disk: compaction is not proposed then, and a delayed compaction may replace segments later in
+            // the step.
             if !full && replica.raft.serving() && !replica.raft.hands_over() {
-                replica.check_looked_at(end.unwrap_or(replica.raft.last()), self.clock.believed());
+                replica.check_cleanup_proposals(end.unwrap_or(replica.raft.last()), self.clock.believed());
             }
         }
     }
 
-    /// With a tick, other brokers are told what is due.
-    fn check_told(&self, tick: &Tick, gossips: bool, beats: bool, sent: &[&Envelope]) {
+    /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
+    fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
         if self.registered() {
             let due = self.cluster.commands.check_tick(self.now.mono);
             assert!(
@@ -294,20 +322,23 @@ impl Broker {
                 "who is registered sends what is due"
             );
         }
-        if gossips {
+        if gossip_due {
             self.cluster.preferred.check_updated(&self.replicas);
         }
         for node in self.cluster.others(self.config.node, self.replicas.image()) {
             let sent = || sent.iter().filter(|envelope| envelope.to == node);
-            if beats {
+            if heartbeat_due {
                 self.replicas.check_listed(
                     node,
-                    tick.told.contains(&node),
+                    tick.notified.contains(&node),
                     sent().find_map(|it| it.quiescent.as_ref()),
                 );
             }
             let mut led = self.replicas.iter().filter_map(|(group, replica)| Some((group, replica.raft.serves_in()?)));
-            assert!(!gossips || led.all(|led| sent().any(|it| it.leading.contains(&led))), "all hear what is led here");
+            assert!(
+                !gossip_due || led.all(|led| sent().any(|it| it.leading.contains(&led))),
+                "all hear what is led here"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages between this broker and the controller: registration, commands, and what came of them.
+//! This broker's traffic with the controller: registration, commands, and their results.
 
 use super::Broker;
 use crate::cluster::commands::Purpose;
@@ -12,8 +12,8 @@ use crate::requests::{Outcome, Waiter};
 use crate::time::Instant;
 
 impl Broker {
-    /// A command was applied, or not in time.
-    fn command_ended(&mut self, purpose: Purpose, outcome: Outcome, out: &mut Effects) {
+    /// Handles a command that was applied or has timed out.
+    fn command_finished(&mut self, purpose: Purpose, outcome: Outcome, out: &mut Effects) {
         match (purpose, outcome) {
             (Purpose::Request(token), outcome) => self.resume(token.into(), outcome, out),
             (Purpose::RenewReplicas, Outcome::CommandApplied(result)) => {
@@ -26,24 +26,25 @@ impl Broker {
         }
     }
 
-    /// Asks for new replica ids, once the controller listens to this life.
+    /// Requests new replica ids for suspended Raft groups, once this incarnation is registered with the controller.
     pub(super) fn renew_replicas(&mut self) {
-        if !self.replicas.suspended.waits() || !self.registered() {
+        if !self.replicas.suspended.awaits_renewal() || !self.registered() {
             return;
         }
         let Some(lost) = self.replicas.suspended.request() else { return };
         let known = self.replicas.image().map_or(Index(0), Image::applied);
         let (origin, directory) = (self.numbers.next_origin(), self.config.directory);
-        // There is never another request under way: what came of this one is seen, or it was applied unseen and cannot be again.
+        // At most one such request is pending. Either this broker sees its result, or it was applied inside a snapshot
+        // and cannot be applied again.
         let command = Command::RenewReplicas(RenewReplicas { origin, directory, lost, known });
         self.cluster.commands.submit(&command, Purpose::RenewReplicas, self.now.mono, Instant(u64::MAX));
     }
 
-    /// Sends what is due, and gives up what is too late.
+    /// Fails the commands that have timed out and sends those that are due.
     pub(super) fn submit_due(&mut self, out: &mut Effects) {
         let now = self.now.mono;
-        for purpose in self.cluster.commands.take_late(now) {
-            self.command_ended(purpose, Outcome::CommandTimedOut, out);
+        for purpose in self.cluster.commands.take_expired(now) {
+            self.command_finished(purpose, Outcome::CommandTimedOut, out);
         }
         if self.registered() {
             for command in self.cluster.commands.due(now) {
@@ -52,7 +53,7 @@ impl Broker {
         }
     }
 
-    /// Proposes a command if this broker leads the controller, else sends it to the leader.
+    /// Proposes a command if this broker is the controller leader, and otherwise forwards it to the leader.
     pub(super) fn send_command(&mut self, command: bytes::Bytes) {
         if self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving()) {
             let head = EntryHead { kind: EntryKind::Command, stamp: self.stamp(), rolls: None };
@@ -64,7 +65,7 @@ impl Broker {
         }
     }
 
-    /// Registers this broker, until the metadata image has the registration.
+    /// Sends this broker's registration, unless the metadata image already has it.
     pub(super) fn register(&mut self) {
         if self.registered() {
             return;
@@ -80,7 +81,8 @@ impl Broker {
         self.send_command(Command::RegisterBroker(command).encode());
     }
 
-    /// Whether the image says of this broker what it says of itself. Before, the controller takes no command from it.
+    /// Returns whether the image holds this incarnation's registration. Until it does, the controller rejects this
+    /// broker's commands.
     pub(super) fn registered(&self) -> bool {
         let config = &self.config;
         let image = self.replicas.image();
@@ -90,8 +92,13 @@ impl Broker {
         })
     }
 
-    /// A command was applied, whichever broker asked for it.
-    pub(super) fn commanded(&mut self, origin: Option<Origin>, result: Result<Applied, Rejection>, out: &mut Effects) {
+    /// Handles an applied controller command, whichever broker submitted it.
+    pub(super) fn command_applied(
+        &mut self,
+        origin: Option<Origin>,
+        result: Result<Applied, Rejection>,
+        out: &mut Effects,
+    ) {
         self.requests.changed = true;
         match &result {
             Ok(
@@ -109,7 +116,7 @@ impl Broker {
         }
         let own = origin.filter(|origin| (origin.node, origin.boot) == (self.config.node, self.boot.counter));
         if let Some(purpose) = own.and_then(|origin| self.cluster.commands.applied(origin)) {
-            self.command_ended(purpose, Outcome::CommandApplied(result), out);
+            self.command_finished(purpose, Outcome::CommandApplied(result), out);
         }
     }
 }

@@ -1,28 +1,81 @@
-//! Routes each input to the part that owns it, and collects effects.
+//! The broker: a deterministic state machine that performs no I/O.
 //!
-//! One step is: take the input in, settle every replica that it moved ([`settle`]), then ask for what is wanted of the disk and
-//! of other brokers. [`recovery`] brings the broker back from its disk, [`serve`] carries out what
-//! [`requests`](crate::requests) ask for, [`controller`] talks to the controller, and [`storage`] owns the journal. All other
-//! code reads a broker through [`Inspection`].
+//! A *host*, either the real server or the simulator, owns the sockets, the disk and the clock. Whenever something
+//! happens, the host calls [`Broker::step`] with the current time and one [`Input`]: a client request, a message from
+//! another broker, a completed disk operation or a timer. The broker updates its state and appends [`Effect`]s for the
+//! host to perform: send this response, write these bytes, wake me at this time. The result of an effect arrives later
+//! as another input. The same inputs always produce the same effects, so any run can be replayed exactly.
+//!
+//! # Replicas and storage
+//!
+//! Every partition is a Raft group. One more Raft group, the controller, replicates the cluster metadata. Every broker
+//! applies the controller's log to its own copy of that metadata, called the *image*, and starts or removes partition
+//! replicas to match it.
+//!
+//! All replicas on a broker append their Raft entries to one shared write-ahead log, the *journal*, so one disk sync
+//! serves many partitions. When an entry commits, its replica applies it: a record batch gets its offsets and is
+//! appended to the partition's segment files. Segments are written lazily. From time to time a replica takes a
+//! *checkpoint*: it syncs its segments, saves its state, and appends a checkpoint record to the journal. The journal
+//! then no longer needs that replica's older entries and can recycle their files.
+//!
+//! # One step
+//!
+//! 1. **Dispatch the input** to the component that owns it. A client request goes to its handler in
+//!    [`requests`](crate::requests), which reads the broker's state through a read-only view and returns actions such
+//!    as "propose this batch". A Raft message goes to its replica. A disk result goes to the component that issued the
+//!    operation.
+//! 2. **Run the timers** that are due: Raft ticks, request deadlines, retention and leader announcements.
+//! 3. **Settle** every replica that changed. Raft appends new entries to the journal, queues its messages, and delivers
+//!    committed entries. The replica applies them, and the requests that were waiting for them resume. This can create
+//!    more work, so it repeats until none is left.
+//! 4. **Emit effects**: disk commands, the envelopes for other brokers, and the time of the next wake-up.
+//!
+//! A produce request therefore spans several steps. The first proposes the batch, starts a journal write and sends the
+//! entry to the followers. Later steps receive the disk result and the followers' acknowledgements. The step that
+//! completes the quorum applies the entry and, for `acks=all`, emits the response.
+//!
+//! # Starting and stopping
+//!
+//! The first input, [`Input::Wake`], starts recovery. The broker lists its files, forms or joins a cluster if the disk
+//! is empty, reads the journal, loads each replica's last checkpoint, and reapplies the committed entries after it.
+//! Recovery uses ordinary effects and inputs, so the simulator tests it like any other code.
+//!
+//! On [`Input::Stop`] the broker spends up to one second transferring leadership to other brokers, then emits
+//! [`Effect::Halt`]. It also halts after a disk failure, or when it finds data that it cannot safely use. A crash needs
+//! no code: the host drops the `Broker`.
+//!
+//! # Submodules
+//!
+//! - `recovery` starts the broker from its disk and keeps its replicas in line with the image.
+//! - `serve` passes requests to their handlers and executes the actions that they return.
+//! - `settle` implements stages 2 to 4 and receives messages from other brokers.
+//! - `controller` registers the broker and submits commands to the controller.
+//! - `storage` owns the journal and tracks disk operations.
+//! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
+//!   ([`Inspection`]).
+//! - `check` asserts that each step did exactly the work it had to.
 
 mod audit;
 mod check;
 mod controller;
-mod known;
 mod recovery;
 mod serve;
 mod settle;
 mod status;
 mod storage;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use crate::config::{Boot, Config, GroupSettings, Settings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
-pub use audit::{Audit, GroupAudit, Inspection, Space};
-pub use check::Before;
+pub use audit::{Audit, DiskUsage, GroupAudit, Inspection};
+pub use check::BeforeStep;
 pub use status::{GroupStatus, Status};
+
+#[doc(hidden)]
+pub use self::{audit::DiskUsage as Space, check::BeforeStep as Before};
 
 use crate::cluster::Cluster;
 use crate::cluster::leaders::Route;
@@ -39,32 +92,34 @@ use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
 use crate::requests::{IdAllocator, Outcome, Requests, Wait, Waiter};
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
-use known::Known;
 use storage::{Owner, Storage};
+use view::BrokerView;
 
-/// What a computation is for.
+/// The component that receives the result of a background job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum JobOwner {
     Request(Waiter),
     Log(LogJob),
 }
 
-/// How far the broker is in its life.
+/// The stage of the broker's lifecycle.
 #[derive(Debug)]
 enum Phase {
-    /// Nothing has happened yet.
+    /// No input has been processed yet.
     New,
-    /// The disk is being listed, the cluster formed, the journal recovered, or states restored.
+    /// Listing the disk, forming the cluster, recovering the journal or loading checkpoints.
     Recovering,
     Running,
-    /// It asked to be ended.
+    /// [`Effect::Halt`] was emitted. Further inputs are ignored.
     Halted,
 }
 
-/// One broker: a pure state machine.
+/// One broker, as a pure state machine. See the [module documentation](self) for how it works.
 ///
-/// - every disk operation has one owner and is answered once
-/// - every request that waits is known to what will end its wait
+/// Two invariants hold between steps:
+///
+/// - Every disk operation has exactly one owner, which receives its result once.
+/// - Every pending request is registered with the component that will complete it.
 #[derive(Debug)]
 pub struct Broker {
     config: Config,
@@ -78,35 +133,35 @@ pub struct Broker {
     connections: Connections,
     requests: Requests,
     numbers: IdAllocator,
-    /// Reads of segments, and which request waits for each.
+    /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
-    /// Computations, and what each is for. None is given up: each comes to its end.
+    /// Background jobs in flight. Jobs are never cancelled.
     jobs: BTreeMap<JobId, JobOwner>,
-    /// Connections that produce are muted, since the disk is behind.
+    /// Whether producing connections are muted because the disk lags.
     throttling: bool,
     next_tick: Instant,
-    /// When to tell other brokers which quiescent groups are led here.
+    /// When to send the next lists of quiescent Raft groups to the other brokers.
     next_heartbeat: Instant,
     next_gossip: Instant,
-    /// When to look whether the journal can give anything back.
-    next_look: Instant,
+    /// When to check next whether the journal can release disk space.
+    next_journal_check: Instant,
     next_register: Instant,
-    /// It was ready once in this life.
+    /// Whether the broker has been ready at least once since it started.
     caught_up: bool,
-    /// The operator wants the broker to end: by then at the latest.
+    /// The shutdown deadline, set by [`Input::Stop`].
     stopping: Option<Instant>,
     wake_at: Option<Instant>,
 }
 
-/// How often a broker whose registration is not in the metadata image registers again.
+/// The interval at which a broker resends its registration until the metadata image has it.
 const REGISTER_EVERY: Duration = Duration::from_millis(300);
-/// A broker that took no step for so long was paused: it has yet to read what was said meanwhile.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How long a broker that is to end may take to hand over what it leads.
-const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+/// A gap this long between steps means that the process was paused, and that client heartbeats may still be unread.
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
+/// The longest time that a stopping broker spends transferring leadership.
+const SHUTDOWN_TRANSFER_MAX: Duration = Duration::from_secs(1);
 
 impl Broker {
-    /// A broker at the start of a life. The first input it expects is [`Input::Wake`].
+    /// Creates a broker for a new incarnation. Its first input must be [`Input::Wake`].
     pub fn new(config: Config, boot: Boot) -> Self {
         assert!(boot.counter > 0, "boots are counted from 1");
         let planted = config.mutants.planted(Mutant::BootSeedReused);
@@ -130,7 +185,7 @@ impl Broker {
             next_tick: zero,
             next_heartbeat: zero,
             next_gossip: zero,
-            next_look: zero,
+            next_journal_check: zero,
             next_register: zero,
             caught_up: false,
             stopping: None,
@@ -138,7 +193,8 @@ impl Broker {
         }
     }
 
-    /// Takes one input at one moment, and says what is to be done. Total: it never fails, never blocks, never suspends.
+    /// Processes one input at time `now` and appends the resulting effects and events to `out`. It never blocks and
+    /// returns no error: a fatal condition is reported as [`Effect::Halt`].
     pub fn step(&mut self, now: Now, input: Input, out: &mut Effects) {
         if matches!(self.phase, Phase::Halted) {
             return;
@@ -153,8 +209,9 @@ impl Broker {
             );
             out.event(Event::Note(leap));
         }
-        if gap >= PAUSE && !self.config.mutants.planted(Mutant::PauseExpiresAll) {
-            // What was due at its last step was to be looked at with the next tick.
+        if gap >= PAUSE_THRESHOLD && !self.config.mutants.planted(Mutant::PauseExpiresAll) {
+            // Add one tick, because deadlines that had passed at the last step would only have been checked on the next
+            // tick.
             self.requests.paused(Duration(gap.0 + self.config.settings.tick.0));
         }
         match input {
@@ -172,36 +229,38 @@ impl Broker {
             }
             Input::Request { conn, id, request } => self.request(conn, id, request, out),
             Input::Flushed { conn } => self.with_requests(out, |requests, cx| requests.flushed(cx, conn)),
-            Input::Peer { from, envelope } => self.peer(from, envelope, out),
+            Input::Peer { from, envelope } => self.receive_envelope(from, envelope, out),
             Input::Lost { node } => self.broker_lost(node),
             Input::DiskDone { op, result } => self.disk_done(op, result, out),
             Input::Computed { job, output } => match self.jobs.remove(&job).expect("a computation ends once") {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
             },
-            Input::Stop => self.stopping = self.stopping.or(Some(now.mono + HAND_OVER_MAX)),
+            Input::Stop => self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX)),
         }
         if matches!(self.phase, Phase::Halted) {
             return;
         }
-        self.form(out);
+        self.step_formation(out);
         if matches!(self.phase, Phase::Running) {
             self.tick(out);
             self.settle(out);
         } else if self.storage.journal_full && self.now.mono >= self.next_tick {
-            // Its first file found no room: a broker that starts on a full disk waits for space as any other does.
+            // The first journal file could not be allocated. Retry, so that a broker started on a full disk waits for
+            // space.
             self.storage.journal_full = false;
             self.storage.journal().retry();
         }
-        if self.stopping.is_some_and(|deadline| now.mono >= deadline || self.may_end(out)) {
+        if self.stopping.is_some_and(|deadline| now.mono >= deadline || self.prepare_shutdown(out)) {
             self.halt(Halt::Stopped, out);
         }
         if !matches!(self.phase, Phase::Halted) {
-            self.ask(out);
+            self.emit_effects(out);
         }
     }
 
-    /// The time that a leader writes into an entry, from which the time of its group is. No moment at a wrong time may move that.
+    /// Returns the timestamp that a leader writes into an entry. The Raft group's time is the largest such timestamp,
+    /// so a brief jump of the wall clock must not affect it.
     fn stamp(&self) -> Timestamp {
         let follows = self.config.mutants.planted(Mutant::DueByGroupTimeAlone);
         if follows { self.now.wall } else { self.clock.steady() }
@@ -231,25 +290,25 @@ impl Broker {
         }
     }
 
-    /// Ends the broker. The first reason counts.
-    fn halt(&mut self, why: Halt, out: &mut Effects) {
+    /// Halts the broker. Only the first reason is reported.
+    fn halt(&mut self, reason: Halt, out: &mut Effects) {
         if !matches!(self.phase, Phase::Halted) {
             self.phase = Phase::Halted;
-            out.push(Effect::Halt(why));
+            out.push(Effect::Halt(reason));
         }
     }
 
-    /// Where the leader of a group is, as far as this broker knows.
+    /// Returns the leader of a Raft group, as far as this broker knows.
     fn route(&self, group: RaftGroupId) -> Option<Route> {
         self.cluster.leaders.of(group, &self.replicas, self.config.node)
     }
 
-    /// Looks at it from outside.
+    /// Returns a read-only view of the broker's internals.
     pub fn inspect(&self) -> Inspection<'_> {
         Inspection::of(self)
     }
 
-    /// The state of the broker at this moment.
+    /// Returns the broker's current status.
     pub fn status(&self) -> Status {
         let groups = self.replicas.iter().map(|(_, replica)| {
             let raft = &replica.raft;
@@ -266,7 +325,7 @@ impl Broker {
                 persisted: raft.persisted(),
                 first: raft.base().0.next(),
                 last: raft.last(),
-                checkpoint: replica.marked,
+                checkpoint: replica.checkpoint_index,
                 log_start: replica.machine.log.log_start(),
                 next_offset: replica.machine.log.next_offset(),
                 digest: replica.machine.digest,
@@ -286,8 +345,8 @@ impl Broker {
             connections: self.connections.len(),
             waiting_requests: self.connections.in_flight(),
             topics: self.replicas.image().map_or(0, |image| image.topics().len() as u64),
-            copies_refused: self.replicas.refused_messages(),
-            consumer_groups: self.requests.consumer_groups(&Known {
+            copies_refused: self.replicas.rejected_messages(),
+            consumer_groups: self.requests.consumer_groups(&BrokerView {
                 config: &self.config,
                 replicas: &self.replicas,
                 cluster: &self.cluster,
@@ -296,22 +355,30 @@ impl Broker {
         }
     }
 
-    /// Whether it has been [ready](Status::ready) in this life: later it may wait for a leader again, and is not called behind.
+    /// Returns whether the broker has been [ready](Status::ready) at least once since it started. This stays true if it
+    /// later has to wait for a leader.
     pub fn has_caught_up(&self) -> bool {
         self.caught_up
     }
 
-    /// Whether clients can be answered: there is a metadata image that names this broker, however old it is, with or without a
-    /// leader. No client is to be let in before; one that is let in is disconnected.
-    pub fn answers(&self) -> bool {
+    /// Returns whether the broker can serve clients: it is running and its metadata image lists it. The image may be
+    /// stale, and partitions may have no leader. The host must not accept clients earlier; a client that sends a
+    /// request during recovery is disconnected.
+    pub fn accepts_clients(&self) -> bool {
         let named = |image: &Image| image.brokers().contains_key(&self.config.node);
         matches!(self.phase, Phase::Running) && self.replicas.image().is_some_and(named)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `accepts_clients`")]
+    pub fn answers(&self) -> bool {
+        self.accepts_clients()
     }
 
     fn waits_for(&self) -> String {
         if !matches!(self.phase, Phase::Running) {
             if self.storage.full.is_some() {
-                return format!("room on the disk: {} bytes are needed to start", self.storage.room_needed);
+                return format!("room on the disk: {} bytes are needed to start", self.storage.bytes_needed);
             }
             return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
         }
@@ -321,16 +388,16 @@ impl Broker {
         if !self.registered() {
             return "this broker's registration".into();
         }
-        if self.replicas.suspended.waits() {
+        if self.replicas.suspended.awaits_renewal() {
             return "new replica ids: its journal was damaged".into();
         }
-        let here = |group: &RaftGroupId| self.replicas.shall_vote(*group, self.config.node);
-        // Until then its vote does not count there, and the disk it replaces is still counted on.
+        let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node);
+        // Until this replica is a voter, the quorum still depends on the replica that it replaces.
         let outside = self.replicas.iter().find(|(group, replica)| here(group) && !replica.raft.votes());
         if let Some((group, _)) = outside {
             return format!("a vote in {}", self.replicas.name_of(group));
         }
-        // For groups without a replica here, clients ask other brokers.
+        // Only Raft groups with a local replica matter. Clients can find the other leaders through other brokers.
         let mut voting = self.replicas.iter().filter(|(group, _)| here(group));
         if let Some((group, _)) = voting.find(|(group, _)| self.route(*group).is_none()) {
             return format!("a leader of {}", self.replicas.name_of(group));
@@ -338,7 +405,7 @@ impl Broker {
         if self.caught_up {
             return String::new();
         }
-        // Replicas that begin later are not behind, or no more than others while they were away.
+        // Catching up is required only once. A replica that starts later does not make the broker unready again.
         let behind = self.replicas.iter().filter(|(group, replica)| here(group) && !replica.has_caught_up());
         let mut behind = behind.map(|(group, _)| self.replicas.name_of(group));
         match (behind.next(), behind.count()) {
@@ -348,7 +415,7 @@ impl Broker {
         }
     }
 
-    /// Asserts every invariant of the broker. Panics with the one that does not hold.
+    /// Asserts all of the broker's invariants, and panics on the first violation.
     pub fn check(&self) {
         self.connections.check();
         if let Some(journal) = &self.storage.journal {
@@ -373,8 +440,9 @@ impl Broker {
         }
     }
 
-    /// Asserts that no request waits in vain: what it waits for is known to what will end the wait, and its deadline is armed. A request
-    /// that nothing wakes is seen by nothing else: its client gives up, comes again, and finds everything well.
+    /// Asserts that every pending request can complete: it is registered with the component that it waits for, and its
+    /// deadline has a timer. No other check detects a lost wake-up, because the client times out and its retry
+    /// succeeds.
     fn check_waits(&self) {
         let of_group = |(group, replica): (RaftGroupId, &Replica)| {
             replica.raft.open_tokens().map(|token| (token, group)).collect::<Vec<_>>()
@@ -390,7 +458,7 @@ impl Broker {
                 Wait::Command(waiter) => self.cluster.commands.is_open(waiter.into()),
                 Wait::Records(group, from) => {
                     let there = self.replicas.get(group).filter(|replica| replica.raft.serving());
-                    // A fetch that could be answered now is not waiting.
+                    // A fetch that could be served now must not be waiting.
                     there.is_some_and(|replica| {
                         (replica.machine.last_stable()..=replica.machine.log.next_offset()).contains(&from)
                     })
@@ -410,7 +478,7 @@ impl Broker {
         assert!(!journal.is_stalled(), "what waits for the journal is on its way to the disk");
         let throttled = self.connections.any_throttled();
         assert!(!throttled || self.throttling, "a throttled connection waits for a disk that is behind");
-        // A wake comes before the first deadline has passed.
+        // A wake-up is scheduled no later than the earliest deadline.
         let (now, settings) = (self.now.mono, &self.config.settings);
         let next: Instant = self.requests.first_deadline().map_or(self.next_tick, |due| self.next_tick.min(due));
         assert!(self.wake_at.is_some_and(|at| at <= next), "a wake is asked for before {next:?}: {:?}", self.wake_at);

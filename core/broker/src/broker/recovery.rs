@@ -1,6 +1,7 @@
-//! How a broker comes back: list the disk, recover the journal, read the states, apply what is committed, take part.
+//! Broker startup: list the disk, recover the journal, load the checkpoints, apply committed entries, and start the
+//! replicas.
 //!
-//! Recovery is ordinary disk effects and inputs, so it is simulated like everything else.
+//! Recovery uses ordinary disk effects and inputs, so the simulator tests it like any other code.
 
 use super::storage::Owner;
 use super::{Broker, Phase};
@@ -40,8 +41,8 @@ impl Broker {
         self.cluster.begin(&self.config, &self.boot, formation, others);
     }
 
-    /// Hears what formation has to say, and lets it say the rest to others.
-    pub(super) fn form(&mut self, out: &mut Effects) {
+    /// Advances cluster formation: handles join requests, sends formation messages, and acts on formation's reports.
+    pub(super) fn step_formation(&mut self, out: &mut Effects) {
         if !self.cluster.is_listed() {
             return;
         }
@@ -63,39 +64,39 @@ impl Broker {
         formation.tick(self.now.mono);
         let (reports, sends) = (formation.reports(), formation.sends());
         for (to, message) in sends {
-            let envelope = Envelope { formation: Some(message), ..self.cluster.blank(&self.config, to) };
+            let envelope = Envelope { formation: Some(message), ..self.cluster.empty_envelope(&self.config, to) };
             out.push(Effect::Send { to, envelope });
         }
         for report in reports {
             match report {
-                Report::Chartered(charter, role) => self.chartered(charter, role, out),
-                Report::Note(what) => out.event(Event::Note(what)),
-                Report::NoRoom { needed } => self.no_room(needed, out),
+                Report::Chartered(bootstrap, role) => self.bootstrapped(bootstrap, role, out),
+                Report::Note(detail) => out.event(Event::Note(detail)),
+                Report::NoRoom { needed } => self.note_disk_full(needed, out),
                 Report::Sometimes(mark) => out.event(Event::Sometimes(mark)),
                 Report::Opened if matches!(self.phase, Phase::Recovering) => self.start_if_restored(out),
                 Report::Opened => {}
-                Report::Stop(why) => return self.halt(why, out),
+                Report::Stop(reason) => return self.halt(reason, out),
             }
         }
     }
 
-    fn chartered(&mut self, charter: Charter, role: Role, out: &mut Effects) {
+    fn bootstrapped(&mut self, bootstrap: Charter, role: Role, out: &mut Effects) {
         let replica = match role {
             Role::Member(replica) => replica,
             Role::Observer => ReplicaId(0),
         };
         out.event(Event::Chartered {
-            cluster: charter.cluster,
+            cluster: bootstrap.cluster,
             directory: self.config.directory,
             replica,
-            members: charter.members.iter().map(|seat| (seat.node, seat.directory, seat.replica)).collect(),
+            members: bootstrap.members.iter().map(|voter| (voter.node, voter.directory, voter.replica)).collect(),
             level: self.cluster.level(),
         });
-        let cluster = charter.cluster;
-        self.cluster.chartered(charter, role);
+        let cluster = bootstrap.cluster;
+        self.cluster.bootstrapped(bootstrap, role);
         match (role, &mut self.storage.journal) {
             (Role::Member(_), Some(journal)) => {
-                // This broker is another replica of the controller now.
+                // This broker now has a new replica id in the controller's Raft group.
                 self.replicas.suspended.controller_renewed(journal);
                 self.start_if_restored(out);
             }
@@ -113,7 +114,7 @@ impl Broker {
                 journal::Done::Durable(ticket) => self.durable(ticket, out),
                 journal::Done::Recovered(recovered) => self.recovered(*recovered, out),
                 journal::Done::Corrupt(damage) => {
-                    if self.cluster.needs_this_broker() {
+                    if self.cluster.is_needed_for_majority() {
                         return self.halt(Halt::Corrupt(format!("{damage}: what was acknowledged may be lost")), out);
                     }
                     let node = self.config.node;
@@ -121,18 +122,19 @@ impl Broker {
                         "broker {node}: {damage}: its part in what stood there is given up"
                     )));
                 }
-                journal::Done::Foreign(what) => return self.halt(Halt::Foreign(what), out),
-                journal::Done::Newer(what) => return self.halt(Halt::Newer(what), out),
-                journal::Done::Failed(what) => return self.halt(Halt::DiskFailed(what), out),
+                journal::Done::Foreign(detail) => return self.halt(Halt::Foreign(detail), out),
+                journal::Done::Newer(detail) => return self.halt(Halt::Newer(detail), out),
+                journal::Done::Failed(detail) => return self.halt(Halt::DiskFailed(detail), out),
                 journal::Done::Full { needed } => {
                     self.storage.journal_full = true;
                     let starting = !matches!(self.phase, Phase::Running);
                     if starting {
                         self.next_tick = self.now.mono + self.config.settings.tick;
                     }
-                    // A start that has its first file is not kept by it: what is lacking is told once it runs.
+                    // Once the first journal file exists, a full disk does not block startup. It is reported when the
+                    // broker is running.
                     if !starting || !self.storage.journal().has_begun() {
-                        self.no_room(needed, out);
+                        self.note_disk_full(needed, out);
                     }
                 }
             }
@@ -141,21 +143,21 @@ impl Broker {
 
     fn recovered(&mut self, recovered: journal::Recovered, out: &mut Effects) {
         let damaged = recovered.all_suspended || !recovered.suspended.is_empty();
-        if damaged && self.cluster.needs_this_broker() {
+        if damaged && self.cluster.is_needed_for_majority() {
             return self.halt(Halt::Corrupt("an earlier life found the journal damaged".into()), out);
         }
         if recovered.cut.is_some() {
             out.event(Event::Sometimes(coverage::JOURNAL_CUT));
         }
         self.replicas.suspend(&recovered, self.storage.journal(), self.config.mutants, out);
-        if self.replicas.suspended.holds(RaftGroupId::CONTROLLER) {
+        if self.replicas.suspended.contains(RaftGroupId::CONTROLLER) {
             let boot = self.boot.counter;
             self.cluster.formation().renew(boot);
         }
-        let charter = self.cluster.charter();
+        let bootstrap = self.cluster.bootstrap();
         for (group, recovered) in recovered.groups {
-            if let Err(why) = self.replicas.recover(group, recovered, &self.config, charter) {
-                return self.halt(why, out);
+            if let Err(reason) = self.replicas.recover(group, recovered, &self.config, bootstrap) {
+                return self.halt(reason, out);
             }
         }
     }
@@ -163,35 +165,36 @@ impl Broker {
     pub(super) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes, out: &mut Effects) {
         match self.replicas.restored(group, state) {
             Ok(()) => self.start_if_restored(out),
-            Err(why) => self.halt(why, out),
+            Err(reason) => self.halt(reason, out),
         }
     }
 
-    pub(super) fn state_lost(&mut self, group: RaftGroupId, what: String, out: &mut Effects) {
-        let own = self.cluster.own_controller().expect("a broker with a journal is a member");
-        let charter = self.cluster.charter();
-        match self.replicas.state_lost(group, what, own, &self.config, charter) {
+    pub(super) fn state_lost(&mut self, group: RaftGroupId, detail: String, out: &mut Effects) {
+        let own = self.cluster.controller_replica_id().expect("a broker with a journal is a member");
+        let bootstrap = self.cluster.bootstrap();
+        match self.replicas.state_lost(group, detail, own, &self.config, bootstrap) {
             Ok(()) => self.start_if_restored(out),
-            Err(what) => self.halt(Halt::Corrupt(what), out),
+            Err(detail) => self.halt(Halt::Corrupt(detail), out),
         }
     }
 
-    /// Takes part once every state is read, and it is written down that there was a journal: before the first vote.
+    /// Starts the broker once every checkpoint is loaded and the journal watermark record is durable. The record must
+    /// precede the first vote, so that the loss of the journal can be detected.
     pub(super) fn start_if_restored(&mut self, out: &mut Effects) {
         let opened = self.storage.journal().opened();
-        let lost = self.replicas.suspended.holds(RaftGroupId::CONTROLLER);
+        let lost = self.replicas.suspended.contains(RaftGroupId::CONTROLLER);
         if opened == 0 || lost || self.replicas.is_restoring() {
             return;
         }
-        // First: the word beside the charter may lack just the room that this makes.
+        // Remove orphans first, because the watermark record may need the space that this frees.
         self.remove_orphans(out);
         if self.cluster.formation().journal_was_opened() < opened {
             return;
         }
         let assignment = Assignment {
             group: RaftGroupId::CONTROLLER,
-            replica: self.cluster.own_controller().expect("an observer opens no journal"),
-            members: self.cluster.charter().members.iter().map(|seat| (seat.node, seat.replica, true)).collect(),
+            replica: self.cluster.controller_replica_id().expect("an observer opens no journal"),
+            members: self.cluster.bootstrap().members.iter().map(|voter| (voter.node, voter.replica, true)).collect(),
             config: TopicConfig::default(),
             kind: TopicKind::Records,
             heirs_below: ProducerId(0),
@@ -201,44 +204,46 @@ impl Broker {
             return;
         }
         self.phase = Phase::Running;
-        // A broker that runs on a full disk says so anew.
+        // If the disk is still full, the running broker reports it again.
         self.storage.full = None;
         self.next_tick = self.now.mono + self.config.settings.tick;
-        self.next_look = self.now.mono + self.config.settings.journal_look_every;
+        self.next_journal_check = self.now.mono + self.config.settings.journal_look_every;
         self.reconcile(out);
         out.event(Event::Started);
     }
 
     fn start_replica(&mut self, assignment: Assignment, out: &mut Effects) -> bool {
-        let charter = self.cluster.charter().clone();
-        self.with_replicas(out, |replicas, cx| replicas.start(assignment, &charter, cx))
+        let bootstrap = self.cluster.bootstrap().clone();
+        self.with_replicas(out, |replicas, cx| replicas.start(assignment, &bootstrap, cx))
     }
 
-    /// Removes files that were there at the start and that nothing names.
+    /// Removes files that existed at startup but that no replica references.
     pub(super) fn remove_orphans(&mut self, out: &mut Effects) {
         for file in self.replicas.take_orphans() {
             self.disk(Owner::Cleanup, DiskCommand::Remove { file }, out);
         }
     }
 
-    /// Makes this broker's replicas those that the image gives it.
+    /// Starts, reconfigures and removes local replicas to match the metadata image.
     pub(super) fn reconcile(&mut self, out: &mut Effects) {
         let node = self.config.node;
         let Some(image) = self.replicas.image() else { return };
-        // Replica ids are bound to a directory: another disk of the same node is not the replica it replaces.
+        // Replica ids are bound to a data directory. The same node on another disk must not act as the replica that it
+        // replaces.
         if let Some(broker) = image.brokers().get(&node)
             && broker.directory != self.config.directory
         {
             if broker.has_retired(self.config.directory) {
-                let what =
+                let detail =
                     format!("broker {node} was admitted on another data directory: wipe this one, or leave it out");
-                return self.halt(Halt::Foreign(what), out);
+                return self.halt(Halt::Foreign(detail), out);
             }
-            // The image is on its way to where this directory was admitted.
+            // The image has not yet reached the entry that admitted this directory.
             return;
         }
-        // Or to where this broker became another replica: what it has been given or has given up since is not said before.
-        if image.controllers().get(&node).map(|member| member.replica) != self.cluster.own_controller() {
+        // Likewise, wait until the image has this broker's current controller replica id. Until then its partition
+        // assignments are out of date.
+        if image.controllers().get(&node).map(|member| member.replica) != self.cluster.controller_replica_id() {
             return;
         }
         let mutants = self.config.mutants;
@@ -252,7 +257,7 @@ impl Broker {
                 }
                 if let Some((_, replica)) = own
                     && self.replicas.get(info.group).is_none()
-                    && !self.replicas.suspended.holds(info.group)
+                    && !self.replicas.suspended.contains(info.group)
                 {
                     let assignment = Assignment {
                         group: info.group,
@@ -269,16 +274,16 @@ impl Broker {
                 }
             }
         }
-        let here = |group: RaftGroupId| self.replicas.knows(group) || self.replicas.suspended.names(group);
-        let mut gone = Vec::new();
+        let here = |group: RaftGroupId| self.replicas.knows(group) || self.replicas.suspended.is_listed(group);
+        let mut deleted = Vec::new();
         for tombstone in image.tombstones().values() {
             let groups = tombstone.groups.iter().enumerate().filter(|(_, group)| here(**group));
-            gone.extend(groups.map(|(at, group)| (*group, (tombstone.name.clone(), at))));
+            deleted.extend(groups.map(|(at, group)| (*group, (tombstone.name.clone(), at))));
         }
         for (group, config) in configured {
             self.replicas.configure(group, config, self.config.settings.segment_bytes(&config));
         }
-        for (group, name) in gone {
+        for (group, name) in deleted {
             self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));
             self.remove_group(group, out);
             self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));

@@ -1,8 +1,8 @@
-//! Connects the handlers of requests with the rest of the broker: passes requests to them, and carries out what they ask for.
+//! Passes client requests to their handlers and executes the actions that the handlers return.
 
 use bytes::Bytes;
 
-use super::known::Known;
+use super::view::BrokerView;
 use super::{Broker, JobOwner, Phase};
 use crate::cluster::commands::Purpose;
 use crate::controller::configs::TimestampType;
@@ -28,7 +28,8 @@ impl Broker {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
         }
-        // A connection that produces is not read from while the disk is behind. What it asked is served.
+        // While the disk lags, stop reading from a connection that produces. The request already received is still
+        // served.
         if self.throttling && matches!(body, RequestBody::Produce(_)) && self.connections.throttle(conn, out) {
             out.event(Event::Sometimes(coverage::PRODUCER_HELD_BACK));
         }
@@ -36,13 +37,13 @@ impl Broker {
         self.with_requests(out, |requests, cx| requests.start(cx, caller, body, batches));
     }
 
-    /// Gives a request what came of something that it asked for.
+    /// Resumes a pending request with the outcome of one of its actions.
     pub(super) fn resume(&mut self, waiter: Waiter, outcome: Outcome, out: &mut Effects) {
         self.with_requests(out, |requests, cx| requests.resume(cx, waiter, outcome));
     }
 
-    /// Lets a handler do something, and carries out what it asks for. What comes of that at once returns to it before the next thing it
-    /// asked for is done.
+    /// Runs `work` on the request handlers, then executes the actions that it queued. An outcome that is available
+    /// immediately is delivered before the next action is executed.
     pub(super) fn with_requests<T>(
         &mut self,
         out: &mut Effects,
@@ -52,7 +53,7 @@ impl Broker {
         let result = self.handle(out, &mut asks, work);
         asks.reverse();
         while let Some(ask) = asks.pop() {
-            if let Some((waiter, outcome)) = self.carry_out(ask, out) {
+            if let Some((waiter, outcome)) = self.execute(ask, out) {
                 let mut more = Vec::new();
                 self.handle(out, &mut more, |requests, cx| requests.resume(cx, waiter, outcome));
                 asks.extend(more.into_iter().rev());
@@ -67,7 +68,7 @@ impl Broker {
         asks: &mut Vec<Action>,
         work: impl FnOnce(&mut Requests, &mut Cx<'_>) -> T,
     ) -> T {
-        let view = Known {
+        let view = BrokerView {
             config: &self.config,
             replicas: &self.replicas,
             cluster: &self.cluster,
@@ -86,8 +87,8 @@ impl Broker {
         work(&mut self.requests, &mut cx)
     }
 
-    /// Does what a handler asked for. Gives what came of it, if that is known at once.
-    fn carry_out(&mut self, ask: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
+    /// Executes a handler's action. Returns its outcome if that is available immediately.
+    fn execute(&mut self, ask: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
         match ask {
             Action::Propose { group, waiter, batch } => {
                 self.propose(group, waiter, batch);
@@ -97,7 +98,7 @@ impl Broker {
             Action::StartLogAt { group, waiter, offset } => {
                 let stamp = self.stamp();
                 if let Some(replica) = self.replicas.touch(group) {
-                    // What is left of the active segment would keep its file, and its room on the disk.
+                    // Seal the active segment if all of it is deleted. Otherwise its file would keep using disk space.
                     let ends_segment = offset >= replica.machine.log.next_offset();
                     replica.start_log_at(waiter.into(), offset, ends_segment, stamp);
                 }
@@ -155,10 +156,10 @@ impl Broker {
         }
     }
 
-    /// Proposes a batch to a partition led here.
+    /// Proposes a batch to a partition that this broker leads.
     fn propose(&mut self, group: RaftGroupId, waiter: Waiter, batch: Batch) {
         let stamp = self.stamp();
-        let says_rolls = self.replicas.level().max(self.cluster.level()).formats().rolls;
+        let records_rolls = self.replicas.level().max(self.cluster.level()).formats().rolls;
         if let Some(replica) = self.replicas.touch(group) {
             let batch = match replica.config.timestamp_type {
                 TimestampType::LogAppendTime => batch.with_log_append_time(stamp),
@@ -166,14 +167,14 @@ impl Broker {
             };
             let data = replica.machine.proposed(&batch);
             let ends = replica.ends_segment(data.len() as u64, stamp, self.now.mono);
-            let rolls = says_rolls.then_some(ends);
+            let rolls = records_rolls.then_some(ends);
             let head = EntryHead { kind: EntryKind::Produce, stamp, rolls };
             replica.raft.propose(waiter.into(), head.encode(), data);
         }
     }
 
-    /// Proposes changes of consumer groups to the partition that coordinates them. On a full disk they are refused, and asked for again with each
-    /// look.
+    /// Proposes consumer group changes to their `__consumer_offsets` partition. On a full disk they are rejected, and
+    /// the coordinator retries them periodically.
     fn coordinate(&mut self, group: RaftGroupId, waiter: Waiter, parts: Bytes) -> Option<(Waiter, Outcome)> {
         if !self.storage.journal().takes(parts.len() as u64) {
             let result = Err(ErrorCode::KafkaStorageError);
@@ -188,7 +189,7 @@ impl Broker {
         None
     }
 
-    /// A group moved: the fetches that wait for it look again.
+    /// Wakes the fetches that wait on a Raft group after its log or its leadership changed.
     pub(super) fn wake_fetches(&mut self, group: RaftGroupId, out: &mut Effects) {
         for fetch in self.requests.take_watchers(group) {
             self.with_requests(out, |requests, cx| requests.wake(cx, fetch));

@@ -1,5 +1,5 @@
-//! One step from its input to its effects: time, messages of other brokers, every replica that changed, and the commands for
-//! the disk that follow.
+//! The body of a step: runs timers, receives messages from other brokers, settles every replica that changed, and emits
+//! the resulting effects.
 
 use super::storage::Owner;
 use super::{Broker, JobOwner, Phase};
@@ -7,7 +7,7 @@ use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::effect::{Effect, Effects};
-use crate::event::{Event, Ruling};
+use crate::event::{CommandOutcome, Event};
 use crate::halt::Halt;
 use crate::id::{Index, NodeId, RaftGroupId};
 use crate::journal::Ticket;
@@ -22,7 +22,7 @@ use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Set
 use crate::requests::{self, Requests};
 
 impl Broker {
-    /// Lets replicas do something, and takes what they have to say to other brokers.
+    /// Runs `work` on the replicas, then moves their outgoing messages into envelopes.
     pub(super) fn with_replicas<T>(
         &mut self,
         out: &mut Effects,
@@ -38,8 +38,8 @@ impl Broker {
         };
         let result = work(&mut self.replicas, &mut cx);
         self.take_messages();
-        if let Some(why) = self.replicas.take_newer() {
-            self.halt(Halt::Newer(why), out);
+        if let Some(reason) = self.replicas.take_version_error() {
+            self.halt(Halt::Newer(reason), out);
         }
         result
     }
@@ -49,12 +49,12 @@ impl Broker {
             let envelope = self.cluster.envelope(&self.config, node);
             match message {
                 Message::Raft(message) => envelope.messages.push(message),
-                Message::Files(message) => envelope.copies.push(message),
+                Message::Snapshot(message) => envelope.copies.push(message),
             }
         }
     }
 
-    /// What time alone brings: ticks, deadlines, gossip, registration, the seal of an idle journal.
+    /// Runs the timers that are due: Raft ticks, request deadlines, gossip, registration, and sealing an idle journal.
     pub(super) fn tick(&mut self, out: &mut Effects) {
         let now = self.now.mono;
         if now >= self.next_tick {
@@ -70,15 +70,15 @@ impl Broker {
                 self.storage.journal().retry();
             }
             self.with_replicas(out, Replicas::release_journal);
-            self.with_replicas(out, Replicas::copy_tick);
+            self.with_replicas(out, Replicas::snapshot_tick);
             self.with_replicas(out, Replicas::repair_tick);
             self.remove_orphans(out);
             self.replicas.scrub_tick(&self.config);
-            let (believed, stamp) = (self.clock.believed(), self.stamp());
-            self.with_replicas(out, |replicas, cx| replicas.retention_tick(believed, stamp, cx));
+            let (trusted_time, stamp) = (self.clock.believed(), self.stamp());
+            self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, cx));
             self.replicas.reconfigure();
-            let ends = self.stopping.is_some();
-            self.cluster.preferred.transfer(now, ends, &mut self.replicas, &self.config, out);
+            let stopping = self.stopping.is_some();
+            self.cluster.preferred.transfer(now, stopping, &mut self.replicas, &self.config, out);
             self.storage.seal_if_idle(now, &self.config);
             self.renew_replicas();
             self.submit_due(out);
@@ -88,13 +88,13 @@ impl Broker {
                 if !self.cluster.others(self.config.node, self.replicas.image()).is_empty() {
                     let partitions =
                         self.replicas.iter().filter(|(group, _)| *group != RaftGroupId::CONTROLLER).count();
-                    let what = format!("caught up with the leaders of the controller and of {partitions} partitions");
-                    out.event(Event::Progress(what));
+                    let detail = format!("caught up with the leaders of the controller and of {partitions} partitions");
+                    out.event(Event::Progress(detail));
                 }
             }
         }
-        if now >= self.next_look {
-            self.next_look = now + self.config.settings.journal_look_every;
+        if now >= self.next_journal_check {
+            self.next_journal_check = now + self.config.settings.journal_look_every;
             self.storage.journal().look();
         }
         if now >= self.next_gossip {
@@ -111,13 +111,13 @@ impl Broker {
         }
     }
 
-    /// Settles every replica that something happened to, until none is left.
+    /// Settles dirty replicas and resumes the requests that depend on them, until no work is left.
     pub(super) fn settle(&mut self, out: &mut Effects) {
         loop {
-            if std::mem::take(&mut self.cluster.commands.fresh) {
+            if std::mem::take(&mut self.cluster.commands.has_unsent) {
                 self.submit_due(out);
             }
-            // A replica becomes dirty again only when it applied something, so this comes to an end.
+            // This terminates because a replica becomes dirty again only if it applied an entry.
             while let Some(group) = self.replicas.next_dirty() {
                 self.settle_replica(group, out);
                 if matches!(self.phase, Phase::Halted) {
@@ -130,7 +130,7 @@ impl Broker {
             if std::mem::take(&mut self.requests.changed) {
                 self.with_requests(out, Requests::metadata_changed);
             }
-            if !self.replicas.is_dirty() && !self.cluster.commands.fresh {
+            if !self.replicas.is_dirty() && !self.cluster.commands.has_unsent {
                 return;
             }
         }
@@ -140,7 +140,7 @@ impl Broker {
         let settled = self.with_replicas(out, |replicas, cx| replicas.settle(group, cx));
         let Some(Settled { tokens, applied, elected, moved }) = settled else { return };
         self.resume_all(tokens, out);
-        // The image has all of them already.
+        // The image already reflects the whole batch of entries, so one reconciliation is enough.
         let mut reconciled = false;
         for AppliedEntry { token, index, outcome } in applied {
             match (outcome, token) {
@@ -148,14 +148,14 @@ impl Broker {
                     self.resume(token.into(), requests::Outcome::Applied { index, result }, out);
                 }
                 (Outcome::Commanded(origin, result), _) => {
-                    let concerned = matches!(&*result, Ok(applied) if applied.concerns_replicas());
-                    if concerned && !std::mem::replace(&mut reconciled, true) {
+                    let affects_replicas = matches!(&*result, Ok(applied) if applied.concerns_replicas());
+                    if affects_replicas && !std::mem::replace(&mut reconciled, true) {
                         self.reconcile(out);
                     }
                     if let Some(origin) = origin {
-                        out.event(Event::Commanded { index, origin, ruling: Ruling::of(&result) });
+                        out.event(Event::Commanded { index, origin, ruling: CommandOutcome::of(&result) });
                     }
-                    self.commanded(origin, *result, out);
+                    self.command_applied(origin, *result, out);
                 }
                 (Outcome::Coordinated(results), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::GroupWritesApplied(results), out);
@@ -178,7 +178,7 @@ impl Broker {
         }
     }
 
-    /// Tells requests what came of what they asked of a Raft group.
+    /// Resumes the requests whose proposals were lost or whose read barriers completed.
     fn resume_all(&mut self, tokens: Tokens, out: &mut Effects) {
         let Tokens { lost, readable, unreadable } = tokens;
         for token in lost {
@@ -193,7 +193,7 @@ impl Broker {
         }
     }
 
-    /// Gives up the reads of the segments of a group.
+    /// Fails all pending segment reads of a Raft group.
     fn fail_reads(&mut self, group: RaftGroupId, out: &mut Effects) {
         let reads: Vec<_> = self.reads.keys().filter(|(of, _)| *of == group).copied().collect();
         for read in reads {
@@ -203,7 +203,7 @@ impl Broker {
         }
     }
 
-    /// The journal is durable up to here.
+    /// Notifies the waiting replicas that the journal is durable up to this ticket.
     pub(super) fn durable(&mut self, durable: Ticket, out: &mut Effects) {
         for group in self.replicas.take_awaiting_journal() {
             let done = self.with_replicas(out, |replicas, cx| replicas.durable(group, durable, cx));
@@ -215,29 +215,30 @@ impl Broker {
         }
     }
 
-    /// Copied files are what a replica is now.
+    /// Replaces a replica's state and log with a downloaded snapshot whose checkpoint record is now durable.
     fn install(&mut self, group: RaftGroupId, out: &mut Effects) {
         self.fail_reads(group, out);
         let installed = self.with_replicas(out, |replicas, cx| replicas.install(group, cx));
-        let Some(Installed { tokens, repaired, did, copied }) = installed else { return };
+        let Some(Installed { tokens, repaired, verb, copied }) = installed else { return };
         self.resume_all(tokens, out);
         if group == RaftGroupId::CONTROLLER {
             self.requests.changed = true;
             if repaired {
-                // What was committed since the files were made is here, and comes first: a replica of a topic that was deleted
-                // by it, which the journal has forgotten, must not begin anew.
+                // Apply the entries committed after the snapshot before reconciling. One of them may delete a topic
+                // that the journal has already dropped, and its replica must not be recreated.
                 self.settle_replica(group, out);
             }
             self.reconcile(out);
-            // Admissions among what was copied are not applied one by one: groups led here may have other members to be.
+            // Admissions inside the snapshot are never applied individually, so refresh the target members of every
+            // Raft group.
             self.replicas.set_all_addresses();
         }
-        let text = format!("broker {} {did} {}: {copied} copied", self.config.node, self.replicas.name_of(group));
+        let text = format!("broker {} {verb} {}: {copied} copied", self.config.node, self.replicas.name_of(group));
         out.event(Event::Progress(text));
         self.wake_fetches(group, out);
     }
 
-    /// Removes everything of a group whose topic was deleted.
+    /// Removes the replica of a deleted topic and fails the requests that wait on it.
     pub(super) fn remove_group(&mut self, group: RaftGroupId, out: &mut Effects) {
         let outstanding = self.storage.outstanding(group);
         let removed = self.with_replicas(out, |replicas, cx| replicas.remove(group, outstanding, cx));
@@ -268,7 +269,7 @@ impl Broker {
             }
             return;
         }
-        let (done, refused) = self.replicas.log_done(group, tag, result);
+        let (done, bytes_needed) = self.replicas.log_done(group, tag, result);
         for done in done {
             match done {
                 log::Done::Read(read, result) => {
@@ -290,14 +291,14 @@ impl Broker {
                 }
                 log::Done::Restored { extra } => self.restored(group, extra, out),
                 log::Done::Failed(error) => return self.halt(Halt::DiskFailed(format!("{error:?}")), out),
-                log::Done::Corrupt(what) => self.state_lost(group, what, out),
-                log::Done::Full => self.no_room(refused, out),
+                log::Done::Corrupt(detail) => self.state_lost(group, detail, out),
+                log::Done::Full => self.note_disk_full(bytes_needed, out),
             }
         }
     }
 
-    /// Asks for everything that is wanted of the disk and the peers, and for the next wake.
-    pub(super) fn ask(&mut self, out: &mut Effects) {
+    /// Emits the pending disk commands, jobs and envelopes, and schedules the next wake-up.
+    pub(super) fn emit_effects(&mut self, out: &mut Effects) {
         let running = matches!(self.phase, Phase::Running);
         if running && self.replicas.released_at != self.storage.journal().files_needed() {
             self.with_replicas(out, Replicas::release_journal);
@@ -330,15 +331,15 @@ impl Broker {
         }
         for envelope in self.cluster.take_outbox() {
             let to = envelope.to;
-            // The replica on a former disk of this broker may still be a member: messages to it have no receiver.
+            // A replica on this broker's previous disk may still be a member. Messages addressed to it are dropped.
             if !envelope.is_empty() && to != self.config.node {
                 envelope.split(ENVELOPE_PAYLOAD_BYTES_MAX, |envelope| out.push(Effect::Send { to, envelope }));
             }
         }
-        self.ask_for_wake(running, out);
+        self.schedule_wake(running, out);
     }
 
-    fn ask_for_wake(&mut self, running: bool, out: &mut Effects) {
+    fn schedule_wake(&mut self, running: bool, out: &mut Effects) {
         let forming = if running { None } else { self.cluster.next_wake() };
         if let Some(wake) = forming.filter(|wake| self.wake_at != Some(*wake)) {
             self.wake_at = Some(wake);
@@ -355,25 +356,26 @@ impl Broker {
         }
     }
 
-    /// Mutes connections that produce while the disk is behind, and reads from them again when it has caught up.
+    /// Mutes producing connections while the disk lags, and unmutes them once it has caught up.
     ///
-    /// What is applied and not written is bounded, give or take what was already read from connections. A full disk does not pass by
-    /// waiting: there produces are refused with an error. Followers are not held back, they have no client to mute.
+    /// This bounds the data that is applied but not yet written, apart from requests that were already read. A full
+    /// disk does not throttle, because waiting would not help: produce requests fail with an error instead. Followers
+    /// are not throttled, since they have no client to mute.
     fn update_backpressure(&mut self, out: &mut Effects) {
         let (settings, loads) = (&self.config.settings, &self.replicas.loads);
         let journal = self.storage.journal();
         let unwritten_max =
             if self.throttling { settings.unwritten_bytes_max / 2 } else { settings.unwritten_bytes_max };
-        // Without a checkpoint under way nothing would release files, however long one waited.
+        // Throttle for journal files only while a checkpoint is in flight. Otherwise no file would ever be released.
         let files_busy = u64::from(settings.journal_files_busy).saturating_sub(self.throttling.into());
-        let unmarked = loads.checkpointing > 0 && journal.files_needed() >= files_busy;
-        let (refused, journal_full) = (journal.refused(), journal.is_full());
+        let checkpoints_lag = loads.checkpointing > 0 && journal.files_needed() >= files_busy;
+        let (bytes_needed, journal_full) = (journal.refused(), journal.is_full());
         let full = loads.full > 0 || self.storage.journal_full || journal_full;
-        let behind = (loads.unwritten_bytes > unwritten_max || unmarked) && !full;
+        let behind = (loads.unwritten_bytes > unwritten_max || checkpoints_lag) && !full;
         if full {
-            self.no_room(refused, out);
+            self.note_disk_full(bytes_needed, out);
         } else {
-            self.storage.has_room(self.now.mono, out);
+            self.storage.note_disk_has_space(self.now.mono, out);
         }
         if self.throttling && !behind && !self.config.mutants.planted(Mutant::HeldForEver) {
             self.connections.release(out);
@@ -381,28 +383,29 @@ impl Broker {
         self.throttling = behind;
     }
 
-    pub(super) fn no_room(&mut self, needed: u64, out: &mut Effects) {
-        self.storage.no_room(needed, self.now.mono, !matches!(self.phase, Phase::Running), out);
+    pub(super) fn note_disk_full(&mut self, needed: u64, out: &mut Effects) {
+        self.storage.note_disk_full(needed, self.now.mono, !matches!(self.phase, Phase::Running), out);
     }
 
-    /// Hands over what is led here, wherever another broker can take it. Gives whether a broker that is to end may do so before its time is
-    /// up: nothing is left to hand over.
-    pub(super) fn may_end(&mut self, out: &mut Effects) -> bool {
+    /// Starts a leadership transfer in every Raft group where another broker can take over. Returns whether none is
+    /// left to transfer, so that the broker can stop before its shutdown deadline.
+    pub(super) fn prepare_shutdown(&mut self, out: &mut Effects) -> bool {
         let mutants = self.config.mutants;
         if mutants.planted(Mutant::StopKeepsLeading) {
             return true;
         }
         let mut leads = false;
         if matches!(self.phase, Phase::Running) {
-            leads = self.replicas.hand_over(self.now.mono, &self.config);
+            leads = self.replicas.transfer_all_leadership(self.now.mono, &self.config);
             self.settle(out);
         }
         !leads && !mutants.planted(Mutant::StopLingers)
     }
 
-    /// Another broker is most likely down: what it led has no leader until one says that it leads.
+    /// Handles the hint that another broker is down. The Raft groups that it led have no known leader until one
+    /// announces itself.
     pub(super) fn broker_lost(&mut self, node: NodeId) {
-        // It may have been heard during the recovery.
+        // Do this in every phase, because the broker may have sent envelopes during our recovery.
         self.cluster.broker_lost(node);
         if matches!(self.phase, Phase::Running) {
             if !self.config.mutants.planted(Mutant::LostLeaderAwaited) {
@@ -412,15 +415,15 @@ impl Broker {
         }
     }
 
-    /// Another broker sent something.
-    pub(super) fn peer(&mut self, from: NodeId, mut envelope: Envelope, out: &mut Effects) {
+    /// Handles an envelope from another broker.
+    pub(super) fn receive_envelope(&mut self, from: NodeId, mut envelope: Envelope, out: &mut Effects) {
         if self.config.mutants.planted(Mutant::AnyClusterHeard) && envelope.formation.is_none() {
             envelope.cluster = self.cluster.id();
         }
-        match self.cluster.is_ours(self.config.node, from, &mut envelope, self.replicas.image()) {
+        match self.cluster.accept_envelope(self.config.node, from, &mut envelope, self.replicas.image()) {
             Ok(true) => {}
             Ok(false) => return,
-            Err(stranger) => return out.event(Event::Note(stranger)),
+            Err(warning) => return out.event(Event::Note(warning)),
         }
         if !matches!(self.phase, Phase::Running) {
             return;
@@ -433,20 +436,20 @@ impl Broker {
                 }
             }
         }
-        self.replicas.heard(from, self.config.mutants);
+        self.replicas.peer_active(from, self.config.mutants);
         if let Some(leads) = envelope.quiescent {
-            self.replicas.heard_quiescent(from, leads);
+            self.replicas.receive_quiescent_list(from, leads);
         }
         self.with_replicas(out, |replicas, cx| {
             for message in envelope.messages {
                 replicas.receive(from, message, cx);
             }
             for message in envelope.copies {
-                replicas.copy_message(from, message, cx);
+                replicas.receive_snapshot_message(from, message, cx);
             }
         });
         for command in envelope.commands.into_iter().take(COMMANDS_PER_ENVELOPE_MAX) {
-            // Not for us if we do not lead: it will be sent again.
+            // Drop the command unless this broker is the controller leader. The sender retries.
             let serving = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving());
             if serving && Command::decode(command.clone(), self.config.newest_level).is_ok() {
                 self.send_command(command);

@@ -1,4 +1,4 @@
-//! What a broker says of itself when asked: plain data for metrics, readiness and white-box checkers.
+//! A broker's status as plain data, for metrics, readiness probes and white-box checkers.
 
 use crate::coordinator::ConsumerGroups;
 use crate::formation::Membership;
@@ -7,68 +7,68 @@ use crate::id::{ClusterId, DirectoryId, Index, NodeId, Offset, RaftGroupId, Repl
 /// The state of a broker at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Status {
-    /// The broker.
+    /// The broker's id.
     pub node: NodeId,
-    /// Its cluster; zero before it knows.
+    /// The cluster id, or zero until the broker has joined a cluster.
     pub cluster: ClusterId,
-    /// What it is in its cluster.
+    /// The broker's role in the cluster.
     pub membership: Membership,
-    /// Brokers with an empty disk that asked this one to be admitted, ascending.
+    /// Brokers with an empty disk that have sent this broker a request for admission, in ascending order.
     pub applicants: Vec<(NodeId, DirectoryId)>,
-    /// Envelopes that were dropped because they were of another cluster or for another broker.
+    /// The number of envelopes dropped because they came from another cluster or were addressed to another broker.
     pub strays: u64,
-    /// Whether its vote counts wherever it shall, every group it has a replica of has a leader, and every replica has been as far
-    /// as its leader was in this life.
+    /// Whether the broker is ready: it is a voter in every Raft group that it should vote in, each of those has a
+    /// leader, and each replica has caught up with its leader at least once since the broker started.
     pub ready: bool,
-    /// What it waits for if it is not ready, in a few words.
+    /// Why the broker is not ready, as a phrase that follows "waiting for". Empty if it is ready.
     pub waiting_for: String,
-    /// Every group it has a replica of, ascending.
+    /// The local replicas, in ascending order of Raft group.
     pub groups: Vec<GroupStatus>,
-    /// Open client connections.
+    /// The number of open client connections.
     pub connections: u64,
-    /// Requests that wait for an answer.
+    /// The number of requests that have no response yet.
     pub waiting_requests: u64,
-    /// Topics in its metadata image.
+    /// The number of topics in the metadata image.
     pub topics: u64,
-    /// Messages about files to be copied that did not fit, in this life.
+    /// The number of snapshot messages rejected as invalid since the broker started.
     pub copies_refused: u64,
-    /// The consumer groups that it coordinates.
+    /// The consumer groups that this broker coordinates.
     pub consumer_groups: ConsumerGroups,
 }
 
 /// The state of one replica.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GroupStatus {
-    /// The group.
+    /// The Raft group.
     pub group: RaftGroupId,
-    /// Which replica this broker has.
+    /// This replica's id.
     pub replica: ReplicaId,
-    /// Whether it leads, and has applied its own term's first entry.
+    /// Whether this replica is the leader and has applied the first entry of its term.
     pub serving: bool,
-    /// Whether it leads.
+    /// Whether this replica is the leader.
     pub leading: bool,
-    /// Whether it votes, and no other configuration than the one it votes in is decided by.
+    /// Whether this replica is a voter and the configuration is not joint.
     pub votes: bool,
-    /// The leader it knows; zero is none.
+    /// The current leader, or zero if unknown.
     pub leader: ReplicaId,
-    /// Its term.
+    /// The current term.
     pub term: Term,
-    /// What it knows to be committed.
+    /// The commit index.
     pub commit: Index,
-    /// What it applied.
+    /// The last applied index.
     pub applied: Index,
-    /// What of its log is durable.
+    /// The last durable index.
     pub persisted: Index,
     /// The first index still in memory.
     pub first: Index,
-    /// The end of its log.
+    /// The last index in the Raft log.
     pub last: Index,
-    /// What its last durable checkpoint covers.
+    /// The last index covered by a durable checkpoint.
     pub checkpoint: Index,
-    /// The first offset served (partitions).
+    /// The log start offset. Only meaningful for partitions.
     pub log_start: Offset,
-    /// The offset after the last applied record (partitions): the high watermark.
+    /// The high watermark: the offset after the last applied record. Only meaningful for partitions.
     pub next_offset: Offset,
-    /// The digest chained over everything applied.
+    /// A digest chained over all applied entries.
     pub digest: u64,
 }

@@ -1,4 +1,4 @@
-//! The disk of a broker: its journal, the operations under way and whose they are, and whether there is room.
+//! The broker's disk state: the journal, the operations in flight and their owners, and whether the disk is full.
 
 use std::collections::BTreeMap;
 
@@ -12,40 +12,40 @@ use crate::mutants::{Mutant, Mutants};
 use crate::replica::Part;
 use crate::time::{Duration, Instant};
 
-/// A disk that was not seen to be full for so long, while it was tried again and again, has room.
-const ROOM_AFTER: Duration = Duration::from_secs(1);
+/// The disk no longer counts as full once retries have not found it full for this long.
+const DISK_FULL_EXPIRY: Duration = Duration::from_secs(1);
 
-/// Whose disk operation it is.
+/// The component that receives the result of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Owner {
     Listing,
     Formation(u64),
     Journal(u64),
     Group(RaftGroupId, Part, u64),
-    /// Removing a file that is not needed any more.
+    /// The removal of an obsolete file.
     Cleanup,
 }
 
-/// See the module. Every operation has one owner, and is answered once.
+/// Owns the journal and tracks disk operations. Each operation has one owner and completes once.
 #[derive(Debug)]
 pub(super) struct Storage {
-    /// There is one once the broker is a member of a cluster.
+    /// `None` until the broker is a member of a cluster.
     pub(super) journal: Option<Journal>,
-    /// Journal files of the listing, until the charter says of which cluster they must be.
+    /// Journal files found at startup, held until the bootstrap record identifies the cluster that they must belong to.
     pub(super) journals: Vec<(FileId, u64)>,
     pub(super) files: FileIds,
     next_op: u64,
     operations: BTreeMap<OpId, Owner>,
-    /// The journal found no room, and is to try again.
+    /// Whether a journal allocation failed for lack of space and must be retried.
     pub(super) journal_full: bool,
-    /// When the disk was last seen to be full, if operators were told so and not yet that it is no longer.
+    /// When the disk was last found full. Set from the "disk full" warning until space is reported available again.
     pub(super) full: Option<Instant>,
-    /// How many bytes it was asked for last.
-    pub(super) room_needed: u64,
+    /// The size in bytes of the last failed allocation.
+    pub(super) bytes_needed: u64,
     idle_since: Option<Instant>,
 }
 
-/// The planted bug: what should be durable before a mark names it is not, as far as `which` says so.
+/// Planted bug: skips the sync of the files selected by `which`, although a checkpoint record will reference them.
 fn unsynced(command: DiskCommand, which: impl Fn(FileId) -> bool) -> DiskCommand {
     match command {
         DiskCommand::Write { file, at, bytes, durable, cold } => {
@@ -68,17 +68,17 @@ impl Storage {
             operations: BTreeMap::new(),
             journal_full: false,
             full: None,
-            room_needed: 0,
+            bytes_needed: 0,
             idle_since: None,
         }
     }
 
-    /// Panics before the broker is a member of a cluster.
+    /// Returns the journal. Panics until the broker is a member of a cluster.
     pub(super) fn journal(&mut self) -> &mut Journal {
         self.journal.as_mut().expect("a member has a journal")
     }
 
-    /// Begins to recover the journal; `opened` is how many of its files are noted beside the charter.
+    /// Starts journal recovery. `opened` is the number of journal files according to the journal watermark record.
     pub(super) fn open_journal(&mut self, cluster: ClusterId, boot: u64, opened: u64, config: &Config) {
         let settings = journal::Settings {
             file_bytes: config.settings.journal_file_bytes,
@@ -96,7 +96,7 @@ impl Storage {
         self.journal = Some(journal);
     }
 
-    /// Begins an operation.
+    /// Emits a disk command and records its owner.
     pub(super) fn begin(&mut self, owner: Owner, command: DiskCommand, mutants: Mutants, out: &mut Effects) {
         let command = match owner {
             Owner::Group(..) if mutants.planted(Mutant::CheckpointAhead) => unsynced(command, |_| true),
@@ -111,7 +111,7 @@ impl Storage {
         out.push(Effect::Disk { op, command });
     }
 
-    /// An operation came to its end. Panics if it was not under way.
+    /// Completes an operation and returns its owner. Panics if the operation is not in flight.
     pub(super) fn end(&mut self, op: OpId, result: DiskResult, mutants: Mutants) -> (Owner, DiskResult) {
         let owner = self.operations.remove(&op).expect("a disk operation ends once");
         let ignored = mutants.planted(Mutant::SyncErrorIgnored)
@@ -122,28 +122,29 @@ impl Storage {
         }
     }
 
-    /// How many operations of a group are under way.
+    /// Returns the number of operations in flight for a Raft group.
     pub(super) fn outstanding(&self, group: RaftGroupId) -> u64 {
         let of_group = |owner: &&Owner| matches!(owner, Owner::Group(of, ..) if *of == group);
         self.operations.values().filter(of_group).count() as u64
     }
 
-    /// For checks: whether files other than those of the journal and of the formation come and go.
-    pub(super) fn moves_files(&self) -> bool {
+    /// For checks: whether an operation other than a journal or formation one is in flight.
+    pub(super) fn has_file_io(&self) -> bool {
         self.operations.values().any(|owner| matches!(owner, Owner::Group(..) | Owner::Cleanup))
     }
 
-    /// Up to where the journal is durable.
+    /// Returns the ticket up to which the journal is durable.
     pub(super) fn durable(&self) -> Ticket {
         self.journal.as_ref().map_or(Ticket(0), Journal::durable)
     }
 
-    /// Whether the journal has no room for more records.
+    /// Returns whether the journal has no space for more records.
     pub(super) fn has_full_journal(&self) -> bool {
         self.journal_full || self.journal.as_ref().is_some_and(Journal::pressure)
     }
 
-    /// Has a journal that was idle for a while sealed: then damage in its last block does not pass for a torn write.
+    /// Seals a journal that has been idle for `seal_after`, so that damage in its last block is not mistaken for a torn
+    /// write.
     pub(super) fn seal_if_idle(&mut self, now: Instant, config: &Config) {
         if !self.journal().is_idle_unsealed() || config.mutants.planted(Mutant::NeverSealed) {
             self.idle_since = None;
@@ -153,19 +154,19 @@ impl Storage {
         }
     }
 
-    /// The disk is full, and was asked for so many bytes: operators are told once, and again only after there was room.
-    pub(super) fn no_room(&mut self, needed: u64, now: Instant, starting: bool, out: &mut Effects) {
+    /// Records that an allocation of `needed` bytes failed. Warns once, and again only after space has been available.
+    pub(super) fn note_disk_full(&mut self, needed: u64, now: Instant, starting: bool, out: &mut Effects) {
         if needed > 0 {
-            self.room_needed = needed;
+            self.bytes_needed = needed;
         }
         if self.full.replace(now).is_none() {
-            out.event(Event::NoRoom { needed: self.room_needed, starting });
+            out.event(Event::NoRoom { needed: self.bytes_needed, starting });
         }
     }
 
-    /// The disk was not full in this step.
-    pub(super) fn has_room(&mut self, now: Instant, out: &mut Effects) {
-        if self.full.is_some_and(|seen| seen + ROOM_AFTER <= now) {
+    /// Records that the disk was not full in this step.
+    pub(super) fn note_disk_has_space(&mut self, now: Instant, out: &mut Effects) {
+        if self.full.is_some_and(|seen| seen + DISK_FULL_EXPIRY <= now) {
             self.full = None;
             out.event(Event::Progress("there is room on the disk again".into()));
         }
@@ -173,23 +174,24 @@ impl Storage {
 }
 
 impl Storage {
-    /// How many operations of a group are under way: of its log, and in all.
-    pub(super) fn check_out(&self, group: RaftGroupId) -> (usize, usize) {
+    /// Returns the number of operations in flight for a Raft group: those of its log, and the total.
+    pub(super) fn check_in_flight(&self, group: RaftGroupId) -> (usize, usize) {
         let all = self.operations.values().filter(|owner| matches!(owner, Owner::Group(of, ..) if *of == group));
         (all.clone().filter(|owner| matches!(owner, Owner::Group(_, Part::Log, _))).count(), all.count())
     }
 
-    /// After a tick: a journal that is idle is sealed in time.
+    /// Asserts after a tick that an idle journal is sealed on time.
     pub(super) fn check_seal(&self, now: Instant, config: &Config) {
         let waits = self.idle_since.is_some_and(|since| now.since(since) < config.settings.seal_after);
         assert!(waits || !self.journal.as_ref().is_some_and(Journal::is_idle_unsealed), "an idle journal is sealed");
     }
 
-    /// After a step, before which the disk was last `seen` to be full: operators hear once that it is, and it has room after a while.
-    pub(super) fn check_room(&self, seen: Option<Instant>, full: bool, now: Instant, out: &Effects) {
-        let told = out.events.iter().any(|event| matches!(event, Event::NoRoom { starting: false, .. }));
-        assert_eq!(told, seen.is_none() && self.full.is_some(), "a full disk is told once");
-        let remembered = seen.filter(|seen| now < *seen + ROOM_AFTER);
+    /// Asserts after a step that a full disk is reported once and that the condition expires. `seen` is when the disk
+    /// was last found full before the step.
+    pub(super) fn check_disk_full(&self, seen: Option<Instant>, full: bool, now: Instant, out: &Effects) {
+        let reported = out.events.iter().any(|event| matches!(event, Event::NoRoom { starting: false, .. }));
+        assert_eq!(reported, seen.is_none() && self.full.is_some(), "a full disk is told once");
+        let remembered = seen.filter(|seen| now < *seen + DISK_FULL_EXPIRY);
         assert!(self.full == Some(now) || (!full && self.full == remembered), "a full disk is remembered for a while");
     }
 }

@@ -1,7 +1,7 @@
-//! Commands for the controller: sent to its leader until this broker sees its own command applied.
+//! Pending controller commands. Each is resent to the controller leader until this broker sees it applied.
 //!
-//! No answer travels back: every broker applies the controller's log, so the broker that asked reads its answer there. A
-//! command carries its origin, so one that arrives twice is applied once.
+//! There is no response message: every broker applies the controller's log, so the sender finds the result there. A
+//! command carries its origin, so a duplicate is applied only once.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use crate::controller::command::{Command, Origin};
 use crate::raft::Token;
 use crate::time::{Duration, Instant};
 
-/// The most commands of one envelope that are listened to.
+/// The most commands accepted from one envelope.
 pub(crate) const COMMANDS_PER_ENVELOPE_MAX: usize = 1_000;
-/// How long after it was sent a command is sent again.
+/// The interval at which a pending command is resent.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// What a command was sent for.
+/// Why a command was submitted, which determines where its result goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// A request of a client.
+    /// A client request.
     Request(Token),
-    /// New replica ids, as the journal was damaged.
+    /// A request for new replica ids after journal damage.
     RenewReplicas,
 }
 
@@ -33,30 +33,30 @@ struct Submission {
     deadline: Instant,
 }
 
-/// Commands of this broker that are not known to be applied.
+/// The commands that this broker has submitted and not yet seen applied.
 #[derive(Default, Debug)]
 pub(crate) struct Commands {
-    /// Something was submitted in this step and not sent yet.
-    pub(crate) fresh: bool,
+    /// Whether a command was submitted in this step and has not been sent yet.
+    pub(crate) has_unsent: bool,
     open: BTreeMap<u64, Submission>,
 }
 
 impl Commands {
-    /// Begins to send a command; `purpose` is given back with its outcome, or at the deadline.
+    /// Queues a command. `purpose` is returned when the command is applied or its deadline passes.
     pub(crate) fn submit(&mut self, command: &Command, purpose: Purpose, now: Instant, deadline: Instant) {
         let origin = command.origin().expect("what is submitted has an origin");
         let submission = Submission { command: command.encode(), purpose, next_send: now, deadline };
         self.open.insert(origin.sequence, submission);
-        self.fresh = true;
+        self.has_unsent = true;
     }
 
-    /// Those that are too late, in order.
-    pub(crate) fn take_late(&mut self, now: Instant) -> Vec<Purpose> {
-        let late: Vec<u64> = self.open.iter().filter(|(_, open)| open.deadline <= now).map(|(at, _)| *at).collect();
-        late.into_iter().filter_map(|sequence| Some(self.open.remove(&sequence)?.purpose)).collect()
+    /// Removes the commands whose deadline has passed and returns their purposes, in submission order.
+    pub(crate) fn take_expired(&mut self, now: Instant) -> Vec<Purpose> {
+        let expired: Vec<u64> = self.open.iter().filter(|(_, open)| open.deadline <= now).map(|(at, _)| *at).collect();
+        expired.into_iter().filter_map(|sequence| Some(self.open.remove(&sequence)?.purpose)).collect()
     }
 
-    /// Those that are to be sent now, or again.
+    /// Returns the commands to send or resend now, and schedules their next retry.
     pub(crate) fn due(&mut self, now: Instant) -> Vec<Bytes> {
         let due = self.open.values_mut().filter(|open| open.next_send <= now);
         due.map(|submission| {
@@ -66,31 +66,31 @@ impl Commands {
         .collect()
     }
 
-    /// A command of this broker was applied.
+    /// Removes an applied command of this broker and returns its purpose, if it was still pending.
     pub(crate) fn applied(&mut self, origin: Origin) -> Option<Purpose> {
         self.open.remove(&origin.sequence).map(|submission| submission.purpose)
     }
 
-    /// For checks: whether a command is under way for a request.
+    /// For checks: whether a command is pending for this request.
     pub(crate) fn is_open(&self, token: Token) -> bool {
         self.open.values().any(|open| open.purpose == Purpose::Request(token))
     }
 
-    /// For checks: whether each command is sent again in time.
+    /// For checks: whether every command will be resent within the retry interval.
     pub(crate) fn is_due_by(&self, now: Instant) -> bool {
         self.open.values().all(|open| open.next_send <= now + RETRY_AFTER)
     }
 }
 
 impl Commands {
-    /// The oldest command, and when it is to be sent next.
+    /// Returns the sequence number of the oldest command and the time of its next send.
     pub(crate) fn check_oldest(&self) -> Option<(u64, Instant)> {
         self.open.first_key_value().map(|(sequence, open)| (*sequence, open.next_send))
     }
 
-    /// After a step: nothing is sent again before its time.
+    /// Asserts after a step that no command was resent early.
     pub(crate) fn check_step(&self, oldest: Option<(u64, Instant)>, now: Instant) {
-        assert!(!self.fresh, "what was submitted was looked at");
+        assert!(!self.has_unsent, "what was submitted was looked at");
         if let Some((sequence, due)) = oldest.filter(|(_, due)| *due > now) {
             assert!(
                 self.open.get(&sequence).is_none_or(|open| open.next_send == due),
@@ -99,7 +99,8 @@ impl Commands {
         }
     }
 
-    /// After a tick of a broker that the controller listens to: all is sent or given up in time. Gives how many were sent.
+    /// Asserts after a tick of a registered broker that no send or deadline is overdue. Returns the number of commands
+    /// sent.
     pub(crate) fn check_tick(&self, now: Instant) -> usize {
         assert!(self.open.values().all(|open| now < open.deadline.min(open.next_send)), "no command is overdue");
         self.open.values().filter(|open| open.next_send == now + RETRY_AFTER).count()
@@ -113,7 +114,7 @@ mod tests {
     use crate::id::NodeId;
 
     #[test]
-    fn a_command_is_sent_again_until_its_deadline_and_is_late_then() {
+    fn command_is_resent_until_its_deadline_then_expires() {
         let origin = Origin { node: NodeId(1), boot: 1, sequence: 7 };
         let command = Command::AllocateProducerIds(AllocateProducerIds { origin });
         let after = |ms| Instant(0) + Duration::from_millis(ms);
@@ -121,8 +122,8 @@ mod tests {
         commands.submit(&command, purpose, after(0), after(500));
         let sent = |commands: &mut Commands, ms| commands.due(after(ms)).len();
         assert_eq!([0, 1, 199, 200, 201].map(|ms| sent(&mut commands, ms)), [1, 0, 0, 1, 0]);
-        assert_eq!(commands.take_late(after(499)), []);
-        assert_eq!(commands.take_late(after(500)), [purpose]);
+        assert_eq!(commands.take_expired(after(499)), []);
+        assert_eq!(commands.take_expired(after(500)), [purpose]);
         assert_eq!(sent(&mut commands, 1_000), 0);
     }
 }

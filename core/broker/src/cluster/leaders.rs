@@ -1,4 +1,4 @@
-//! The leader of each group: from what brokers say they lead, and from what each replica here knows through Raft.
+//! Tracks the leader of each Raft group, from other brokers' announcements and from the Raft state of local replicas.
 
 use std::collections::BTreeMap;
 
@@ -9,29 +9,30 @@ use crate::limits::STRANGE_ROUTES_MAX;
 use crate::mutants::Mutant;
 use crate::replica::{Replica, Replicas};
 
-/// The leader of a group in a term.
+/// The leader of a Raft group in one term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Route {
     pub(crate) node: NodeId,
     pub(crate) term: Term,
-    /// That broker is gone since: it leads again only if it says so, and no leader before it does.
+    /// Whether that broker has been lost since. The route is then unusable until the broker announces itself again, and
+    /// it still supersedes leaders of earlier terms.
     lost: bool,
 }
 
-/// The leaders that other brokers said to be.
+/// A cache of the leaders that other brokers have announced.
 #[derive(Default, Debug)]
 pub(crate) struct Leaders(BTreeMap<RaftGroupId, Route>);
 
 impl Leaders {
-    /// The leader of a group, as far as this broker knows.
+    /// Returns the leader of a Raft group, as far as this broker knows.
     pub(crate) fn of(&self, group: RaftGroupId, replicas: &Replicas, here: NodeId) -> Option<Route> {
         let replica = replicas.get(group);
-        // A route older than what this broker knows itself would send clients back to a former leader.
+        // An announcement older than the local replica's term would send clients to a former leader.
         let term = replica.map_or(Term(0), |replica| replica.raft.term());
-        let heard = self.0.get(&group).copied().filter(|route| route.term >= term);
+        let announced = self.0.get(&group).copied().filter(|route| route.term >= term);
         let own = replica.and_then(|replica| {
             let (node, term) = if replica.is_unrecoverable() {
-                // No other broker can say what is wrong.
+                // Route clients here, because only this broker can return the storage error.
                 (here, term)
             } else if replica.raft.leading() {
                 (here, replica.raft.serves_in()?)
@@ -40,13 +41,13 @@ impl Leaders {
             };
             Some(Route { node, term, lost: false })
         });
-        // No other broker can say what is wrong.
+        // Likewise for a suspended partition that cannot be recovered.
         let unrecoverable =
             replicas.suspended.is_unrecoverable(group).then_some(Route { node: here, term: Term(0), lost: false });
-        newest(heard, own).or(unrecoverable)
+        newest(announced, own).or(unrecoverable)
     }
 
-    /// A broker says that it leads a group. False if that is nothing new.
+    /// Records that `node` announced itself as leader in `term`. Returns whether the cache changed.
     pub(crate) fn observe(
         &mut self,
         group: RaftGroupId,
@@ -60,7 +61,8 @@ impl Leaders {
         if i32::try_from(term.0).is_err() || self.0.get(&group).is_some_and(|route| newest(route) || first) {
             return false;
         }
-        // Leaders of partitions that are gone, or never were, make room: those that are led will be told of again.
+        // Bound the cache by evicting partitions that the image does not know. Live leaders will announce themselves
+        // again.
         if self.0.len() >= image.map_or(0, Image::partitions) + STRANGE_ROUTES_MAX {
             let led = |group: RaftGroupId| image.is_some_and(|image| image.partition_of(group).is_some());
             self.0.retain(|group, _| *group == RaftGroupId::CONTROLLER || led(*group));
@@ -69,13 +71,14 @@ impl Leaders {
         true
     }
 
-    /// A replica campaigns: the leader was not heard for too long. If it still leads, it says so again soon. False if none was known.
+    /// Forgets the cached leader because the local replica timed out and is campaigning. A leader that is still alive
+    /// soon announces itself again. Returns whether an entry was removed.
     pub(crate) fn campaign(&mut self, group: RaftGroupId, term: Term) -> bool {
         let known = self.0.get(&group).is_some_and(|route| route.term <= term);
         known && self.0.remove(&group).is_some()
     }
 
-    /// A broker is most likely down: nothing is led by it until it says so again.
+    /// Marks every route to `node` as lost until that broker announces itself again.
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
         self.0.values_mut().filter(|route| route.node == node).for_each(|route| route.lost = true);
     }
@@ -85,37 +88,42 @@ impl Leaders {
     }
 }
 
-/// What counts of what a broker said, and what is known here. If the newest leader is lost there is none: those before it are deposed.
-fn newest(heard: Option<Route>, own: Option<Route>) -> Option<Route> {
-    match (heard, own) {
-        (Some(heard), Some(own)) if heard.term <= own.term => Some(own),
-        (Some(heard), _) => Some(heard).filter(|route| !route.lost),
+/// Chooses the newer of the announced leader and the one that the local replica knows. If that leader is lost, returns
+/// `None`, because leaders of earlier terms are deposed.
+fn newest(announced: Option<Route>, own: Option<Route>) -> Option<Route> {
+    match (announced, own) {
+        (Some(announced), Some(own)) if announced.term <= own.term => Some(own),
+        (Some(announced), _) => Some(announced).filter(|route| !route.lost),
         (None, own) => own,
     }
 }
 
-/// The term in which others are told that this broker leads.
-pub(super) fn term_told(replica: &Replica, config: &Config) -> Option<Term> {
+/// Returns the term that this broker announces for a replica, or `None` if it is not a serving leader.
+pub(super) fn announced_term(replica: &Replica, config: &Config) -> Option<Term> {
     let serves = replica.raft.serves_in()?;
     Some(if config.mutants.planted(Mutant::TellsNewestTerm) { replica.raft.term() } else { serves })
 }
 
 impl Leaders {
-    /// Clients are sent to the newest leader that is known, unless that one is lost.
+    /// Asserts that clients are routed to the newest known leader, unless that leader is lost.
     pub(crate) fn check(&self, replicas: &Replicas, here: NodeId) {
-        for (group, replica) in replicas.iter().filter(|(_, replica)| !replica.is_lost()) {
-            let (raft, told) = (&replica.raft, self.of(group, replicas, here).map(|it| (it.node, it.term)));
+        for (group, replica) in replicas.iter().filter(|(_, replica)| !replica.is_state_lost()) {
+            let (raft, routed) = (&replica.raft, self.of(group, replicas, here).map(|it| (it.node, it.term)));
             let own = raft.leader().map(|(node, _)| (node, raft.term())).filter(|it| it.0 != here || raft.serving());
             match self.0.get(&group).filter(|it| it.term > raft.term() || (it.term == raft.term() && own.is_none())) {
-                Some(heard) => {
-                    assert_eq!(told, (!heard.lost).then_some((heard.node, heard.term)), "newer leaders count")
+                Some(announced) => {
+                    assert_eq!(
+                        routed,
+                        (!announced.lost).then_some((announced.node, announced.term)),
+                        "newer leaders count"
+                    )
                 }
-                None => assert_eq!(told, own, "a replica knows its leader"),
+                None => assert_eq!(routed, own, "a replica knows its leader"),
             }
         }
     }
 
-    /// What was heard of each group: who leads, in which term, and whether it is lost.
+    /// Returns the cache: each Raft group's leader, its term, and whether it is lost.
     pub(crate) fn check_routes(&self) -> BTreeMap<RaftGroupId, (NodeId, Term, bool)> {
         self.0.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
     }
@@ -125,9 +133,9 @@ impl Leaders {
 mod tests {
     use super::*;
 
-    /// A replica that has heard nothing of the newer term still follows the leader before: clients are not sent back to that one.
+    /// A replica that has not seen the newer term still follows the previous leader. Clients must not be sent there.
     #[test]
-    fn no_leader_comes_after_a_newer_one_that_is_lost() {
+    fn older_leader_is_not_used_when_the_newer_one_is_lost() {
         let route = |node, term, lost| Some(Route { node: NodeId(node), term: Term(term), lost });
         assert_eq!(newest(route(2, 3, true), route(1, 2, false)), None);
         assert_eq!(newest(route(2, 3, true), None), None);

@@ -1,7 +1,7 @@
-//! What a broker knows of the cluster beyond its own replicas: which cluster it is in, the leader of each group, its commands
-//! for the controller, and messages to be sent to other brokers.
+//! A broker's knowledge of the cluster beyond its own replicas: the cluster's identity, the leader of each Raft group,
+//! pending controller commands, and outgoing messages to other brokers.
 //!
-//! Does not know requests: the caller that gave a command handles its outcome.
+//! This module is independent of client requests. The caller that submits a command handles its outcome.
 
 pub(crate) mod commands;
 pub(crate) mod leaders;
@@ -24,25 +24,26 @@ use commands::Commands;
 use leaders::Leaders;
 use preferred_leaders::PreferredLeaders;
 
-/// See the module.
+/// The cluster-level state of one broker.
 #[derive(Default, Debug)]
 pub(crate) struct Cluster {
     formation: Option<Formation>,
-    /// The cluster, and what this broker is in it; from the moment on that it is durable.
-    charter: Option<(Charter, Role)>,
+    /// The cluster's bootstrap record and this broker's role. Set once they are durable.
+    bootstrap: Option<(Charter, Role)>,
     pub(crate) leaders: Leaders,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
     outbox: Vec<Envelope>,
-    /// The newest feature level that each broker knows, of those that are not lost.
+    /// The newest feature level that each live broker supports.
     newest: BTreeMap<NodeId, FeatureLevel>,
-    /// Envelopes that were not for this broker, and the senders that were reported for it.
+    /// The number of dropped envelopes. `reported_strays` holds the senders that have already been logged.
     pub(crate) strays: u64,
     reported_strays: BTreeSet<NodeId>,
 }
 
 impl Cluster {
-    /// The disk was listed: `files` say of which cluster it is, if of any; `others` is whether there are files of other kinds.
+    /// Starts cluster formation from the disk listing. `files` are the formation files, and `others` is whether the
+    /// disk holds files of any other kind.
     pub(crate) fn begin(&mut self, config: &Config, boot: &Boot, files: Vec<(FileId, u64)>, others: bool) {
         let setup = Setup {
             node: config.node,
@@ -58,7 +59,7 @@ impl Cluster {
         self.formation = Some(Formation::open(setup, files, others));
     }
 
-    /// How the cluster is formed. Panics before the disk was listed.
+    /// Returns the formation state machine. Panics until the disk has been listed.
     pub(crate) fn formation(&mut self) -> &mut Formation {
         self.formation.as_mut().expect("a disk that was listed is read")
     }
@@ -67,9 +68,9 @@ impl Cluster {
         self.formation.is_some()
     }
 
-    /// What formation waits for, in a few words.
+    /// Returns what formation is waiting for, as a short phrase.
     pub(crate) fn waits_for(&self) -> Option<String> {
-        self.formation.as_ref().map(Formation::waits_for).filter(|what| !what.is_empty())
+        self.formation.as_ref().map(Formation::waits_for).filter(|detail| !detail.is_empty())
     }
 
     pub(crate) fn next_wake(&self) -> Option<Instant> {
@@ -80,7 +81,7 @@ impl Cluster {
         self.formation.as_ref().map_or(Membership::Starting, Formation::membership)
     }
 
-    /// What formation wants of the disk.
+    /// Takes formation's pending disk commands.
     pub(crate) fn disk_commands(&mut self, files: &mut FileIds) -> Vec<(u64, DiskCommand)> {
         let mut commands = Vec::new();
         if let Some(formation) = &mut self.formation {
@@ -89,98 +90,101 @@ impl Cluster {
         commands
     }
 
-    /// Brokers with an empty disk that asked this one to be admitted.
+    /// Returns the brokers with an empty disk that have requested admission through this one.
     pub(crate) fn applicants(&self) -> Vec<(NodeId, DirectoryId)> {
         let applicants = self.formation.iter().flat_map(Formation::applicants);
         let observers = applicants.filter(|(_, applicant)| applicant.renews == 0);
         observers.map(|(node, applicant)| (*node, applicant.directory)).collect()
     }
 
-    /// It is durable which cluster this is, and what this broker is in it.
-    pub(crate) fn chartered(&mut self, charter: Charter, role: Role) {
-        self.charter = Some((charter, role));
+    /// Records the bootstrap record and this broker's role, which are now durable.
+    pub(crate) fn bootstrapped(&mut self, bootstrap: Charter, role: Role) {
+        self.bootstrap = Some((bootstrap, role));
     }
 
-    /// Panics before the broker takes part.
-    pub(crate) fn charter(&self) -> &Charter {
-        &self.charter.as_ref().expect("a broker that takes part has a charter").0
+    /// Returns the bootstrap record. Panics until the broker has joined a cluster.
+    pub(crate) fn bootstrap(&self) -> &Charter {
+        &self.bootstrap.as_ref().expect("a broker that takes part has a charter").0
     }
 
     pub(crate) fn id(&self) -> ClusterId {
-        self.charter.as_ref().map_or(ClusterId::ZERO, |(charter, _)| charter.cluster)
+        self.bootstrap.as_ref().map_or(ClusterId::ZERO, |(bootstrap, _)| bootstrap.cluster)
     }
 
-    /// Which replica of the controller this broker is, if it is one.
-    pub(crate) fn own_controller(&self) -> Option<ReplicaId> {
-        match self.charter {
+    /// Returns this broker's replica id in the controller's Raft group, or `None` if it is not a member.
+    pub(crate) fn controller_replica_id(&self) -> Option<ReplicaId> {
+        match self.bootstrap {
             Some((_, Role::Member(replica))) => Some(replica),
             Some((_, Role::Observer)) | None => None,
         }
     }
 
-    /// Whether the other brokers are no majority of the cluster: none of them could take this one in again.
-    pub(crate) fn needs_this_broker(&self) -> bool {
-        self.charter().members.len() < 3
+    /// Returns whether the other brokers are too few to form a majority, and so could not readmit this one.
+    pub(crate) fn is_needed_for_majority(&self) -> bool {
+        self.bootstrap().members.len() < 3
     }
 
-    /// Whether an envelope is for this broker and of its cluster. Messages of cluster formation are handled here. The error is
-    /// a note for operators, once for each unknown sender.
-    pub(crate) fn is_ours(
+    /// Returns whether the caller should process an envelope: it is addressed to this broker and comes from a member of
+    /// its cluster. Formation messages are consumed here. The error is a warning for the log, returned once per
+    /// rejected sender.
+    pub(crate) fn accept_envelope(
         &mut self,
         node: NodeId,
         from: NodeId,
         envelope: &mut Envelope,
         image: Option<&Image>,
     ) -> Result<bool, String> {
-        let meant = from != node && envelope.from == from && envelope.to == node;
-        // A broker of an older version would misread what it is told, and be told so by its own disk.
-        let mut ours = meant && envelope.newest >= self.level();
-        if ours && envelope.cluster == ClusterId::ZERO {
+        let addressed = from != node && envelope.from == from && envelope.to == node;
+        // Reject a broker that does not support the current feature level. It would misread our messages, and its own
+        // disk would then stop it.
+        let mut accepted = addressed && envelope.newest >= self.level();
+        if accepted && envelope.cluster == ClusterId::ZERO {
             if let (Some(formation), Some(message)) = (&mut self.formation, envelope.formation.take()) {
                 formation.receive(from, envelope.newest, message);
             }
             return Ok(false);
         }
-        match &self.charter {
-            Some((charter, _)) => {
+        match &self.bootstrap {
+            Some((bootstrap, _)) => {
                 let admitted = image.is_some_and(|image| image.controllers().contains_key(&from));
-                let member = admitted || charter.voters().any(|voter| voter == from);
-                ours &= envelope.cluster == charter.cluster && member;
+                let member = admitted || bootstrap.voters().any(|voter| voter == from);
+                accepted &= envelope.cluster == bootstrap.cluster && member;
             }
-            // The others may know of the charter before this broker does.
-            None if ours => return Ok(false),
+            // Not a stray: other brokers may receive the bootstrap record before this one does.
+            None if accepted => return Ok(false),
             None => {}
         }
-        if !ours {
+        if !accepted {
             self.strays = self.strays.saturating_add(1);
             if self.reported_strays.len() < UNCONFIRMED_BROKERS_MAX && self.reported_strays.insert(from) {
-                return Err(self.why_stray(node, from, envelope));
+                return Err(self.describe_stray(node, from, envelope));
             }
         } else {
             self.newest.insert(from, envelope.newest);
         }
-        Ok(ours)
+        Ok(accepted)
     }
 
-    /// The feature level in force, as far as this broker knows.
+    /// Returns the cluster's current feature level, as far as this broker knows.
     pub(crate) fn level(&self) -> FeatureLevel {
         self.formation.as_ref().map_or(FeatureLevel::FIRST, Formation::level)
     }
 
-    /// The newest feature level that another broker knows, if it was heard and not lost since.
+    /// Returns the newest feature level that another broker supports, if it has sent an envelope and was not lost
+    /// since.
     pub(crate) fn newest_of(&self, node: NodeId) -> Option<FeatureLevel> {
         self.newest.get(&node).copied()
     }
 
-    /// A broker is most likely down.
+    /// Handles the hint that another broker is down.
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
         self.leaders.broker_lost(node);
-        // Perhaps another version of it comes back.
+        // It may restart with a different version.
         self.newest.remove(&node);
     }
 
-    fn why_stray(&self, node: NodeId, from: NodeId, envelope: &Envelope) -> String {
-        let why = match &self.charter {
+    fn describe_stray(&self, node: NodeId, from: NodeId, envelope: &Envelope) -> String {
+        let reason = match &self.bootstrap {
             _ if (envelope.from, envelope.to) != (from, node) || from == node => {
                 format!("an envelope says it is from {} to {}", envelope.from, envelope.to)
             }
@@ -190,30 +194,30 @@ impl Cluster {
                     "its version knows feature level {newest}, and the cluster is at {level}: start it with a newer one"
                 )
             }
-            Some((charter, _)) if envelope.cluster != charter.cluster => {
-                let (ours, theirs) = (charter.cluster, envelope.cluster);
+            Some((bootstrap, _)) if envelope.cluster != bootstrap.cluster => {
+                let (local, theirs) = (bootstrap.cluster, envelope.cluster);
                 format!(
-                    "it is of cluster {theirs} and this broker of {ours}: one of them has another cluster's data directory"
+                    "it is of cluster {theirs} and this broker of {local}: one of them has another cluster's data directory"
                 )
             }
             Some(_) | None => "it is none of the brokers of this cluster".to_owned(),
         };
-        format!("broker {node} drops what broker {from} says: {why}")
+        format!("broker {node} drops what broker {from} says: {reason}")
     }
 
-    /// What is sent to a broker at the end of the step.
+    /// Returns the envelope that will be sent to `to` at the end of this step.
     pub(crate) fn envelope(&mut self, config: &Config, to: NodeId) -> &mut Envelope {
         let at = self.outbox.binary_search_by_key(&to, |envelope| envelope.to).unwrap_or_else(|at| {
-            let cluster = self.charter().cluster;
-            let blank = self.blank(config, to);
-            self.outbox.insert(at, Envelope { cluster, ..blank });
+            let cluster = self.bootstrap().cluster;
+            let empty = self.empty_envelope(config, to);
+            self.outbox.insert(at, Envelope { cluster, ..empty });
             at
         });
         &mut self.outbox[at]
     }
 
-    /// An envelope that says nothing yet, of no cluster.
-    pub(crate) fn blank(&self, config: &Config, to: NodeId) -> Envelope {
+    /// Returns an empty envelope with no cluster id.
+    pub(crate) fn empty_envelope(&self, config: &Config, to: NodeId) -> Envelope {
         let newest = config.newest_level;
         let level = if config.mutants.planted(Mutant::EnvelopeUngated) { newest } else { self.level() };
         Envelope { from: config.node, to, level, newest, ..Envelope::default() }
@@ -223,11 +227,11 @@ impl Cluster {
         self.outbox.drain(..)
     }
 
-    /// The other brokers of the cluster.
+    /// Returns the other brokers of the cluster, in ascending order.
     pub(crate) fn others(&self, node: NodeId, image: Option<&Image>) -> Vec<NodeId> {
         let admitted = image.into_iter().flat_map(|image| image.controllers().keys().copied());
         let mut others: Vec<NodeId> = admitted.filter(|other| *other != node).collect();
-        for voter in self.charter().voters().filter(|voter| *voter != node) {
+        for voter in self.bootstrap().voters().filter(|voter| *voter != node) {
             if let Err(at) = others.binary_search(&voter) {
                 others.insert(at, voter);
             }
@@ -235,7 +239,7 @@ impl Cluster {
         others
     }
 
-    /// Lists the quiescent groups that this broker leads: a heartbeat to all their followers.
+    /// Sends each broker the list of quiescent Raft groups that this broker leads. The list serves as their heartbeat.
     pub(crate) fn list_quiescent(&mut self, replicas: &mut Replicas, config: &Config) {
         for other in self.others(config.node, replicas.image()) {
             if let Some(list) = replicas.list_for(other) {
@@ -244,16 +248,16 @@ impl Cluster {
         }
     }
 
-    /// Tells the other brokers that this one leads: a group, or whatever it leads.
+    /// Announces to all other brokers that this one leads `group`, or, for `None`, every Raft group that it leads.
     pub(crate) fn announce(&mut self, group: Option<RaftGroupId>, replicas: &Replicas, config: &Config) {
         let others = self.others(config.node, replicas.image());
         if others.is_empty() || (group.is_none() && config.mutants.planted(Mutant::LeadsToldOnce)) {
             return;
         }
-        let told = |(group, replica)| Some((group, leaders::term_told(replica, config)?));
+        let announcement = |(group, replica)| Some((group, leaders::announced_term(replica, config)?));
         let leading: Vec<_> = match group {
-            Some(group) => replicas.get(group).and_then(|replica| told((group, replica))).into_iter().collect(),
-            None => replicas.iter().filter_map(told).collect(),
+            Some(group) => replicas.get(group).and_then(|replica| announcement((group, replica))).into_iter().collect(),
+            None => replicas.iter().filter_map(announcement).collect(),
         };
         if leading.is_empty() {
             return;

@@ -1,9 +1,10 @@
-//! Preferred leaders: leadership goes back to the first replica of a partition, as Kafka has it
-//! (`auto.leader.rebalance.enable`), for after a rolling restart one broker leads nearly everything.
+//! Returns the leadership of each partition to its first replica, like Kafka's `auto.leader.rebalance.enable`. Without
+//! this, one broker would lead almost every partition after a rolling restart.
 //!
-//! Promises that a leader asks only a member that was alive and had what is committed for a while, one group at a time, and none while its
-//! own broker ends. A member that was asked too early, or is not heard of any more, waits for the same while again. The controller has no
-//! preferred leader: only brokers ask it. Does not know how leadership is handed over.
+//! A leader transfers leadership only to a replica that has been alive and caught up for `PREFER_ELECTIONS` election
+//! timeouts. A broker transfers one Raft group at a time, and none while it is stopping. The delay restarts if the
+//! transfer fails or the replica stops responding. The controller has no preferred leader, because only brokers contact
+//! it. The transfer itself is implemented in [`crate::raft`].
 
 use std::collections::BTreeMap;
 
@@ -17,29 +18,29 @@ use crate::mutants::Mutant;
 use crate::replica::{Replica, Replicas};
 use crate::time::{Duration, Instant};
 
-/// A replica that should lead instead of the one here.
+/// A replica that should lead instead of the local one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct PreferredLeader {
     replica: ReplicaId,
-    /// From when on it could have led, without a break.
+    /// Since when it has been continuously eligible to lead.
     since: Option<Instant>,
-    /// When it last could.
+    /// When it was last eligible.
     seen: Instant,
 }
 
-/// The groups led here that others should lead.
+/// The Raft groups that this broker leads but whose preferred leader is another broker.
 #[derive(Default, Debug)]
 pub(crate) struct PreferredLeaders {
     preferred: BTreeMap<RaftGroupId, PreferredLeader>,
-    /// The group whose preferred leader was asked to lead.
-    asked: Option<RaftGroupId>,
+    /// The Raft group whose leadership transfer is in flight.
+    transferring: Option<RaftGroupId>,
 }
 
 impl PreferredLeaders {
-    /// Looks which groups led here should be led by others.
+    /// Recomputes which locally led Raft groups have a different preferred leader.
     pub(crate) fn update(&mut self, now: Instant, replicas: &Replicas) {
         let mut before = std::mem::take(&mut self.preferred);
-        // A broker alone has none to hand anything to.
+        // A single broker has no transfer target.
         let Some(image) = replicas.image().filter(|image| image.brokers().len() > 1) else { return };
         for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
             let Some((.., partition)) = image.partition_of(group) else { continue };
@@ -52,71 +53,72 @@ impl PreferredLeaders {
         }
     }
 
-    /// A tick: which of them could lead, and for how long; asks one of them to, if it is time and the broker does not end.
+    /// Runs on each tick. Updates how long each preferred leader has been eligible, and starts one transfer if it is
+    /// due and the broker is not stopping.
     pub(crate) fn transfer(
         &mut self,
         now: Instant,
-        ends: bool,
+        stopping: bool,
         replicas: &mut Replicas,
         config: &Config,
         out: &mut Effects,
     ) {
         let settings = &config.settings;
-        let (silence, memory) = (settings.longest_election(), settings.damage_memory());
-        let patience = Duration(silence.0.saturating_mul(PREFER_ELECTIONS.into()));
+        let (election_timeout, damage_ttl) = (settings.election_timeout_max(), settings.damage_report_ttl());
+        let delay = Duration(election_timeout.0.saturating_mul(PREFER_ELECTIONS.into()));
         let planted = config.mutants.planted(Mutant::NeverHome);
         for (group, preferred) in &mut self.preferred {
-            let fit = |replica: &Replica| !replica.damaged_members(now, memory).contains(&preferred.replica);
-            let replica = replicas.get(*group).filter(|replica| fit(replica));
-            let able = replica.is_some_and(|replica| replica.raft.could_lead(preferred.replica));
-            if able && !planted {
+            let healthy = |replica: &Replica| !replica.damaged_members(now, damage_ttl).contains(&preferred.replica);
+            let replica = replicas.get(*group).filter(|replica| healthy(replica));
+            let eligible = replica.is_some_and(|replica| replica.raft.could_lead(preferred.replica));
+            if eligible && !planted {
                 preferred.since = preferred.since.or(Some(now));
                 preferred.seen = now;
-            } else if now.since(preferred.seen) > silence {
+            } else if now.since(preferred.seen) > election_timeout {
                 preferred.since = None;
             }
         }
-        if let Some(group) = self.asked {
+        if let Some(group) = self.transferring {
             if replicas.get(group).is_some_and(|replica| replica.raft.hands_over()) {
                 return;
             }
-            self.asked = None;
-            // If it is still led here, the other did not take over in time.
+            self.transferring = None;
+            // If this broker is still the leader, the transfer timed out. Restart the delay.
             if let Some(preferred) = self.preferred.get_mut(&group) {
                 preferred.since = None;
             }
         }
-        if ends {
+        if stopping {
             return;
         }
-        let ripe = |preferred: &PreferredLeader| {
-            preferred.seen == now && preferred.since.is_some_and(|since| now.since(since) >= patience)
+        let ready = |preferred: &PreferredLeader| {
+            preferred.seen == now && preferred.since.is_some_and(|since| now.since(since) >= delay)
         };
-        let next = self.preferred.iter().filter(|(_, preferred)| ripe(preferred));
+        let next = self.preferred.iter().filter(|(_, preferred)| ready(preferred));
         let next = next.min_by_key(|(_, preferred)| preferred.since);
         let Some((group, replica)) = next.map(|(group, preferred)| (*group, preferred.replica)) else { return };
-        if replicas.hand_over_to(group, replica) {
-            self.asked = Some(group);
+        if replicas.transfer_leadership_to(group, replica) {
+            self.transferring = Some(group);
             out.event(Event::Sometimes(coverage::PREFERRED_ASKED));
         }
     }
 }
 
 impl PreferredLeaders {
-    /// The group that is being handed over, and since when the preferred leader of each could lead.
+    /// Returns the Raft group being transferred, and since when each preferred leader has been eligible.
     pub(crate) fn check_waits(&self) -> (Option<RaftGroupId>, Vec<(RaftGroupId, ReplicaId, Instant)>) {
         let waits = self.preferred.iter().filter_map(|(group, it)| Some((*group, it.replica, it.since?)));
-        (self.asked, waits.collect())
+        (self.transferring, waits.collect())
     }
 
-    /// Whether a member is asked, or about to be.
+    /// Returns whether a transfer is in flight or due.
     pub(crate) fn check_is_due(&self, now: Instant, config: &Config) -> bool {
-        let patience = config.settings.longest_election().0.saturating_mul(PREFER_ELECTIONS.into());
-        self.asked.is_some()
-            || self.preferred.values().filter_map(|it| it.since).any(|since| now.since(since).0 >= patience)
+        let delay = config.settings.election_timeout_max().0.saturating_mul(PREFER_ELECTIONS.into());
+        self.transferring.is_some()
+            || self.preferred.values().filter_map(|it| it.since).any(|since| now.since(since).0 >= delay)
     }
 
-    /// After an update: it knows of every partition that is led here and should not be.
+    /// Asserts after an update that every local leader with a different preferred leader is tracked.
     pub(crate) fn check_updated(&self, replicas: &Replicas) {
         let Some(image) = replicas.image().filter(|image| image.brokers().len() > 1) else { return };
         for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
@@ -126,40 +128,49 @@ impl PreferredLeaders {
         }
     }
 
-    /// After a tick of a broker that does not end, before which [`Self::check_waits`] gave `asked` and `waits`.
+    /// Checks a tick of a broker that is not stopping. `transferring` and `waits` come from [`Self::check_waits`]
+    /// before the tick.
     pub(crate) fn check_tick(
         &self,
-        asked: Option<RaftGroupId>,
+        transferring: Option<RaftGroupId>,
         waits: &[(RaftGroupId, ReplicaId, Instant)],
         now: Instant,
         replicas: &Replicas,
         config: &Config,
     ) {
-        let silence = config.settings.longest_election();
-        let patience = Duration(silence.0.saturating_mul(PREFER_ELECTIONS.into()));
+        let election_timeout = config.settings.election_timeout_max();
+        let delay = Duration(election_timeout.0.saturating_mul(PREFER_ELECTIONS.into()));
         let hands_over = |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
-        assert!(self.asked.is_none_or(hands_over), "who was asked is waited for while it may take over");
-        assert!(self.asked == asked || !asked.is_some_and(hands_over), "one group is handed over at a time");
-        let (mut ripe, mut changing) = (false, false);
+        assert!(self.transferring.is_none_or(hands_over), "who was asked is waited for while it may take over");
+        assert!(
+            self.transferring == transferring || !transferring.is_some_and(hands_over),
+            "one group is handed over at a time"
+        );
+        let (mut ready, mut changing) = (false, false);
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };
-            let fit = !replica.damaged_members(now, config.settings.damage_memory()).contains(&it.replica);
-            let able = replica.raft.check_heir(it.replica) && fit;
-            assert!(!able || it.seen == now, "it is seen who could lead");
+            let healthy = !replica.damaged_members(now, config.settings.damage_report_ttl()).contains(&it.replica);
+            let eligible = replica.raft.check_heir(it.replica) && healthy;
+            assert!(!eligible || it.seen == now, "it is seen who could lead");
             let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
-            if now.since(it.seen) > silence || (asked == Some(*group) && self.asked != asked) {
+            if now.since(it.seen) > election_timeout
+                || (transferring == Some(*group) && self.transferring != transferring)
+            {
                 assert_eq!(it.since, None, "who is silent or did not take over waits anew");
             } else {
                 assert!(
-                    it.since == before || (before.is_none() && able),
+                    it.since == before || (before.is_none() && eligible),
                     "a wait begins with who could lead, and goes on"
                 );
             }
-            let waited = able && it.since.is_some_and(|since| now.since(since) >= patience);
-            assert!(waited || self.asked == asked || self.asked != Some(*group), "nobody is asked early");
-            ripe |= waited;
+            let waited = eligible && it.since.is_some_and(|since| now.since(since) >= delay);
+            assert!(
+                waited || self.transferring == transferring || self.transferring != Some(*group),
+                "nobody is asked early"
+            );
+            ready |= waited;
             changing |= waited && (replica.raft.hands_over() || !replica.raft.check_is_idle());
         }
-        assert!(!ripe || changing || self.asked.is_some(), "who has waited is asked");
+        assert!(!ready || changing || self.transferring.is_some(), "who has waited is asked");
     }
 }

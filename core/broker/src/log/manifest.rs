@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::epochs::Epochs;
 use super::segment::{Appended, Companion, Entry, Index, Segment};
-use crate::halt::whole;
+use crate::halt::decode_exact;
 use crate::id::{FileId, FileKind, Offset};
 use crate::time::Timestamp;
 
@@ -87,7 +87,7 @@ impl Manifest {
     /// # Errors
     /// If the bytes are of another version, or no manifest.
     pub fn decode(bytes: Bytes) -> Result<Self, ManifestError> {
-        let record: ManifestRecord = whole(bytes).map_err(|_| ManifestError("it can not be decoded"))?;
+        let record: ManifestRecord = decode_exact(bytes).map_err(|_| ManifestError("it can not be decoded"))?;
         if record.version != VERSION {
             return Err(ManifestError("its version is unknown"));
         }

@@ -6,7 +6,7 @@
 use prost::Message as _;
 
 use crate::controller::configs::{TopicConfig, WHOLE};
-use crate::halt::{Unreadable, whole};
+use crate::halt::{Unreadable, decode_exact};
 use crate::id::Offset;
 use crate::log::{Compacted, Extent};
 use crate::time::Timestamp;
@@ -50,7 +50,7 @@ impl Goal {
     }
 
     pub(crate) fn decode(bytes: bytes::Bytes) -> Result<Self, Unreadable> {
-        let wire: Wire = whole(bytes)?;
+        let wire: Wire = decode_exact(bytes)?;
         Self::of(&wire).ok_or_else(|| Unreadable::malformed("a log can not be compacted like that"))
     }
 }

@@ -25,7 +25,7 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::halt::whole;
+use crate::halt::decode_exact;
 use crate::id::{Offset, ProducerId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
@@ -365,7 +365,7 @@ impl Producers {
     /// # Errors
     /// If the bytes are of another version, or no table.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let record: TableRecord = whole(bytes).map_err(|_| DecodeError("it can not be decoded"))?;
+        let record: TableRecord = decode_exact(bytes).map_err(|_| DecodeError("it can not be decoded"))?;
         if record.version != VERSION {
             return Err(DecodeError("its version is unknown"));
         }

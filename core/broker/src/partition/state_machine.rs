@@ -16,8 +16,8 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::groups::table::{self, Groups};
 use crate::coordinator::groups::write::{GroupWrite, WriteId};
 use crate::coverage;
-use crate::event::{Fate, Judged};
-use crate::halt::{Unreadable, whole};
+use crate::event::{AppliedBatch, BatchOutcome};
+use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Offset, ProducerId, Term};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, NO_TIMESTAMP};
@@ -141,7 +141,7 @@ pub(crate) struct Machine {
     /// The newest feature level that this broker knows.
     newest: FeatureLevel,
     /// Of a partition: what came of the batch of the entry that was applied last, for events.
-    pub(crate) judged: Option<Judged>,
+    pub(crate) judged: Option<AppliedBatch>,
     mutants: Mutants,
 }
 
@@ -288,7 +288,7 @@ impl Machine {
 
     /// Reads what a checkpoint kept; [`Machine::load`] takes it up.
     pub(crate) fn read(&self, state: Bytes) -> Result<Loaded, Unreadable> {
-        let state: WireState = whole(state)?;
+        let state: WireState = decode_exact(state)?;
         Unreadable::version(state.version, self.newest.formats().checkpoint)?;
         let (version, digest, group_time) = (state.version, state.digest, Timestamp(state.group_time));
         let mut parts = state.parts(self.newest)?.into_iter().peekable();
@@ -374,12 +374,12 @@ impl Machine {
             }
             Content::LogStart(stamp, rolls, offset) => {
                 self.group_time = self.group_time.max(stamp);
-                self.judged = Some(Judged { stamp, sequence: None, count: 0, fate: Fate::NoBatch });
+                self.judged = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
                 self.start_log_at(entry.index, rolls, offset)
             }
             Content::Compact(stamp, goal) => {
                 self.group_time = self.group_time.max(stamp);
-                self.judged = Some(Judged { stamp, sequence: None, count: 0, fate: Fate::NoBatch });
+                self.judged = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
                 self.aim_at(entry.index, goal)
             }
         };
@@ -434,7 +434,7 @@ impl Machine {
             self.log.roll();
         }
         let sequence = batch.producer_id().map(|id| (id, batch.producer_epoch(), batch.base_sequence()));
-        let judged = |fate| Some(Judged { stamp, sequence, count: batch.record_count(), fate });
+        let judged = |fate| Some(AppliedBatch { stamp, sequence, count: batch.record_count(), fate });
         let (base_offset, appended, duplicate) = match verdict {
             Verdict::Append => {
                 let base = self.log.next_offset();
@@ -454,11 +454,12 @@ impl Machine {
             }
             Verdict::Duplicate { base_offset, timestamp } => (base_offset, timestamp, true),
             Verdict::Reject(error) => {
-                self.judged = judged(Fate::Refused(error));
+                self.judged = judged(BatchOutcome::Refused(error));
                 return Err(error);
             }
         };
-        self.judged = judged(if duplicate { Fate::Duplicate(base_offset) } else { Fate::Appended(base_offset) });
+        self.judged =
+            judged(if duplicate { BatchOutcome::Duplicate(base_offset) } else { BatchOutcome::Appended(base_offset) });
         // What the topic wants was decided by the leader that proposed the batch.
         let stamped = batch.header().is_log_append_time();
         let log_append_time = if stamped { appended } else { Timestamp(NO_TIMESTAMP) };

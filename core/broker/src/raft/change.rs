@@ -10,7 +10,7 @@ use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 
 use super::conf::Conf;
-use crate::halt::whole;
+use crate::halt::decode_exact;
 use crate::id::{Index, NodeId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
@@ -141,8 +141,8 @@ impl Change {
     /// # Errors
     /// If they are none that a leader of ours writes.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        let Wire { transition, changes, context } = whole(bytes).map_err(|_| "it can not be decoded")?;
-        let context = whole(context).map_err(|_| "its context can not be decoded")?;
+        let Wire { transition, changes, context } = decode_exact(bytes).map_err(|_| "it can not be decoded")?;
+        let context = decode_exact(context).map_err(|_| "its context can not be decoded")?;
         let WireContext { nodes, replicas, asked } = context;
         if transition != 0 || changes.len() > 2 * GROUP_MEMBERS_MAX || nodes.len() > GROUP_MEMBERS_MAX {
             return Err("it is not of our making");

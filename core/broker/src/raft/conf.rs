@@ -11,7 +11,7 @@ use raft::eraftpb::ConfState;
 
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::halt::whole;
+use crate::halt::decode_exact;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
@@ -114,7 +114,7 @@ impl Conf {
     /// # Errors
     /// Says what is wrong with it.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        let wire: Wire = whole(bytes).map_err(|_| "the configuration can not be decoded")?;
+        let wire: Wire = decode_exact(bytes).map_err(|_| "the configuration can not be decoded")?;
         if wire.version != VERSION {
             return Err("the configuration has an unknown version");
         }

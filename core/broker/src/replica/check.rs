@@ -1,8 +1,8 @@
-//! What holds of replicas between two steps, and what a tick has done to them.
+//! Assertions about replicas: invariants that hold between steps, and the expected effects of a tick.
 //!
-//! Most of it is about work: none is left undone for a later tick or a retry to find, and none is done without a cause.
+//! Most check that required work was not left for a later tick or a retry, and that no work was done without a reason.
 
-use super::{Checkpoint, Filling, Replica, Replicas};
+use super::{ActiveSegment, Checkpoint, Replica, Replicas};
 use crate::config::Config;
 use crate::controller::configs::WHOLE;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
@@ -11,48 +11,48 @@ use crate::level::FeatureLevel;
 use crate::log::Extent;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::state_machine::Fold;
-use crate::peer::CopyMessage;
+use crate::peer::SnapshotMessage;
 use crate::time::{Instant, Timestamp};
 
-/// The replicas as a tick finds them.
+/// The state of all replicas before a tick.
 #[derive(Debug)]
 pub(crate) struct BeforeTick {
-    replicas: Vec<Found>,
-    silences: Vec<(NodeId, u32)>,
-    /// The journal needs more files than the one it writes.
+    replicas: Vec<ReplicaBeforeTick>,
+    silent_ticks: Vec<(NodeId, u32)>,
+    /// Whether the journal needs files other than the one being written.
     pinned: bool,
 }
 
-/// One of them.
+/// The state of one replica before a tick.
 #[derive(Debug)]
-struct Found {
+struct ReplicaBeforeTick {
     group: RaftGroupId,
     ticking: bool,
-    /// Nothing is to be done for its log or its files.
+    /// Whether it has no pending work for its log or its files.
     idle: bool,
-    /// It needs no heartbeats.
-    quiet: bool,
+    needs_no_heartbeat: bool,
     followed: Option<bool>,
     campaigning: bool,
-    still_ticks: u32,
+    idle_ticks: u32,
     timers: (usize, u32),
     checkpointing: bool,
     checkpoint_due: bool,
     removal_due: bool,
     copies: Vec<(Option<ReplicaId>, Index, u32)>,
-    asking: u32,
+    repair_ticks: u32,
 }
 
-/// The leaders as a request finds them: the end of each log, and what they count on if proposals are under way.
+/// The state of each serving leader before a request: its last index, its projected active segment, and whether
+/// proposals are in flight.
 #[derive(Debug)]
-pub(crate) struct BeforeRequest(Vec<(RaftGroupId, Index, Filling, bool)>);
+pub(crate) struct BeforeRequest(Vec<(RaftGroupId, Index, ActiveSegment, bool)>);
 
 impl Replica {
-    fn check_settled(&self, journal: &Journal, out: usize, config: &Config) {
+    fn check_settled(&self, journal: &Journal, in_flight: usize, config: &Config) {
         let (raft, machine, log) = (&self.raft, &self.machine, &self.machine.log);
         let installs = self.transfer.is_installing() && !self.transfer.is_repairing();
-        raft.check_settled(journal, self.marked, self.check_repair(), self.is_lost(), installs);
-        log.check_settled(&self.check_transfer(journal.durable(), config), out, raft.leading());
+        raft.check_settled(journal, self.checkpoint_index, self.check_repair(), self.is_state_lost(), installs);
+        log.check_settled(&self.check_transfer(journal.durable(), config), in_flight, raft.leading());
         self.check_checkpoint(journal.durable());
         self.horizon.check();
         assert_eq!(
@@ -61,10 +61,10 @@ impl Replica {
             "segments are as their topic says"
         );
         assert!(raft.agrees(machine.applied, machine.applied_term), "the term of what is applied is known");
-        assert!(self.still_ticks <= config.settings.election_ticks_max, "a group is still for an election timeout");
+        assert!(self.idle_ticks <= config.settings.election_ticks_max, "a group is still for an election timeout");
         let goal = machine.goal().compacted.to;
         assert!(goal <= log.next_offset(), "only what is there is to be compacted");
-        assert_eq!(self.is_behind_goal(), log.compacted().to < goal, "it is known what is left to compact");
+        assert_eq!(self.is_compaction_behind(), log.compacted().to < goal, "it is known what is left to compact");
         assert!(log.active_since() <= Some(machine.group_time), "batches are appended by the time of the group");
         if let Fold::Partition(partition) = &machine.fold {
             partition.producers.check_table(machine.group_time);
@@ -74,11 +74,11 @@ impl Replica {
     fn check_checkpoint(&self, durable: Ticket) {
         assert_eq!(self.is_checkpointing(), self.machine.log.is_checkpointing(), "the log takes part in a checkpoint");
         assert!(self.removing.as_ref().is_none_or(|(ticket, _)| *ticket > durable), "a durable removal is done");
-        assert!(self.raft.agrees(self.marked, self.marked_term), "the term of what is marked is known");
+        assert!(self.raft.agrees(self.checkpoint_index, self.checkpoint_term), "the term of what is marked is known");
         let (covered, conf) = match self.checkpoint {
-            Checkpoint::Idle => (self.marked, &self.marked_conf),
+            Checkpoint::Idle => (self.checkpoint_index, &self.checkpoint_conf),
             Checkpoint::Writing { applied, .. } => (applied.0, &self.conf),
-            Checkpoint::Marking { ticket, applied } => {
+            Checkpoint::Recording { ticket, applied } => {
                 assert!(ticket > durable, "a durable mark counts");
                 (applied.0, &self.conf)
             }
@@ -92,14 +92,15 @@ impl Replica {
         }
     }
 
-    /// Whether nothing is under way in its group, nor for its own files.
+    /// Returns whether the replica has no Raft or file work in flight.
     fn check_is_idle(&self) -> bool {
-        let marks = self.checkpoint != Checkpoint::Idle || self.removing.is_some();
-        self.raft.check_is_idle() && self.machine.log.check_is_idle() && !marks && self.repair.check_is_idle()
+        let checkpointing = self.checkpoint != Checkpoint::Idle || self.removing.is_some();
+        self.raft.check_is_idle() && self.machine.log.check_is_idle() && !checkpointing && self.repair.check_is_idle()
     }
 
-    /// A leader has looked at its segments, and appended what is behind `last`: what is due, and nothing else.
-    pub(crate) fn check_looked_at(&self, last: Index, now: Option<Timestamp>) {
+    /// Asserts that the entries after `last`, which a leader appended during its retention pass, are exactly the
+    /// retention and compaction proposals that were due.
+    pub(crate) fn check_cleanup_proposals(&self, last: Index, now: Option<Timestamp>) {
         let segments: Vec<Extent> = self.machine.log.extents().collect();
         let (mut start, mut compact) = (None, None);
         for head in self.raft.entries_after(last).iter().filter_map(|entry| EntryHead::decode(&entry.context)) {
@@ -117,50 +118,57 @@ impl Replica {
         self.check_compacted(&segments, compact, now);
     }
 
-    /// Each segment that goes is too old or one too many, and the first that stays is neither.
+    /// Asserts that every deleted segment exceeds the time or size retention, and that the first retained segment
+    /// exceeds neither.
     fn check_retained(&self, segments: &[Extent], start: Option<Offset>, now: Option<Timestamp>) {
-        let (config, gone) = (&self.config, segments.partition_point(|segment| Some(segment.end) <= start));
-        assert_eq!(segments[..gone].last().map(|segment| segment.end), start, "whole segments go");
+        let (config, deleted) = (&self.config, segments.partition_point(|segment| Some(segment.end) <= start));
+        assert_eq!(segments[..deleted].last().map(|segment| segment.end), start, "whole segments go");
         let deletes = config.deletes && self.machine.groups().is_none();
-        for (at, segment) in segments.iter().enumerate().take(gone + 1) {
+        for (at, segment) in segments.iter().enumerate().take(deleted + 1) {
             let behind: u64 = segments[at + 1..].iter().map(|segment| segment.bytes).sum();
             let surplus = u64::try_from(config.retention_bytes).is_ok_and(|kept| kept <= behind);
             let newest = Some(segment.max_timestamp).filter(|at| at.0 >= 0 && Some(*at) <= now).or(segment.appended);
             let old =
                 now.zip(newest).is_some_and(|(now, at)| (0..now.0.saturating_sub(at.0)).contains(&config.retention_ms));
-            assert_eq!(at < gone, deletes && (old || surplus), "retention takes what is over: {segment:?}");
+            assert_eq!(at < deleted, deletes && (old || surplus), "retention takes what is over: {segment:?}");
         }
     }
 
-    /// All that is new and old enough is compacted, if it is enough or has waited for too long.
+    /// Asserts that all eligible segments are compacted exactly when the dirty ratio or the maximum compaction lag is
+    /// exceeded.
     fn check_compacted(&self, segments: &[Extent], to: Option<Offset>, now: Option<Timestamp>) {
         let (config, closed) = (&self.config, &segments[..segments.len().saturating_sub(1)]);
         let (clean, new) = closed.split_at(closed.partition_point(|it| it.end <= self.machine.goal().compacted.to));
         let age = |it: &Extent| now.map(|now| it.appended.map_or(i64::MAX, |at| now.0.saturating_sub(at.0)));
         let young = |it: &Extent| config.min_compaction_lag_ms != 0 && age(it) < Some(config.min_compaction_lag_ms);
-        let ripe = &new[..new.iter().position(young).unwrap_or(new.len())];
+        let eligible = &new[..new.iter().position(young).unwrap_or(new.len())];
         let bytes = |segments: &[Extent]| segments.iter().map(|it| u128::from(it.bytes)).sum::<u128>();
-        let share = (bytes(ripe) * u128::from(WHOLE)).div_ceil((bytes(clean) + bytes(ripe)).max(1));
-        let late = ripe.first().and_then(age) > Some(config.max_compaction_lag_ms);
+        let share = (bytes(eligible) * u128::from(WHOLE)).div_ceil((bytes(clean) + bytes(eligible)).max(1));
+        let overdue = eligible.first().and_then(age) > Some(config.max_compaction_lag_ms);
         let due = (config.compacts || self.machine.groups().is_some())
-            && (late || share > u128::from(config.min_cleanable_dirty_ratio));
-        assert_eq!(to, ripe.last().filter(|_| due).map(|last| last.end), "a log is compacted when that is worth it");
+            && (overdue || share > u128::from(config.min_cleanable_dirty_ratio));
+        assert_eq!(
+            to,
+            eligible.last().filter(|_| due).map(|last| last.end),
+            "a log is compacted when that is worth it"
+        );
     }
 }
 
 impl Replicas {
-    /// Panics with what does not hold. `out` says how many commands of a group are at the disk: of its log, and in all.
+    /// Asserts the invariants that hold between steps. `in_flight` returns a Raft group's number of disk operations:
+    /// those of its log, and the total.
     pub(crate) fn check_settled(
         &self,
         journal: &Journal,
         config: &Config,
-        out: impl Fn(RaftGroupId) -> (usize, usize),
+        in_flight: impl Fn(RaftGroupId) -> (usize, usize),
     ) {
         for (group, replica) in self.iter() {
-            replica.check_settled(journal, out(group).0, config);
+            replica.check_settled(journal, in_flight(group).0, config);
             replica.machine.log.check_scrub(self.scrubs.contains(&group));
             assert!(
-                !self.recovering.contains_key(&group) && !self.suspended.holds(group),
+                !self.recovering.contains_key(&group) && !self.suspended.contains(group),
                 "a group is here as one thing"
             );
             let downloads = replica.transfer.check_timers().iter().any(|(to, ..)| to.is_none());
@@ -171,7 +179,7 @@ impl Replicas {
                     "who rests has nothing to do"
                 );
                 assert!(replica.applied_bytes < config.settings.checkpoint_bytes, "who rests needs no checkpoint");
-                assert!(self.check_is_quiet(replica), "who rests needs no heartbeats");
+                assert!(self.check_needs_no_heartbeat(replica), "who rests needs no heartbeats");
             }
         }
         for groups in [&self.ticking, &self.awaiting_journal, &self.reconfiguring, &self.scrubs] {
@@ -185,25 +193,26 @@ impl Replicas {
         assert!(self.window_bytes <= budget.max(self.window_full_at), "entries are let go of when they are too many");
         assert!(self.window_full_at <= self.window_bytes + budget / 4, "after a peak the budget holds again");
         let runs = |group| self.running.contains_key(&group) || self.recovering.contains_key(&group);
-        journal.check_settled(|group, suspended| if suspended { self.suspended.holds(group) } else { runs(group) });
+        journal.check_settled(|group, suspended| if suspended { self.suspended.contains(group) } else { runs(group) });
         self.check_loads();
-        self.check_retiring(journal.durable(), |group| out(group).1);
+        self.check_retiring(journal.durable(), |group| in_flight(group).1);
         self.check_quiescence(config);
         self.check_pulls();
         self.check_compactions();
     }
 
-    /// What [`Self::check_request`] compares with.
+    /// Captures the state that [`Self::check_request`] compares against.
     pub(crate) fn check_before_request(&self) -> BeforeRequest {
         let serving = self.iter().filter(|(_, replica)| replica.raft.serving());
         BeforeRequest(
-            serving.map(|(group, it)| (group, it.raft.last(), it.filling, it.raft.awaits_proposals())).collect(),
+            serving.map(|(group, it)| (group, it.raft.last(), it.active_segment, it.raft.awaits_proposals())).collect(),
         )
     }
 
-    /// After a request, for which nothing was applied: a batch begins a segment if the active one is full or old, and only then.
+    /// Asserts, after a request that applied no entry, that a batch starts a new segment exactly when the active one is
+    /// full or too old.
     pub(crate) fn check_request(&self, before: &BeforeRequest, now: Instant) {
-        for (group, last, filling, awaits) in &before.0 {
+        for (group, last, active_segment, awaits) in &before.0 {
             let Some(replica) = self.get(*group) else { continue };
             let [entry] = &replica.raft.entries_after(*last)[..] else { continue };
             let Some(EntryHead { kind: EntryKind::Produce, stamp, rolls: Some(rolls) }) =
@@ -212,23 +221,31 @@ impl Replicas {
                 continue;
             };
             let (log, config, len) = (&replica.machine.log, &replica.config, entry.data.len() as u64);
-            let (bytes, since) =
-                if *awaits { (filling.bytes, filling.since) } else { (log.active_bytes(), log.active_since()) };
+            let (bytes, since) = if *awaits {
+                (active_segment.bytes, active_segment.since)
+            } else {
+                (log.active_bytes(), log.active_since())
+            };
             let old = |ms: i64| ms > config.segment_ms || (config.compacts && ms > config.max_compaction_lag_ms);
             let must = bytes + len > log.segment_bytes() || since.is_some_and(|at| old(stamp.0.saturating_sub(at.0)));
-            let may = filling.known.is_some_and(|at| old((now.since(at).0 / 1_000) as i64));
+            let may = active_segment.known.is_some_and(|at| old((now.since(at).0 / 1_000) as i64));
             assert!(
                 if rolls { bytes > 0 && (must || may) } else { bytes == 0 || !must },
                 "a segment ends when it is due"
             );
-            assert_eq!(replica.filling.bytes, if rolls { len } else { bytes + len }, "what is proposed is counted on");
-            if !rolls && since.is_some() && filling.known.is_some() && filling.base == log.active_base() {
-                assert_eq!(replica.filling.known, filling.known, "a segment grows older");
+            assert_eq!(
+                replica.active_segment.bytes,
+                if rolls { len } else { bytes + len },
+                "what is proposed is counted on"
+            );
+            if !rolls && since.is_some() && active_segment.known.is_some() && active_segment.base == log.active_base() {
+                assert_eq!(replica.active_segment.known, active_segment.known, "a segment grows older");
             }
         }
     }
 
-    /// A broker is lost: its followers here, and no others, look for a leader soon. `leaders` are those from before.
+    /// Asserts that the followers of a lost broker, and no other replicas, start an election early. `leaders` holds the
+    /// leaders before the step.
     pub(crate) fn check_lost(&self, node: NodeId, leaders: &[(RaftGroupId, NodeId)], config: &Config) {
         for (group, leader) in leaders {
             let Some(Replica { raft, .. }) = self.get(*group).filter(|it| !it.raft.leading()) else { continue };
@@ -237,119 +254,128 @@ impl Replicas {
                 self.ticking.contains(group) && raft.check_timers().0 >= config.settings.election_ticks_min as usize;
             assert!(soon || *leader != node, "a leader that is lost is not waited for");
         }
-        self.check_heard(node, None);
+        self.check_received(node, None);
     }
 
-    /// Where retention has come to, and what entries may take before some are let go of.
-    pub(crate) fn check_marks(&self) -> (RaftGroupId, u64) {
-        (self.retained, self.window_full_at)
+    /// Returns the retention cursor and the threshold at which in-memory entries are trimmed.
+    pub(crate) fn check_cursors(&self) -> (RaftGroupId, u64) {
+        (self.retention_cursor, self.window_full_at)
     }
 
-    /// Entries were let go of: followers keep no more of what is applied than all may.
+    /// Asserts after trimming that the applied entries kept by followers fit the budget.
     pub(crate) fn check_trimmed(&self, budget: u64) {
         let rafts = self.running.values().map(|replica| &replica.raft);
         let keeping = rafts.filter(|raft| !raft.leading() && raft.base().0 < raft.applied_index());
         assert!(keeping.map(|raft| raft.window_bytes()).sum::<u64>() <= budget / 4 * 3, "windows are trimmed");
     }
 
-    /// Whether a replica is damaged, or files are on their way: few ticks find that.
-    pub(crate) fn check_is_mending(&self) -> bool {
+    /// Returns whether a replica is damaged or a snapshot transfer is in flight. Both are rare.
+    pub(crate) fn check_is_repairing(&self) -> bool {
         let mut awake = self.ticking.iter().map(|group| &self.running[group]);
         awake.any(|replica| replica.is_damaged() || !replica.transfer.is_idle())
     }
 
-    /// What [`Self::check_tick`] compares with.
+    /// Captures the state that [`Self::check_tick`] compares against.
     pub(crate) fn check_before_tick(&self, journal: &Journal, config: &Config) -> BeforeTick {
-        let found = |(group, replica): (RaftGroupId, &Replica)| {
+        let prior = |(group, replica): (RaftGroupId, &Replica)| {
             let (log, copies) = (&replica.machine.log, replica.transfer.check_timers());
             let checkpoint_due = replica.applied_bytes >= config.settings.checkpoint_bytes || log.wants_checkpoint();
-            Found {
+            ReplicaBeforeTick {
                 group,
                 ticking: self.ticking.contains(&group),
                 idle: replica.check_is_idle() && !checkpoint_due && copies.is_empty() && !replica.is_installing(),
-                quiet: self.check_is_quiet(replica),
+                needs_no_heartbeat: self.check_needs_no_heartbeat(replica),
                 followed: replica.raft.check_is_followed(),
                 campaigning: replica.raft.campaigning(),
-                still_ticks: replica.still_ticks,
+                idle_ticks: replica.idle_ticks,
                 timers: replica.raft.check_timers(),
                 checkpointing: replica.checkpoint != Checkpoint::Idle,
                 checkpoint_due,
                 removal_due: log.removal().is_some(),
                 copies,
-                asking: replica.repair.check_ticks(),
+                repair_ticks: replica.repair.check_ticks(),
             }
         };
-        let replicas = self.iter().map(found).collect();
-        BeforeTick { replicas, silences: self.quiescence.check_silences(), pinned: journal.files_needed() > 1 }
+        let replicas = self.iter().map(prior).collect();
+        BeforeTick { replicas, silent_ticks: self.quiescence.check_silent_ticks(), pinned: journal.files_needed() > 1 }
     }
 
-    /// After a step that was a tick and nothing else, in which nothing was applied, and this was `said` about files.
-    pub(crate) fn check_tick(&self, before: &BeforeTick, said: &[&CopyMessage], config: &Config) {
-        let older = before.silences.iter().map(|(node, silent)| (*node, silent + 1));
-        let heard: Vec<_> = older.filter(|(_, silent)| *silent < config.settings.election_ticks_min).collect();
-        assert_eq!(self.quiescence.check_silences(), heard, "a broker is missed after the shortest election timeout");
-        for found in before.replicas.iter().filter(|found| found.ticking) {
-            let Some(replica) = self.get(found.group) else { continue };
-            let said: Vec<_> = said.iter().copied().filter(|message| message.group == found.group).collect();
-            replica.check_copy_tick(&found.copies, &said, config);
-            replica.check_repair_tick(found.asking, &said, config);
+    /// Checks a step that ran only a tick and applied no entry. `sent` holds the snapshot messages that it sent.
+    pub(crate) fn check_tick(&self, before: &BeforeTick, sent: &[&SnapshotMessage], config: &Config) {
+        let older = before.silent_ticks.iter().map(|(node, silent)| (*node, silent + 1));
+        let live: Vec<_> = older.filter(|(_, silent)| *silent < config.settings.election_ticks_min).collect();
+        assert_eq!(
+            self.quiescence.check_silent_ticks(),
+            live,
+            "a broker is missed after the shortest election timeout"
+        );
+        for prior in before.replicas.iter().filter(|prior| prior.ticking) {
+            let Some(replica) = self.get(prior.group) else { continue };
+            let sent: Vec<_> = sent.iter().copied().filter(|message| message.group == prior.group).collect();
+            replica.check_snapshot_tick(&prior.copies, &sent, config);
+            replica.check_repair_tick(prior.repair_ticks, &sent, config);
             replica.machine.log.check_flushed();
-            found.check_files(replica, before.pinned);
-            // A broker that is missed wakes groups.
-            if heard.len() == before.silences.len() {
-                self.check_rest(found, replica, config);
+            prior.check_files(replica, before.pinned);
+            // Skip this check if a broker timed out, because that wakes Raft groups.
+            if live.len() == before.silent_ticks.len() {
+                self.check_idle(prior, replica, config);
             }
         }
-        assert!(self.listed.is_empty() || self.keeps_unnamed(), "files that nothing names are cleared away");
-        let lost = self.running.values().any(|it| it.is_lost()) || self.recovering.values().any(|it| it.lost.is_some());
-        assert_eq!(self.keeps_unnamed(), lost || self.suspended.may_own_files(), "files are kept for what is lost");
+        assert!(self.listed.is_empty() || self.keeps_unreferenced_files(), "files that nothing names are cleared away");
+        let lost =
+            self.running.values().any(|it| it.is_state_lost()) || self.recovering.values().any(|it| it.lost.is_some());
+        assert_eq!(
+            self.keeps_unreferenced_files(),
+            lost || self.suspended.may_own_files(),
+            "files are kept for what is lost"
+        );
         self.check_reconfiguring();
     }
 
-    /// Who has nothing to do is not ticked, and a group that was still for long enough becomes quiescent.
-    fn check_rest(&self, found: &Found, replica: &Replica, config: &Config) {
-        let (raft, still) = (&replica.raft, config.settings.election_ticks_max);
+    /// Asserts that idle replicas are not ticked, and that a Raft group becomes quiescent after being idle long enough.
+    fn check_idle(&self, prior: &ReplicaBeforeTick, replica: &Replica, config: &Config) {
+        let (raft, threshold) = (&replica.raft, config.settings.election_ticks_max);
         let (elapsed, wanted) = raft.check_timers();
-        if found.idle && found.quiet {
-            assert!(elapsed == found.timers.0 || raft.hands_over(), "who has nothing to do rests");
+        if prior.idle && prior.needs_no_heartbeat {
+            assert!(elapsed == prior.timers.0 || raft.hands_over(), "who has nothing to do rests");
             return;
         }
-        let lends = raft.leading() || !found.copies.is_empty();
-        assert!(lends || wanted == found.timers.1.saturating_sub(1), "a wish for files grows older");
-        if raft.campaigning() && !found.campaigning && raft.term().0 > 0 {
-            assert!(found.timers.0 + 1 >= config.settings.election_ticks_min as usize, "nobody campaigns early");
+        let sends_snapshot = raft.leading() || !prior.copies.is_empty();
+        assert!(sends_snapshot || wanted == prior.timers.1.saturating_sub(1), "a wish for files grows older");
+        if raft.campaigning() && !prior.campaigning && raft.term().0 > 0 {
+            assert!(prior.timers.0 + 1 >= config.settings.election_ticks_min as usize, "nobody campaigns early");
         }
         if self.level() == FeatureLevel::FIRST {
             return;
         }
-        match found.followed.filter(|_| found.idle && self.check_hears_members(replica, config)) {
-            None => assert_eq!(replica.still_ticks, 0, "a group in which something happens is not still"),
-            Some(_) if found.still_ticks < still => {
-                assert_eq!(replica.still_ticks, found.still_ticks + 1, "still ticks are counted")
+        match prior.followed.filter(|_| prior.idle && self.check_members_are_live(replica, config)) {
+            None => assert_eq!(replica.idle_ticks, 0, "a group in which something happens is not still"),
+            Some(_) if prior.idle_ticks < threshold => {
+                assert_eq!(replica.idle_ticks, prior.idle_ticks + 1, "still ticks are counted")
             }
-            Some(heard) => {
-                // It may have been woken in the same step.
-                let quiesced = self.quiescence.leads(found.group) || replica.still_ticks == 0;
-                assert_eq!(quiesced, heard, "a still group whose members are heard becomes quiescent");
+            Some(live) => {
+                // The Raft group may have been woken again in the same step.
+                let quiesced = self.quiescence.leads(prior.group) || replica.idle_ticks == 0;
+                assert_eq!(quiesced, live, "a still group whose members are heard becomes quiescent");
             }
         }
     }
 }
 
-impl Found {
-    /// Checkpoints and removals begin when they are due, and only then.
+impl ReplicaBeforeTick {
+    /// Asserts that checkpoints and segment removals start exactly when they are due.
     fn check_files(&self, replica: &Replica, pinned: bool) {
         if self.checkpointing || replica.is_installing() {
             return;
         }
         assert!(!self.removal_due || replica.removing.is_some(), "files that are over are given back");
-        let blocked = replica.is_lost() || replica.repair.waits();
+        let blocked = replica.is_state_lost() || replica.repair.waits();
         if replica.checkpoint == Checkpoint::Idle {
             assert!(!self.checkpoint_due || blocked, "a checkpoint that is due begins");
         } else {
-            let lends = self.timers.1 > 0 || replica.raft.check_timers().1 > 0 || !self.copies.is_empty();
-            let frees = pinned && replica.marked < replica.machine.applied;
-            assert!(!blocked && (self.checkpoint_due || lends || frees), "a checkpoint has a cause");
+            let sends_snapshot = self.timers.1 > 0 || replica.raft.check_timers().1 > 0 || !self.copies.is_empty();
+            let frees = pinned && replica.checkpoint_index < replica.machine.applied;
+            assert!(!blocked && (self.checkpoint_due || sends_snapshot || frees), "a checkpoint has a cause");
         }
     }
 }

@@ -1,8 +1,10 @@
-//! Compaction: as leader, has the group agree on how far its logs are to be compacted; and, leader or not, compacts the logs of this broker up to there,
-//! one after the other.
+//! Schedules log compaction. The leader proposes a compaction target through Raft, and every replica then compacts its
+//! own log up to that target. A broker compacts one log at a time.
 //!
-//! A tombstone stays for `delete.retention.ms` after the last replica has lost the record that it replaced (KIP-58, KIP-534): who has read that record
-//! anywhere meets the tombstone, if he reads on in time. So a leader asks the others how far their logs are compacted, and counts from when all are.
+//! A tombstone is kept for `delete.retention.ms` after the last replica has removed the record that it deletes (KIP-58,
+//! KIP-534). A consumer that read the record from any replica therefore sees the tombstone if it keeps up within that
+//! time. To enforce this, the leader polls the other replicas for their compaction progress and starts the timer once
+//! all have passed an offset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -18,59 +20,69 @@ use crate::log::{Compacted, NotNow};
 use crate::mutants::Mutant;
 use crate::partition::compaction::{Goal, due};
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::peer::{CopyBody, CopyMessage};
+use crate::peer::{SnapshotBody, SnapshotMessage};
 use crate::requests::Waiter;
 use crate::rng::mix;
 use crate::time::{Duration, Instant, Timestamp};
 
-/// A computation for the log of a group. Its number tells a replica from another one that took its place.
+/// Identifies a compaction job. The number distinguishes the replica that started it from a later replica of the same
+/// Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LogJob {
     group: RaftGroupId,
     number: u64,
 }
 
-/// What compaction keeps in mind beside the replicas.
+/// The broker's compaction queue.
 #[derive(Default, Debug)]
 pub(super) struct Compactions {
-    /// Those whose logs are to be compacted.
+    /// The Raft groups whose logs need compaction.
     waiting: BTreeSet<RaftGroupId>,
-    /// The last that had its turn.
+    /// The Raft group that was picked last, for round-robin scheduling.
     last: RaftGroupId,
-    /// The one that is, and how far it was before.
+    /// The Raft group being compacted, with its compacted offset at the start.
     current: Option<(RaftGroupId, Offset)>,
     jobs: Vec<(LogJob, Job)>,
     next_job: u64,
 }
 
-/// As leader: since when no replica has the records any more that tombstones replaced.
+/// Leader state that tracks since when all replicas have been compacted up to each offset. It determines which
+/// tombstones may be removed.
 #[derive(Default, Debug)]
 pub(super) struct Horizon {
-    /// Up to where the logs of the others are compacted, as they said to this leader.
-    said: BTreeMap<ReplicaId, Offset>,
-    /// Up to where all are, and since when; both ascend.
+    /// The compacted offset that each other replica reported to this leader.
+    reported: BTreeMap<ReplicaId, Offset>,
+    /// Offsets that all replicas have been compacted up to, each with the time when that was first observed. Both
+    /// ascend.
     since: VecDeque<(Offset, Instant)>,
-    /// The planted bug: whenever all are compacted further, the time begins anew.
+    /// Planted bug: the timer restarts whenever compaction advances on all replicas.
     restarts: bool,
 }
 
 impl Horizon {
-    pub(super) fn said(&mut self, replica: ReplicaId, to: Offset) {
-        self.said.insert(replica, to);
+    pub(super) fn reported(&mut self, replica: ReplicaId, to: Offset) {
+        self.reported.insert(replica, to);
     }
 
-    /// A member is given files, or was: perhaps of a log that was not compacted so far.
+    /// Discards a member's report, because it may install a snapshot that is less compacted.
     pub(super) fn forget(&mut self, replica: ReplicaId) {
-        self.said.remove(&replica);
+        self.reported.remove(&replica);
     }
 
-    /// Up to where tombstones are due, if they stay so long once all logs are compacted: this one up to `own`, and those of `others`. Gives whom to ask.
-    fn look(&mut self, own: Offset, others: &[ReplicaId], stay: Duration, now: Instant) -> (Offset, Vec<ReplicaId>) {
-        self.said.retain(|replica, _| others.contains(replica));
-        let said = |replica: &ReplicaId| self.said.get(replica).copied().unwrap_or(Offset(0));
-        let all = others.iter().map(said).fold(own, Offset::min);
-        let late = others.iter().copied().filter(|replica| said(replica) < own).collect();
-        // A member that is new has nothing yet, and may be given an old checkpoint.
+    /// Updates the horizon from this replica's compacted offset `own` and the reports of `others`. Returns the offset
+    /// below which tombstones have been kept for `retention`, and the lagging replicas to poll.
+    fn advance(
+        &mut self,
+        own: Offset,
+        others: &[ReplicaId],
+        retention: Duration,
+        now: Instant,
+    ) -> (Offset, Vec<ReplicaId>) {
+        self.reported.retain(|replica, _| others.contains(replica));
+        let reported = |replica: &ReplicaId| self.reported.get(replica).copied().unwrap_or(Offset(0));
+        let all = others.iter().map(reported).fold(own, Offset::min);
+        let lagging = others.iter().copied().filter(|replica| reported(replica) < own).collect();
+        // The minimum can move backwards: a new member starts empty and may receive an old checkpoint.
         self.since.retain(|(to, _)| *to <= all);
         if self.since.back().is_none_or(|(to, _)| *to < all) {
             if self.restarts {
@@ -78,22 +90,23 @@ impl Horizon {
             }
             self.since.push_back((all, now));
         }
-        let is_due = |(_, since): &(Offset, Instant)| now.since(*since) >= stay;
+        let is_due = |(_, since): &(Offset, Instant)| now.since(*since) >= retention;
         while self.since.get(1).is_some_and(is_due) {
             self.since.pop_front();
         }
-        (self.since.front().filter(|first| is_due(first)).map_or(Offset(0), |(to, _)| *to), late)
+        (self.since.front().filter(|first| is_due(first)).map_or(Offset(0), |(to, _)| *to), lagging)
     }
 }
 
 impl Replica {
-    /// Whether its topic is compacted. Of the positions of consumer groups nobody ever needs but the newest, whatever the topic says.
+    /// Returns whether the log is compacted. `__consumer_offsets` always is, regardless of its config, because only the
+    /// latest offsets matter.
     fn compacts(&self) -> bool {
         self.config.compacts || self.machine.groups().is_some()
     }
 
-    /// Up to where tombstones are due, and which members are to be asked how far they are.
-    fn look_for_tombstones(&mut self, now: Instant) -> (Offset, Vec<(NodeId, ReplicaId)>) {
+    /// Returns the offset below which tombstones may be removed, and the members to poll for their compaction progress.
+    fn tombstone_horizon(&mut self, now: Instant) -> (Offset, Vec<(NodeId, ReplicaId)>) {
         if !self.compacts() || !self.raft.serving() {
             self.horizon = Horizon::default();
             return (Offset(0), Vec::new());
@@ -104,23 +117,23 @@ impl Replica {
             true => Vec::new(),
             false => members.iter().map(|(_, replica)| *replica).collect(),
         };
-        let stay = match self.mutants.planted(Mutant::TombstoneEarly) {
+        let retention = match self.mutants.planted(Mutant::TombstoneEarly) {
             true => Duration::from_millis(0),
             false => Duration::from_millis(self.config.delete_retention_ms.unsigned_abs()),
         };
-        let lent = |replica: &ReplicaId| {
+        let has_lease = |replica: &ReplicaId| {
             self.transfer.lease_of(*replica).is_some() && !self.mutants.planted(Mutant::LentLevelForgotten)
         };
-        for (_, replica) in members.iter().filter(|(_, replica)| lent(replica)) {
+        for (_, replica) in members.iter().filter(|(_, replica)| has_lease(replica)) {
             self.horizon.forget(*replica);
         }
         self.horizon.restarts = self.mutants.planted(Mutant::HorizonRestarts);
         let compacted = self.machine.log.marked_compacted().to;
-        let (due, late) = self.horizon.look(compacted, &others, stay, now);
-        (due, members.into_iter().filter(|(_, replica)| late.contains(replica)).collect())
+        let (due, lagging) = self.horizon.advance(compacted, &others, retention, now);
+        (due, members.into_iter().filter(|(_, replica)| lagging.contains(replica)).collect())
     }
 
-    /// Proposes how far the log is to be compacted, if it is worth it.
+    /// Proposes a new compaction target if one is due. Returns whether it did.
     fn propose_compaction(&mut self, tombstones_to: Offset, now: Option<Timestamp>, stamp: Timestamp) -> bool {
         let log = &self.machine.log;
         if !self.compacts() || !self.raft.serving() || !log.is_usable() {
@@ -136,15 +149,16 @@ impl Replica {
         true
     }
 
-    /// Whether its log is not compacted as far as its group wants.
-    pub(super) fn is_behind_goal(&self) -> bool {
+    /// Returns whether the log has yet to reach the committed compaction target.
+    pub(super) fn is_compaction_behind(&self) -> bool {
         self.machine.goal().compacted.to > self.machine.log.compacted().to
     }
 }
 
 impl Replicas {
-    /// Looks whether the log of this group is to be compacted further, here or everywhere.
-    pub(super) fn look_at_compaction(
+    /// Proposes a compaction target if one is due, queues the local log if it is behind the target, and polls lagging
+    /// members.
+    pub(super) fn schedule_compaction(
         &mut self,
         group: RaftGroupId,
         now: Option<Timestamp>,
@@ -152,41 +166,42 @@ impl Replicas {
         cx: &Cx<'_>,
     ) {
         let Some(replica) = self.running.get_mut(&group) else { return };
-        let (tombstones_to, late) = replica.look_for_tombstones(cx.now.mono);
-        // Before it gives room back, it takes some.
+        let (tombstones_to, lagging) = replica.tombstone_horizon(cx.now.mono);
+        // Compaction needs extra disk space before it frees any.
         let full = cx.journal.is_full() || replica.machine.log.is_full();
         if !full && replica.propose_compaction(tombstones_to, now, stamp) {
             self.dirty.insert(group);
         }
-        if replica.is_behind_goal() {
+        if replica.is_compaction_behind() {
             self.compactions.waiting.insert(group);
         }
         let index = replica.machine.applied;
-        let asked = late.into_iter().map(|(node, to)| (node, message(replica, to, index, CopyBody::HowCompacted)));
-        for (node, message) in asked.collect::<Vec<_>>() {
-            self.send_files(node, message);
+        let requests =
+            lagging.into_iter().map(|(node, to)| (node, message(replica, to, index, SnapshotBody::HowCompacted)));
+        for (node, message) in requests.collect::<Vec<_>>() {
+            self.send_snapshot_message(node, message);
         }
     }
 
-    /// A leader asks how far the log is compacted that a crash would leave.
-    pub(super) fn say_how_compacted(&mut self, group: RaftGroupId, node: NodeId, to: ReplicaId, index: Index) {
+    /// Responds to a leader's poll with the compacted offset of the last checkpoint, which would survive a crash.
+    pub(super) fn report_compacted_offset(&mut self, group: RaftGroupId, node: NodeId, to: ReplicaId, index: Index) {
         let Some(replica) = self.running.get(&group) else { return };
-        // What is on its way to take the place of the log may not be compacted so far.
+        // A snapshot that is about to replace the log may be less compacted.
         let settled = replica.transfer.replaces_nothing() || replica.mutants.planted(Mutant::LentLevelForgotten);
         if replica.mutants.planted(Mutant::LevelNeverReported) {
             return;
         }
         let compacted = if settled { replica.machine.log.marked_compacted().to } else { Offset(0) };
-        let message = message(replica, to, index, CopyBody::Compacted(compacted));
-        self.send_files(node, message);
+        let message = message(replica, to, index, SnapshotBody::Compacted(compacted));
+        self.send_snapshot_message(node, message);
     }
 
-    /// For checks: whether a log is not compacted as far as its group wants.
-    pub(crate) fn is_behind_goal(&self) -> bool {
-        self.running.values().any(|replica| replica.is_behind_goal())
+    /// For checks: whether any log has yet to reach its compaction target.
+    pub(crate) fn is_compaction_behind(&self) -> bool {
+        self.running.values().any(|replica| replica.is_compaction_behind())
     }
 
-    /// With each tick: begins with the next log, unless one is being compacted.
+    /// Runs on each tick. Starts compacting the next queued log, unless a compaction is in progress.
     pub(super) fn compaction_tick(&mut self, out: &mut Effects) {
         let compactions = &mut self.compactions;
         if let Some((group, before)) = compactions.current
@@ -204,7 +219,7 @@ impl Replicas {
         while let Some(group) = compactions.waiting.range(after).next().or(compactions.waiting.first()).copied() {
             compactions.waiting.remove(&group);
             compactions.last = group;
-            // What followers copy, or this replica does, would be other files.
+            // Skip a log with a snapshot transfer in flight, because compaction would replace the files being copied.
             let Some(replica) = self.running.get_mut(&group).filter(|it| it.transfer.is_idle()) else { continue };
             let (goal, before) = (replica.machine.goal(), replica.machine.log.compacted().to);
             match replica.machine.log.compact(goal.compacted, goal.segment_bytes, mix(group.0)) {
@@ -213,31 +228,31 @@ impl Replicas {
                     self.disk_pending.insert(group);
                     return;
                 }
-                // Its turn comes again.
+                // The next retention pass queues the log again if necessary.
                 Err(NotNow::Done | NotNow::NotReady) => {}
             }
         }
     }
 
-    /// A log may have something to compute.
+    /// Queues the log's pending compaction job, if it has one.
     pub(super) fn queue_job(&mut self, group: RaftGroupId) {
         let Some(replica) = self.running.get_mut(&group) else { return };
         if let Some(job) = replica.machine.log.take_job() {
             self.compactions.next_job += 1;
             let number = self.compactions.next_job;
-            replica.computing = number;
+            replica.job_number = number;
             self.compactions.jobs.push((LogJob { group, number }, job));
         }
     }
 
-    /// What is to be computed for logs.
+    /// Takes the queued jobs for the host to run.
     pub(crate) fn take_jobs(&mut self) -> Vec<(LogJob, Job)> {
         std::mem::take(&mut self.compactions.jobs)
     }
 
-    /// What was computed for a log.
+    /// Delivers a job's result to its log, unless the replica has since been replaced.
     pub(crate) fn computed(&mut self, job: LogJob, output: Output) {
-        if let Some(replica) = self.running.get_mut(&job.group).filter(|replica| replica.computing == job.number) {
+        if let Some(replica) = self.running.get_mut(&job.group).filter(|replica| replica.job_number == job.number) {
             replica.machine.log.computed(output);
             self.disk_pending.insert(job.group);
         }
@@ -254,25 +269,33 @@ impl Horizon {
 }
 
 impl Replicas {
-    /// A replica was looked at: it waits for its turn if it is behind, and as leader knows how far all are, or asks.
-    pub(crate) fn check_horizon(&self, replica: &Replica, now: Instant, sent: &[&CopyMessage], here: NodeId) {
-        let (raft, Horizon { said, since, .. }) = (&replica.raft, &replica.horizon);
-        assert!(!replica.is_behind_goal() || self.compactions.waiting.contains(&raft.id()), "who is behind waits");
+    /// Asserts after a retention pass that a replica behind its target is queued, and that a leader has recorded or
+    /// polled every member's progress.
+    pub(crate) fn check_horizon(&self, replica: &Replica, now: Instant, sent: &[&SnapshotMessage], here: NodeId) {
+        let (raft, Horizon { reported, since, .. }) = (&replica.raft, &replica.horizon);
+        assert!(
+            !replica.is_compaction_behind() || self.compactions.waiting.contains(&raft.id()),
+            "who is behind waits"
+        );
         if !replica.config.compacts && replica.machine.groups().is_none() {
             assert!(since.is_empty(), "tombstones stay where nothing is compacted");
         } else if raft.serving() && replica.transfer.is_idle() {
             let own = replica.machine.log.marked_compacted().to;
             let mut all = own;
             for (node, member) in raft.conf().nodes.iter().filter(|(_, member)| *member != raft.replica()) {
-                let to = said.get(member).copied().unwrap_or(Offset(0));
-                let asked =
-                    sent.iter().any(|it| (it.group, it.to, &it.body) == (raft.id(), *member, &CopyBody::HowCompacted));
-                assert_eq!(asked, to < own && *node != here, "members are asked until they are as far");
+                let to = reported.get(member).copied().unwrap_or(Offset(0));
+                let requests = sent
+                    .iter()
+                    .any(|it| (it.group, it.to, &it.body) == (raft.id(), *member, &SnapshotBody::HowCompacted));
+                assert_eq!(requests, to < own && *node != here, "members are asked until they are as far");
                 all = all.min(to);
             }
             assert_eq!(since.back().map(|(to, _)| *to), Some(all), "it is known since when all are so far");
-            let stay = Duration::from_millis(replica.config.delete_retention_ms.unsigned_abs());
-            assert!(since.iter().skip(1).all(|(_, at)| now.since(*at) < stay), "of what is due the furthest counts");
+            let retention = Duration::from_millis(replica.config.delete_retention_ms.unsigned_abs());
+            assert!(
+                since.iter().skip(1).all(|(_, at)| now.since(*at) < retention),
+                "of what is due the furthest counts"
+            );
         }
     }
 
@@ -282,7 +305,7 @@ impl Replicas {
         for (group, replica) in self.iter() {
             let turn = current.is_some() && group == last;
             assert!(turn || !replica.machine.log.is_compacting(), "one log is compacted at a time");
-            assert!(replica.computing <= next_job, "computations are numbered");
+            assert!(replica.job_number <= next_job, "computations are numbered");
         }
     }
 }
@@ -295,18 +318,18 @@ mod tests {
 
     fn due(horizon: &mut Horizon, own: i64, second: u64) -> i64 {
         let now = Instant(0) + Duration::from_secs(second);
-        horizon.look(Offset(own), &OTHERS, Duration::from_secs(10), now).0.0
+        horizon.advance(Offset(own), &OTHERS, Duration::from_secs(10), now).0.0
     }
 
     #[test]
     fn tombstones_are_due_when_all_logs_have_been_compacted_for_long_enough() {
         let mut horizon = Horizon::default();
-        horizon.said(OTHERS[0], Offset(70));
+        horizon.reported(OTHERS[0], Offset(70));
         assert_eq!(due(&mut horizon, 80, 0), 0, "one has said nothing");
-        horizon.said(OTHERS[1], Offset(50));
+        horizon.reported(OTHERS[1], Offset(50));
         assert_eq!(due(&mut horizon, 80, 5), 0);
         assert_eq!(due(&mut horizon, 80, 14), 0);
-        horizon.said(OTHERS[1], Offset(90));
+        horizon.reported(OTHERS[1], Offset(90));
         assert_eq!(due(&mut horizon, 80, 16), 50, "the others go on");
         assert_eq!(due(&mut horizon, 80, 25), 50);
         assert_eq!(due(&mut horizon, 80, 26), 70);

@@ -1,11 +1,12 @@
-//! Members of groups: every leader brings the configuration of its group to what the metadata image says.
+//! Membership changes: each leader moves its Raft group's configuration towards the members that the metadata image
+//! assigns.
 
 use super::Replicas;
 use crate::id::{Index, NodeId, RaftGroupId};
 use crate::raft::Member;
 
 impl Replicas {
-    /// The members a group shall have; none if the image does not say.
+    /// Returns the members that the image assigns to a Raft group, or `None` if the image does not know the group.
     fn target(&self, group: RaftGroupId) -> Option<Vec<Member>> {
         let image = self.image()?;
         if group == RaftGroupId::CONTROLLER {
@@ -16,14 +17,14 @@ impl Replicas {
         Some(partition.replicas.iter().map(|(node, replica)| (*node, *replica, true)).collect())
     }
 
-    /// Whether the image makes this broker a voter of the group.
-    pub(crate) fn shall_vote(&self, group: RaftGroupId, own: NodeId) -> bool {
+    /// Returns whether the image makes this broker a voter of the Raft group.
+    pub(crate) fn should_vote(&self, group: RaftGroupId, own: NodeId) -> bool {
         self.target(group).is_some_and(|target| target.iter().any(|member| member.0 == own && member.2))
     }
 
-    /// Takes every group led here one step further towards the members it shall have.
+    /// Advances every locally led Raft group by one configuration change towards its target members.
     pub(crate) fn reconfigure(&mut self) {
-        let asked =
+        let image_index =
             self.running.get(&RaftGroupId::CONTROLLER).map_or(Index(0), |controller| controller.machine.applied);
         for group in std::mem::take(&mut self.reconfiguring) {
             let Some(target) = self.target(group) else { continue };
@@ -31,14 +32,14 @@ impl Replicas {
                 continue;
             };
             if !replica.raft.is_formed(&target) {
-                replica.raft.form(&target, asked);
+                replica.raft.form(&target, image_index);
                 self.dirty.insert(group);
                 self.reconfiguring.insert(group);
             }
         }
     }
 
-    /// Tells every replica where its members-to-be are.
+    /// Calls [`Self::set_addresses`] for every replica.
     pub(crate) fn set_all_addresses(&mut self) {
         let groups: Vec<RaftGroupId> = self.running.keys().copied().collect();
         for group in groups {
@@ -46,7 +47,7 @@ impl Replicas {
         }
     }
 
-    /// Tells a replica where its members-to-be are; what this broker leads is brought there.
+    /// Gives a replica the broker ids of its target members, and queues its Raft group for reconfiguration.
     pub(super) fn set_addresses(&mut self, group: RaftGroupId) {
         let Some(target) = self.target(group) else { return };
         if let Some(replica) = self.running.get_mut(&group) {
@@ -57,14 +58,14 @@ impl Replicas {
 }
 
 impl Replicas {
-    /// After a tick: only groups whose members are to change are looked at again.
+    /// Asserts after a tick that only Raft groups with a pending membership change remain queued.
     pub(super) fn check_reconfiguring(&self) {
         for group in &self.reconfiguring {
             let conf = self.running[group].raft.conf();
             let target = self.target(*group).unwrap_or_default();
             let votes = |member: &Member| member.2 && conf.voters.contains(&member.1);
-            let formed = conf.outgoing.is_empty() && conf.nodes.len() == target.len() && target.iter().all(votes);
-            assert!(!formed, "a group that has its members is left alone");
+            let complete = conf.outgoing.is_empty() && conf.nodes.len() == target.len() && target.iter().all(votes);
+            assert!(!complete, "a group that has its members is left alone");
         }
     }
 }

@@ -1,12 +1,15 @@
-//! One replica: a member of a Raft group, the state machine it drives, and the checkpoints that free the journal.
+//! A replica: one member of a Raft group, the state machine that it drives, and the checkpoints that let the journal
+//! recycle its files.
 //!
-//! The same for the controller and for partitions. Does not know requests: outcomes go back with their tokens. [`Replicas`] are all of this
-//! broker, [`transfer`] sends checkpoint files to followers that are too far behind, [`repair`] replaces damaged files, [`suspended`] are
-//! groups whose part of the journal was lost.
+//! The controller and partitions use the same code. This module is independent of client requests: each outcome is
+//! returned with the opaque token of its proposal.
+//!
+//! [`Replicas`] holds all replicas of a broker. [`transfer`] sends snapshots to followers that are too far behind,
+//! [`repair`] replaces damaged files, and [`suspended`] handles Raft groups whose journal data was lost.
 
 mod check;
+mod checkpoint_body;
 mod compaction;
-mod mark;
 mod members;
 mod quiescence;
 mod repair;
@@ -17,8 +20,8 @@ mod start;
 pub(crate) mod suspended;
 mod transfer;
 
+use checkpoint_body::CheckpointBody;
 use compaction::Horizon;
-use mark::MarkBody;
 use repair::Repair;
 use transfer::Transfer;
 
@@ -43,125 +46,126 @@ pub(crate) use settle::{AppliedEntry, Settled, Tokens};
 pub(crate) use start::Assignment;
 pub(crate) use transfer::Installed;
 
-/// What the replicas of a broker are given for one call.
+/// The broker resources that replicas borrow for one call.
 pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a Config,
-    /// The seed of this life.
+    /// This incarnation's random seed.
     pub(crate) seed: u64,
     pub(crate) journal: &'a mut Journal,
     pub(crate) files: &'a mut FileIds,
     pub(crate) out: &'a mut Effects,
 }
 
-/// What was recovered from the disk of a group that the metadata image has not assigned yet: its topic may still be unknown to
-/// this broker.
+/// A replica that was recovered from disk but not started yet, because the metadata image has not assigned it. This
+/// broker may not know its topic yet.
 #[derive(Debug)]
 pub(crate) struct Recovering {
     pub(crate) hard: journal::HardState,
     pub(crate) base: (Index, Term),
     pub(crate) entries: Vec<journal::Entry>,
     pub(crate) machine: Machine,
-    /// Its configuration at `base`, if a mark says it.
+    /// The Raft configuration at `base`, if a checkpoint record provides it.
     pub(crate) conf: Option<Conf>,
-    /// Its state is still being read.
+    /// Whether the state file is still being read.
     pub(crate) restoring: bool,
-    /// Why its state cannot be read.
+    /// Why the state file cannot be read, if it is damaged.
     pub(crate) lost: Option<String>,
-    /// Its entries are on their way into the journal again.
+    /// The ticket of the latest relocation of its entries within the journal.
     pub(crate) rewriting: Option<Ticket>,
 }
 
-/// How far a checkpoint is.
+/// The progress of a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Checkpoint {
     Idle,
-    /// Data and state are being written and synced.
+    /// The segments and the state file are being written and synced.
     Writing {
         applied: (Index, Term),
-        /// The version of the checkpoint.
+        /// The checkpoint's format version.
         version: u32,
     },
-    /// The mark is on its way through the journal.
-    Marking {
+    /// The checkpoint record is being written to the journal.
+    Recording {
         ticket: Ticket,
         applied: (Index, Term),
     },
 }
 
-/// One replica of a group on this broker.
+/// One replica of a Raft group on this broker.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) raft: RaftGroup,
     pub(crate) machine: Machine,
     pub(crate) config: TopicConfig,
     checkpoint: Checkpoint,
-    /// A mark on its way to the disk, of the last checkpoint without the segments that are over.
+    /// A checkpoint record in flight that repeats the last checkpoint without its expired segments.
     removing: Option<(Ticket, Manifest)>,
-    /// Entries that are on their way into the journal again.
+    /// The ticket of the latest relocation of its entries within the journal.
     rewriting: Option<Ticket>,
-    /// What the last durable mark covers.
-    pub(crate) marked: Index,
-    pub(crate) marked_term: Term,
-    /// The configuration there.
-    pub(crate) marked_conf: Conf,
-    /// The configuration at the checkpoint under way.
+    /// The last index covered by a durable checkpoint record.
+    pub(crate) checkpoint_index: Index,
+    pub(crate) checkpoint_term: Term,
+    /// The Raft configuration at that index.
+    pub(crate) checkpoint_conf: Conf,
+    /// The Raft configuration of the checkpoint in flight.
     conf: Conf,
     applied_bytes: u64,
     mutants: Mutants,
-    /// Files on their way to followers, or from a leader.
+    /// Snapshot transfers to followers or from the leader.
     pub(crate) transfer: Transfer,
-    /// What it lacks of its own files.
+    /// The state of any repair of damaged files.
     pub(crate) repair: Repair,
-    /// An entry that this version does not know: nothing is applied from there on, and the broker ends.
+    /// An entry that this version cannot decode. Applying stops there and the broker halts.
     pub(super) unknown: Option<Unknown>,
-    /// For so many ticks it could have been quiescent.
-    still_ticks: u32,
-    /// As leader: the active segment once all that was proposed is applied.
-    filling: Filling,
-    /// As leader: which tombstones are due.
+    /// The number of consecutive ticks in which the Raft group was eligible for quiescence.
+    idle_ticks: u32,
+    /// Leader only: the active segment as it will be once all proposals are applied.
+    active_segment: ActiveSegment,
+    /// Leader only: determines which tombstones may be removed.
     horizon: Horizon,
-    /// The computation that its log waits for, or waited for last.
-    computing: u64,
+    /// The number of the log's latest compaction job.
+    job_number: u64,
 }
 
-/// The active segment, as a leader counts on it.
+/// A leader's projection of the active segment, including proposals that are not applied yet.
 #[derive(Clone, Copy, Default, Debug)]
-struct Filling {
+struct ActiveSegment {
     bytes: u64,
-    /// When its first batch was proposed, if it has one.
+    /// The timestamp of the segment's first proposal, or `None` if the segment is empty.
     since: Option<Timestamp>,
-    /// Since when this leader knows of that, by its monotonic clock: the time of a group may be ahead for years, if a wall clock was.
+    /// When this leader first saw the segment nonempty, on its monotonic clock. The Raft group's time is not enough,
+    /// because one wrong wall clock can put it years ahead.
     known: Option<Instant>,
-    /// Where it begins; none until the batch that begins it is applied.
+    /// The segment's base offset, or `None` until its first batch is applied.
     base: Option<Offset>,
 }
 
 impl Replica {
-    /// Brings a replica to life: what is committed and not yet applied is applied before Raft begins.
+    /// Starts a replica. Committed entries after the checkpoint are reapplied before Raft starts.
     pub(crate) fn start(setup: Setup, recovering: Recovering, config: TopicConfig, out: &mut Effects) -> Self {
         let Recovering { hard, base, entries, mut machine, conf, restoring, lost, rewriting } = recovering;
         assert!(!restoring, "a replica starts when its state is read");
         let mutants = setup.mutants;
-        let (marked, marked_term) = (machine.applied, machine.applied_term);
-        let marked_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
+        let (checkpoint_index, checkpoint_term) = (machine.applied, machine.applied_term);
+        let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
         let mut recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
         recovered.tell(&setup, out);
-        // Nothing can be applied to what was lost.
-        let commit = if lost.is_some() { marked } else { recovered.commit() };
+        // Entries cannot be applied to a state that was lost.
+        let commit = if lost.is_some() { checkpoint_index } else { recovered.commit() };
         let mut unknown = None;
-        for entry in recovered.entries.iter().filter(|entry| entry.index > marked && entry.index <= commit) {
+        for entry in recovered.entries.iter().filter(|entry| entry.index > checkpoint_index && entry.index <= commit) {
             if let Err(entry) = machine.apply(&committed(entry)) {
                 unknown = Some(entry);
                 break;
             }
             out.event(Event::Sometimes(coverage::REAPPLIED));
-            tell_applied(setup.group, &mut machine, out);
+            emit_applied(setup.group, &mut machine, out);
         }
         recovered.applied = machine.applied;
         let mut raft = RaftGroup::new(setup, recovered);
         raft.disable_campaigns(lost.is_some());
-        let held = raft.window_bytes();
+        let window_bytes = raft.window_bytes();
         raft.tell(out);
         Self {
             raft,
@@ -170,27 +174,27 @@ impl Replica {
             checkpoint: Checkpoint::Idle,
             removing: None,
             rewriting,
-            marked,
-            marked_term,
-            conf: marked_conf.clone(),
-            marked_conf,
+            checkpoint_index,
+            checkpoint_term,
+            conf: checkpoint_conf.clone(),
+            checkpoint_conf,
             applied_bytes: 0,
             mutants,
             transfer: Transfer::default(),
-            repair: Repair::of(lost, held),
+            repair: Repair::of(lost, window_bytes),
             unknown,
-            still_ticks: 0,
-            filling: Filling::default(),
+            idle_ticks: 0,
+            active_segment: ActiveSegment::default(),
             horizon: Horizon::default(),
-            computing: 0,
+            job_number: 0,
         }
     }
 
-    /// Applies what is committed, and says what came of it.
+    /// Applies committed entries and returns their outcomes. Stops at an entry that this version cannot decode.
     pub(crate) fn apply(&mut self, entries: Vec<Committed>, out: &mut Effects) -> Vec<AppliedEntry> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
-            // Only the bug planted below comes to an entry twice.
+            // An entry is delivered twice only with this planted bug.
             if entry.index <= self.machine.applied && self.mutants.planted(Mutant::ApplyPastCommit) {
                 continue;
             }
@@ -205,13 +209,13 @@ impl Replica {
             if let Some(mark) = outcome.mark() {
                 out.event(Event::Sometimes(mark));
             }
-            tell_applied(self.raft.id(), &mut self.machine, out);
+            emit_applied(self.raft.id(), &mut self.machine, out);
             outcomes.push(AppliedEntry { token: entry.token, index: entry.index, outcome });
         }
         outcomes
     }
 
-    /// Tells Raft how far the state machine is, and releases entries that no member needs.
+    /// Reports the applied index to Raft and releases the in-memory entries that no member needs.
     pub(crate) fn applied(&mut self, out: &mut Effects, output: &mut Output) {
         let was_serving = self.raft.serving();
         self.raft.applied(self.machine.applied.min(self.raft.commit()), out, output);
@@ -221,68 +225,72 @@ impl Replica {
         }
     }
 
-    /// Whether enough was applied since the last mark to be worth another.
+    /// Returns whether a checkpoint is due, because `bytes` were applied since the last one or the log needs one.
     pub(crate) fn wants_checkpoint(&self, bytes: u64) -> bool {
         let bytes = if self.mutants.planted(Mutant::CheckpointsAllTheTime) { 1 } else { bytes };
         self.checkpoint == Checkpoint::Idle && (self.applied_bytes >= bytes || self.machine.log.wants_checkpoint())
     }
 
-    /// Has files of segments that are over go, if the last checkpoint names any. Gives whether a mark is on its way.
+    /// Writes a checkpoint record that drops expired segments from the last checkpoint, so that their files can be
+    /// removed. Returns whether a record was written.
     pub(crate) fn remove_segments(&mut self, journal: &mut Journal, level: FeatureLevel) -> bool {
-        if self.removing.is_some() || self.marking() || self.transfer.is_installing() {
+        if self.removing.is_some() || self.is_recording_checkpoint() || self.transfer.is_installing() {
             return false;
         }
         let Some(manifest) = self.machine.log.removal() else { return false };
-        // Written at no lower level than the state that it names.
+        // The feature level never falls, so this version is at least that of the referenced state file.
         let version = level.formats().checkpoint;
-        let body = MarkBody { version, manifest: manifest.clone(), conf: self.marked_conf.clone() };
-        let mark = Mark { applied: self.marked, applied_term: self.marked_term, body: body.encode() };
+        let body = CheckpointBody { version, manifest: manifest.clone(), conf: self.checkpoint_conf.clone() };
+        let mark = Mark { applied: self.checkpoint_index, applied_term: self.checkpoint_term, body: body.encode() };
         self.removing = Some((journal.mark(self.raft.id(), mark), manifest));
         true
     }
 
-    /// Whether a batch of so many bytes that is proposed now begins a segment, since the active one is full, or old. What is on its way before
-    /// it counts, or each batch of a full pipeline would begin one.
+    /// Returns whether a batch of `bytes` proposed now starts a new segment, because the active one is full or too old,
+    /// and adds the batch to the projection. Proposals in flight must be counted, or every batch in a full pipeline
+    /// would start a segment.
     pub(crate) fn ends_segment(&mut self, bytes: u64, stamp: Timestamp, now: Instant) -> bool {
         let log = &self.machine.log;
         if !self.raft.awaits_proposals() || self.mutants.planted(Mutant::RollByAppliedSize) {
             let (base, since) = (log.active_base(), log.active_since());
-            let same = since.is_some() && self.filling.base.is_none_or(|before| Some(before) == base);
-            let known = self.filling.known.filter(|_| same);
-            self.filling = Filling { bytes: log.active_bytes(), since, known, base };
+            let same = since.is_some() && self.active_segment.base.is_none_or(|before| Some(before) == base);
+            let known = self.active_segment.known.filter(|_| same);
+            self.active_segment = ActiveSegment { bytes: log.active_bytes(), since, known, base };
         }
-        let Filling { bytes: filled, since, known, base } = self.filling;
-        // What is not sealed is not compacted.
+        let ActiveSegment { bytes: filled, since, known, base } = self.active_segment;
+        // Only sealed segments are compacted, so the maximum compaction lag also limits a segment's age.
         let lag = if self.config.compacts { self.config.max_compaction_lag_ms } else { i64::MAX };
         let age_max = self.config.segment_ms.min(lag);
         let age = known.map_or(0, |known| i64::try_from(now.since(known).0 / 1_000).unwrap_or(i64::MAX));
         let old = since.is_some_and(|since| stamp.0.saturating_sub(since.0).max(age) > age_max);
-        let ends = filled > 0 && (old || filled.saturating_add(bytes) > log.segment_bytes());
-        self.filling = match ends {
-            true => Filling { bytes, since: Some(stamp), known: Some(now), base: None },
-            false => Filling {
+        let rolls = filled > 0 && (old || filled.saturating_add(bytes) > log.segment_bytes());
+        self.active_segment = match rolls {
+            true => ActiveSegment { bytes, since: Some(stamp), known: Some(now), base: None },
+            false => ActiveSegment {
                 bytes: filled.saturating_add(bytes),
                 since: since.or(Some(stamp)),
                 known: known.or(Some(now)),
                 base,
             },
         };
-        ends
+        rolls
     }
 
-    /// Whether what was handed out is not all applied, because files are waited for: the configuration is ahead of the rest.
+    /// Returns whether committed entries are waiting for a repair. The Raft configuration is then ahead of the state
+    /// machine.
     fn apply_is_blocked(&self) -> bool {
-        self.repair.is_lost() || self.repair.waits()
+        self.repair.is_state_lost() || self.repair.waits()
     }
 
-    /// Begins a checkpoint of what is applied now, as the feature level in force wants it, unless one is under way.
+    /// Starts a checkpoint at the applied index, in the format of the given feature level. Does nothing if a checkpoint
+    /// or a snapshot installation is in flight, or if applying is blocked.
     pub(crate) fn begin_checkpoint(&mut self, level: FeatureLevel) {
         if self.checkpoint != Checkpoint::Idle || self.transfer.is_installing() || self.apply_is_blocked() {
             return;
         }
         let ungated = self.mutants.planted(Mutant::FormatUngated);
         let formats = if ungated { FeatureLevel::NEWEST } else { level }.formats();
-        // The level may have been raised, and this broker not have heard of it.
+        // The state may need a newer format if the level was raised and this broker's image is behind.
         let version = formats.checkpoint.max(self.machine.version_min());
         self.checkpoint = Checkpoint::Writing { applied: (self.machine.applied, self.machine.applied_term), version };
         self.applied_bytes = 0;
@@ -291,93 +299,99 @@ impl Replica {
         self.machine.log.checkpoint(state, formats.log);
     }
 
-    /// Whether a checkpoint would free journal files.
+    /// Returns whether a checkpoint would let the journal release files.
     pub(crate) fn can_release(&self) -> bool {
-        self.machine.applied > self.marked && !self.apply_is_blocked()
+        self.machine.applied > self.checkpoint_index && !self.apply_is_blocked()
     }
 
-    /// The journal needs its oldest files freed: by a checkpoint if that frees anything, else by rewriting the entries at the
-    /// end of the journal. Gives whether they are to be rewritten.
+    /// Helps the journal release its oldest files. Starts a checkpoint if that would release anything. Otherwise
+    /// returns whether the caller should relocate the entries to the end of the journal.
     pub(crate) fn release(&mut self, journal: &Journal, level: FeatureLevel) -> bool {
         if self.checkpoint != Checkpoint::Idle || self.transfer.is_installing() {
             return false;
         }
-        // Only a newer mark frees a file: if the group has applied nothing since, its entries are rewritten instead, once.
+        // Only a newer checkpoint releases entries. If nothing was applied since the last one, they are relocated
+        // instead, once.
         if self.can_release() {
             self.begin_checkpoint(level);
             return false;
         }
-        // Entries that were released from memory and are in no checkpoint, since the replica waits for files, cannot be
-        // rewritten: nor are the others.
-        let whole = self.raft.base().0 <= self.marked;
-        whole && self.rewriting.is_none_or(|ticket| ticket <= journal.durable())
+        // During a repair, entries may be neither in memory nor in a checkpoint. Those cannot be relocated, so none
+        // are.
+        let in_memory = self.raft.base().0 <= self.checkpoint_index;
+        in_memory && self.rewriting.is_none_or(|ticket| ticket <= journal.durable())
     }
 
-    /// The size of the entries that would be rewritten.
+    /// Returns the size in bytes of the entries that [`Self::rewrite`] would relocate.
     pub(crate) fn rewritten_bytes(&self) -> u64 {
-        self.raft.entries_after(self.marked).iter().map(|entry| (entry.context.len() + entry.data.len()) as u64).sum()
+        self.raft
+            .entries_after(self.checkpoint_index)
+            .iter()
+            .map(|entry| (entry.context.len() + entry.data.len()) as u64)
+            .sum()
     }
 
-    /// Rewrites the entries of a group that stands still at the end of the journal.
+    /// Relocates the entries after the last checkpoint to the end of the journal.
     pub(crate) fn rewrite(&mut self, journal: &mut Journal, out: &mut Effects) {
         out.event(Event::Sometimes(coverage::ENTRIES_CARRIED));
-        self.rewriting = Some(journal.rewrite(self.raft.id(), self.raft.entries_after(self.marked)));
+        self.rewriting = Some(journal.rewrite(self.raft.id(), self.raft.entries_after(self.checkpoint_index)));
     }
 
-    /// Data and state of the checkpoint are durable: the mark follows.
+    /// Writes the checkpoint record, now that the checkpoint's segments and state file are durable.
     pub(crate) fn checkpoint_ready(&mut self, manifest: &Manifest, journal: &mut Journal) {
         let Checkpoint::Writing { applied, version } = self.checkpoint else {
             panic!("a checkpoint is ready that was not begun")
         };
         if self.transfer.is_installing() {
-            // What it names is about to be replaced.
+            // A snapshot is about to replace the files of this checkpoint.
             return;
         }
-        let body = MarkBody { version, manifest: manifest.clone(), conf: self.conf.clone() };
+        let body = CheckpointBody { version, manifest: manifest.clone(), conf: self.conf.clone() };
         let ticket =
             journal.mark(self.raft.id(), Mark { applied: applied.0, applied_term: applied.1, body: body.encode() });
-        self.checkpoint = Checkpoint::Marking { ticket, applied };
+        self.checkpoint = Checkpoint::Recording { ticket, applied };
     }
 
-    /// Whether a checkpoint is under way, up to its mark.
+    /// Returns whether a checkpoint is in flight, including the write of its record.
     pub(crate) fn is_checkpointing(&self) -> bool {
         self.checkpoint != Checkpoint::Idle
     }
 
-    /// Whether a mark waits for the journal.
-    pub(crate) fn marking(&self) -> bool {
-        matches!(self.checkpoint, Checkpoint::Marking { .. }) || self.removing.is_some()
+    /// Returns whether a checkpoint record is waiting to become durable.
+    pub(crate) fn is_recording_checkpoint(&self) -> bool {
+        matches!(self.checkpoint, Checkpoint::Recording { .. }) || self.removing.is_some()
     }
 
-    /// The journal is durable up to here: a mark may have become so, and its predecessor goes.
-    pub(crate) fn mark_durable(&mut self, durable: Ticket, out: &mut Effects) {
+    /// Completes the checkpoint or segment removal whose record is durable at `durable`. The previous checkpoint's
+    /// files can then be removed.
+    pub(crate) fn checkpoint_durable(&mut self, durable: Ticket, out: &mut Effects) {
         if let Some((_, manifest)) = self.removing.take_if(|(ticket, _)| *ticket <= durable) {
             self.machine.log.removal_marked(&manifest);
         }
-        if let Checkpoint::Marking { ticket, applied } = self.checkpoint
+        if let Checkpoint::Recording { ticket, applied } = self.checkpoint
             && ticket <= durable
         {
             self.checkpoint = Checkpoint::Idle;
-            (self.marked, self.marked_term) = applied;
+            (self.checkpoint_index, self.checkpoint_term) = applied;
             self.machine.log.checkpoint_marked();
-            self.marked_conf = self.conf.clone();
-            self.raft.checkpointed(applied.0, applied.1, &self.marked_conf);
+            self.checkpoint_conf = self.conf.clone();
+            self.raft.checkpointed(applied.0, applied.1, &self.checkpoint_conf);
             out.event(Event::Checkpointed { group: self.raft.id(), applied: applied.0 });
         }
     }
 
-    /// The files that were copied are what the replica is now: its last checkpoint is what they cover.
-    pub(crate) fn begin_from_files(&mut self, conf: Conf) {
-        self.marked_conf = conf;
-        (self.marked, self.marked_term) = (self.machine.applied, self.machine.applied_term);
+    /// Makes an installed snapshot the replica's last checkpoint.
+    pub(crate) fn reset_to_snapshot(&mut self, conf: Conf) {
+        self.checkpoint_conf = conf;
+        (self.checkpoint_index, self.checkpoint_term) = (self.machine.applied, self.machine.applied_term);
         self.checkpoint = Checkpoint::Idle;
         self.removing = None;
         self.rewriting = None;
         self.applied_bytes = 0;
     }
 
-    /// Whether it has nothing to do for its files.
-    fn has_nothing_to_do(&self, checkpoint_bytes: u64) -> bool {
+    /// Returns whether the replica has no pending file work: no write, checkpoint, removal, repair or transfer.
+    fn is_storage_idle(&self, checkpoint_bytes: u64) -> bool {
         self.machine.log.is_at_rest()
             && self.checkpoint == Checkpoint::Idle
             && self.removing.is_none()
@@ -388,36 +402,37 @@ impl Replica {
             && self.transfer.is_idle()
     }
 
-    /// For checks: whether the file is one of its own.
+    /// For checks: whether the file belongs to this replica.
     pub(crate) fn has_file(&self, file: FileId) -> bool {
         self.machine.log.files().any(|known| known == file) || self.transfer.files().contains(&file)
     }
 
-    /// Whether a mark of copied files is on its way to the disk.
+    /// Returns whether the checkpoint record of a downloaded snapshot is being written.
     pub(crate) fn is_installing(&self) -> bool {
         self.transfer.is_installing()
     }
 
-    /// For checks: how many leases ought to have ended. Only for a moment.
+    /// For checks: the number of leases that should have ended. Nonzero only briefly.
     pub(crate) fn overdue_leases(&self, limit: u32) -> u64 {
         self.transfer.overdue(&self.raft, limit)
     }
 
-    /// Whether it was as far as its leader in this life, or has none to follow.
+    /// Returns whether the replica has caught up with its leader since the broker started, or can never do so because
+    /// it is unrecoverable.
     pub(crate) fn has_caught_up(&self) -> bool {
-        (self.raft.level() && !self.is_lost()) || self.is_unrecoverable()
+        (self.raft.level() && !self.is_state_lost()) || self.is_unrecoverable()
     }
 
     pub(crate) fn check(&self) {
         self.raft.check();
         self.machine.log.check();
         assert_eq!(self.raft.applied_index(), self.machine.applied, "Raft knows what is applied");
-        assert!(self.marked <= self.machine.applied, "a checkpoint covers what is applied");
+        assert!(self.checkpoint_index <= self.machine.applied, "a checkpoint covers what is applied");
     }
 }
 
-/// An entry was applied: says so, and what came of its batch.
-fn tell_applied(group: RaftGroupId, machine: &mut Machine, out: &mut Effects) {
+/// Emits the events for an applied entry and for its batch.
+fn emit_applied(group: RaftGroupId, machine: &mut Machine, out: &mut Effects) {
     if let Some(judged) = machine.judged.take() {
         out.event(Event::Judged { group, index: machine.applied, judged });
     }
@@ -447,7 +462,7 @@ fn committed(entry: &journal::Entry) -> Committed {
 }
 
 impl Replica {
-    /// The planted bug: what a leader has appended and not committed, to be applied.
+    /// Planted bug: returns a leader's uncommitted entries so that they are applied early.
     pub(crate) fn appended(&self) -> Vec<Committed> {
         match self.mutants.planted(Mutant::ApplyPastCommit) && self.raft.serving() {
             true => self.raft.entries_after(self.machine.applied).iter().map(committed).collect(),
@@ -455,7 +470,7 @@ impl Replica {
         }
     }
 
-    /// The planted bug: what is appended and not committed, as if it were.
+    /// Planted bug: returns the uncommitted batches as if they were committed.
     pub(crate) fn uncommitted(&self) -> Vec<bytes::Bytes> {
         let mut next = self.machine.log.next_offset();
         let mut slices = Vec::new();

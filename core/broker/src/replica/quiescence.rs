@@ -1,12 +1,15 @@
-//! Quiescent groups: a group in which nothing happens costs nothing (as in CockroachDB, whose ranges quiesce).
+//! Quiescence: an idle Raft group costs no ticks and no heartbeats, like a quiescent range in CockroachDB.
 //!
-//! When every member of a group is known to hold and to have committed all of its log, its leader sends no heartbeats of its own any more.
-//! In their place each broker lists for every other, as often as a heartbeat is due, the quiescent groups that it leads with a replica
-//! there: one heartbeat for all of them. Who is told of any answers with a list of its own, however empty; between brokers that share no
-//! quiescent group none is sent. A listed follower rests, too. A group that a list lacks goes on as if its leader had just been heard;
-//! when no list comes for the shortest election timeout, the leaders of all that were listed count as lost.
+//! Once every member is known to have stored and committed the whole log, the leader stops sending heartbeats. Instead,
+//! at each heartbeat interval, its broker sends every other broker one list of the quiescent groups that it leads and
+//! that have a replica there. The list serves as a heartbeat for all of them, and listed followers stop ticking too. A
+//! broker that receives a nonempty list replies with its own, even if that is empty. Brokers that share no quiescent
+//! group exchange no lists.
 //!
-//! Whatever reaches a quiescent replica wakes it. Only brokers at feature level 1 know of this.
+//! When a group is dropped from a list, its follower resumes ticking as if it had just received a heartbeat. When no
+//! list arrives for the minimum election timeout, the leaders of all listed groups are considered lost.
+//!
+//! Any message or proposal wakes a quiescent replica. Quiescence requires feature level 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,47 +19,47 @@ use crate::id::{NodeId, RaftGroupId, Term};
 use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 
-/// The first feature level at which groups quiesce.
+/// The first feature level that supports quiescence.
 const QUIESCENCE: FeatureLevel = FeatureLevel(1);
 
-/// The quiescent groups that a broker leads, ascending, and in which term.
-type Quiescent = Vec<(RaftGroupId, Term)>;
+/// The quiescent Raft groups that a broker leads, with their terms, in ascending order.
+type QuiescentList = Vec<(RaftGroupId, Term)>;
 
-/// What another broker said last.
+/// The last list received from another broker.
 #[derive(Default, Debug)]
-struct Heard {
-    leads: Quiescent,
-    /// Ticks since then.
-    silent: u32,
+struct Peer {
+    leads: QuiescentList,
+    /// Ticks since that broker last counted as alive.
+    silent_ticks: u32,
 }
 
-/// See the module.
+/// The quiescence state of one broker.
 #[derive(Default, Debug)]
 pub(super) struct Quiescence {
-    /// Groups led here that are quiescent.
+    /// The quiescent Raft groups that this broker leads.
     led: BTreeSet<RaftGroupId>,
-    /// What other brokers were told of them, as long as that is true.
-    lists: BTreeMap<NodeId, Quiescent>,
-    /// Brokers whose last list named a group.
-    told: BTreeSet<NodeId>,
-    /// The brokers that were heard within the shortest election timeout.
-    heard: BTreeMap<NodeId, Heard>,
+    /// The cached list for each other broker. Cleared whenever `led` changes.
+    lists: BTreeMap<NodeId, QuiescentList>,
+    /// The brokers to which the last list sent was nonempty.
+    notified: BTreeSet<NodeId>,
+    /// The brokers that were alive within the minimum election timeout.
+    peers: BTreeMap<NodeId, Peer>,
 }
 
 impl Quiescence {
-    /// Whether the leader of a replica is heard by way of the list of its broker.
+    /// Returns whether the replica's Raft group is in its leader's list, which then serves as its heartbeat.
     pub(super) fn covers(&self, replica: &Replica, mutants: Mutants) -> bool {
-        let Some(heard) = replica.raft.leader().and_then(|(node, _)| self.heard.get(&node)) else { return false };
-        let listed = heard.leads.binary_search(&(replica.raft.id(), replica.raft.term())).is_ok();
+        let Some(peer) = replica.raft.leader().and_then(|(node, _)| self.peers.get(&node)) else { return false };
+        let listed = peer.leads.binary_search(&(replica.raft.id(), replica.raft.term())).is_ok();
         listed || mutants.planted(Mutant::HeartbeatCountsForAll)
     }
 
-    /// Whether a group that is led here is quiescent.
+    /// Returns whether this broker leads the Raft group and the group is quiescent.
     pub(super) fn leads(&self, group: RaftGroupId) -> bool {
         self.led.contains(&group)
     }
 
-    /// Panics if something is under way in a group that is quiescent.
+    /// Asserts that no quiescent Raft group has work in flight.
     pub(super) fn check(&self, running: &BTreeMap<RaftGroupId, Box<Replica>>) {
         for group in &self.led {
             let raft = &running[group].raft;
@@ -64,7 +67,8 @@ impl Quiescence {
         }
     }
 
-    /// Something happens to a group, or it is gone. Whether it was quiescent, and led here.
+    /// Ends the quiescence of a Raft group that became active or was removed. Returns whether it was quiescent and led
+    /// by this broker.
     pub(super) fn wake(&mut self, group: RaftGroupId) -> bool {
         let led = self.led.remove(&group);
         if led {
@@ -75,24 +79,24 @@ impl Quiescence {
 }
 
 impl Replicas {
-    /// Lets groups that are led here become quiescent when nothing happened to them for the longest election timeout.
+    /// Quiesces the locally led Raft groups that have been idle for the maximum election timeout.
     pub(super) fn quiesce(&mut self, cx: &Cx<'_>) {
         if self.level() < QUIESCENCE {
             return;
         }
-        let still = cx.config.settings.election_ticks_max;
+        let threshold = cx.config.settings.election_ticks_max;
         let checkpoint_bytes = cx.config.settings.checkpoint_bytes;
         for group in self.ticking.iter().copied().collect::<Vec<_>>() {
             let Some(replica) = self.running.get_mut(&group) else { continue };
             let members = replica.raft.conf().nodes.iter().map(|(node, _)| *node);
-            let members_heard = || {
+            let members_live = || {
                 let mut others = members.filter(|node| *node != cx.config.node);
-                others.all(|node| self.quiescence.heard.contains_key(&node))
+                others.all(|node| self.quiescence.peers.contains_key(&node))
             };
-            if !replica.raft.may_quiesce() || !replica.has_nothing_to_do(checkpoint_bytes) || !members_heard() {
-                replica.still_ticks = 0;
-            } else if replica.still_ticks < still {
-                replica.still_ticks += 1;
+            if !replica.raft.may_quiesce() || !replica.is_storage_idle(checkpoint_bytes) || !members_live() {
+                replica.idle_ticks = 0;
+            } else if replica.idle_ticks < threshold {
+                replica.idle_ticks += 1;
             } else if replica.raft.hears_all() {
                 self.quiescence.led.insert(group);
                 self.quiescence.lists.clear();
@@ -101,40 +105,44 @@ impl Replicas {
         }
     }
 
-    /// What another broker is to be told now that a heartbeat is due, if there is any quiescent group between the two.
-    pub(crate) fn list_for(&mut self, node: NodeId) -> Option<Quiescent> {
+    /// Returns the list to send to `node` at this heartbeat. Returns `None` if the two brokers share no quiescent Raft
+    /// group and no earlier list must be withdrawn.
+    pub(crate) fn list_for(&mut self, node: NodeId) -> Option<QuiescentList> {
         let list = self.quiescent_with(node);
         let quiescence = &mut self.quiescence;
-        let answers = quiescence.heard.get(&node).is_some_and(|heard| !heard.leads.is_empty());
-        let told = if list.is_empty() { quiescence.told.remove(&node) } else { !quiescence.told.insert(node) };
-        (!list.is_empty() || told || answers).then_some(list)
+        let must_reply = quiescence.peers.get(&node).is_some_and(|peer| !peer.leads.is_empty());
+        let notified =
+            if list.is_empty() { quiescence.notified.remove(&node) } else { !quiescence.notified.insert(node) };
+        (!list.is_empty() || notified || must_reply).then_some(list)
     }
 
-    /// The quiescent groups led here that have a replica on another broker.
-    fn quiescent_with(&mut self, node: NodeId) -> Quiescent {
+    /// Returns the quiescent Raft groups that this broker leads and that have a replica on `node`.
+    fn quiescent_with(&mut self, node: NodeId) -> QuiescentList {
         if let Some(list) = self.quiescence.lists.get(&node) {
             return list.clone();
         }
         let groups = self.quiescence.led.iter().filter_map(|group| self.get(*group));
         let member = |replica: &&Replica| replica.raft.conf().nodes.iter().any(|(member, _)| *member == node);
-        let list: Quiescent = groups.filter(member).map(|replica| (replica.raft.id(), replica.raft.term())).collect();
+        let list: QuiescentList =
+            groups.filter(member).map(|replica| (replica.raft.id(), replica.raft.term())).collect();
         self.quiescence.lists.insert(node, list.clone());
         list
     }
 
-    /// Another broker said something. That is no heartbeat of quiescent groups that it leads, which only its lists are.
-    pub(crate) fn heard(&mut self, node: NodeId, mutants: Mutants) {
-        let heard = self.quiescence.heard.entry(node).or_default();
-        if heard.leads.is_empty() || mutants.planted(Mutant::AnyWordIsList) {
-            heard.silent = 0;
+    /// Records that `node` sent an envelope. If it leads quiescent Raft groups here, only a list resets its timer,
+    /// because other messages are not heartbeats for them.
+    pub(crate) fn peer_active(&mut self, node: NodeId, mutants: Mutants) {
+        let peer = self.quiescence.peers.entry(node).or_default();
+        if peer.leads.is_empty() || mutants.planted(Mutant::AnyWordIsList) {
+            peer.silent_ticks = 0;
         }
     }
 
-    /// Another broker lists the quiescent groups that it leads: a heartbeat of each.
-    pub(crate) fn heard_quiescent(&mut self, node: NodeId, leads: Quiescent) {
-        let before = self.quiescence.heard.insert(node, Heard { leads, silent: 0 });
-        let leads = &self.quiescence.heard[&node].leads;
-        let before = before.map(|heard| heard.leads).unwrap_or_default();
+    /// Handles a list from `node`, which is a heartbeat for each listed Raft group.
+    pub(crate) fn receive_quiescent_list(&mut self, node: NodeId, leads: QuiescentList) {
+        let before = self.quiescence.peers.insert(node, Peer { leads, silent_ticks: 0 });
+        let leads = &self.quiescence.peers[&node].leads;
+        let before = before.map(|peer| peer.leads).unwrap_or_default();
         let dropped = before.iter().filter(|group| leads.binary_search(group).is_err());
         let awake = leads.iter().filter(|(group, _)| self.ticking.contains(group));
         for group in awake.chain(dropped).map(|(group, _)| *group).collect::<Vec<_>>() {
@@ -145,26 +153,27 @@ impl Replicas {
         }
     }
 
-    /// A tick without a word of other brokers: after the shortest election timeout what they lead is led by none.
+    /// Advances each peer's timer, and times out the peers that have been silent for the minimum election timeout.
     pub(super) fn quiescence_tick(&mut self, config: &Config) {
         let limit = config.settings.election_ticks_min;
-        let mut silent = Vec::new();
-        for (node, heard) in &mut self.quiescence.heard {
-            heard.silent += 1;
-            if heard.silent >= limit {
-                silent.push(*node);
+        let mut timed_out = Vec::new();
+        for (node, peer) in &mut self.quiescence.peers {
+            peer.silent_ticks += 1;
+            if peer.silent_ticks >= limit {
+                timed_out.push(*node);
             }
         }
         if !config.mutants.planted(Mutant::QuiescentNeverWake) {
-            silent.into_iter().for_each(|node| self.silence(node));
+            timed_out.into_iter().for_each(|node| self.peer_timed_out(node));
         }
     }
 
-    /// A broker is not heard any more: its followers here go on without a leader, and groups led here look for their quorum.
-    pub(super) fn silence(&mut self, node: NodeId) {
-        let Some(heard) = self.quiescence.heard.remove(&node) else { return };
-        for (group, _) in heard.leads {
-            // One that does not rest counts the time since its leader was heard itself.
+    /// Wakes the quiescent Raft groups shared with a broker that stopped responding. Its followers lose their leader,
+    /// and local leaders resume checking their quorum.
+    pub(super) fn peer_timed_out(&mut self, node: NodeId) {
+        let Some(peer) = self.quiescence.peers.remove(&node) else { return };
+        for (group, _) in peer.leads {
+            // A replica that is already ticking runs its own election timer.
             let Some(replica) = self.running.get_mut(&group).filter(|_| self.ticking.insert(group)) else { continue };
             if replica.raft.lost(node) {
                 self.dirty.insert(group);
@@ -179,9 +188,9 @@ impl Replicas {
 }
 
 impl Quiescence {
-    /// For how many ticks each broker that counts as heard was silent.
-    pub(super) fn check_silences(&self) -> Vec<(NodeId, u32)> {
-        self.heard.iter().map(|(node, heard)| (*node, heard.silent)).collect()
+    /// Returns the number of ticks for which each live peer has been silent.
+    pub(super) fn check_silent_ticks(&self) -> Vec<(NodeId, u32)> {
+        self.peers.iter().map(|(node, peer)| (*node, peer.silent_ticks)).collect()
     }
 }
 
@@ -190,8 +199,8 @@ impl Replicas {
         for replica in self.quiescence.led.iter().map(|group| &self.running[group]) {
             assert!(self.level() >= QUIESCENCE, "older versions know no quiescence");
             assert_eq!(replica.raft.check_is_followed(), Some(true), "members of a quiescent group lack nothing");
-            assert!(self.check_hears_members(replica, config), "brokers of a quiescent group are heard");
-            assert_eq!(replica.still_ticks, config.settings.election_ticks_max, "a quiescent group was still for long");
+            assert!(self.check_members_are_live(replica, config), "brokers of a quiescent group are heard");
+            assert_eq!(replica.idle_ticks, config.settings.election_ticks_max, "a quiescent group was still for long");
         }
         for (node, list) in &self.quiescence.lists {
             assert!(self.check_shared(*node).eq(list.iter().copied()), "lists are of what is quiescent now");
@@ -203,47 +212,48 @@ impl Replicas {
         led.filter(move |raft| raft.conf().nodes.iter().any(|it| it.0 == node)).map(|raft| (raft.id(), raft.term()))
     }
 
-    pub(super) fn check_hears_members(&self, replica: &Replica, config: &Config) -> bool {
+    pub(super) fn check_members_are_live(&self, replica: &Replica, config: &Config) -> bool {
         replica
             .raft
             .conf()
             .nodes
             .iter()
-            .all(|(node, _)| *node == config.node || self.quiescence.heard.contains_key(node))
+            .all(|(node, _)| *node == config.node || self.quiescence.peers.contains_key(node))
     }
 
-    /// Whether a replica needs no heartbeats: it is alone, or lists stand for them.
-    pub(super) fn check_is_quiet(&self, replica: &Replica) -> bool {
+    /// Returns whether a replica needs no heartbeats, because it is the only member or a list replaces them.
+    pub(super) fn check_needs_no_heartbeat(&self, replica: &Replica) -> bool {
         let raft = &replica.raft;
         if raft.leading() {
             return raft.serving() && (raft.conf().nodes.len() == 1 || self.quiescence.led.contains(&raft.id()));
         }
-        let heard = raft.leader().and_then(|(node, _)| self.quiescence.heard.get(&node));
-        heard.is_some_and(|heard| heard.leads.binary_search(&(raft.id(), raft.term())).is_ok())
+        let peer = raft.leader().and_then(|(node, _)| self.quiescence.peers.get(&node));
+        peer.is_some_and(|peer| peer.leads.binary_search(&(raft.id(), raft.term())).is_ok())
     }
 
-    /// The brokers whose last list named a group.
-    pub(crate) fn check_told(&self) -> BTreeSet<NodeId> {
-        self.quiescence.told.clone()
+    /// Returns the brokers to which the last list sent was nonempty.
+    pub(crate) fn check_notified(&self) -> BTreeSet<NodeId> {
+        self.quiescence.notified.clone()
     }
 
-    /// A heartbeat was due, and a broker that was `told` of a group before, or not, was sent this list.
-    pub(crate) fn check_listed(&self, node: NodeId, told: bool, list: Option<&Quiescent>) {
-        let names = list.is_some_and(|list| !list.is_empty());
-        let asks = self.quiescence.heard.get(&node).is_some_and(|heard| !heard.leads.is_empty());
+    /// Checks the list sent to `node` at a heartbeat. `notified` is whether the previous list was nonempty.
+    pub(crate) fn check_listed(&self, node: NodeId, notified: bool, list: Option<&QuiescentList>) {
+        let nonempty = list.is_some_and(|list| !list.is_empty());
+        let must_reply = self.quiescence.peers.get(&node).is_some_and(|peer| !peer.leads.is_empty());
         assert!(
             self.check_shared(node).all(|it| list.is_some_and(|list| list.contains(&it))),
             "what is quiescent is listed"
         );
-        assert_eq!(list.is_some(), names || told || asks, "an empty list takes one back, or answers one");
-        assert_eq!(self.quiescence.told.contains(&node), names, "it is known who was told");
+        assert_eq!(list.is_some(), nonempty || notified || must_reply, "an empty list takes one back, or answers one");
+        assert_eq!(self.quiescence.notified.contains(&node), nonempty, "it is known who was told");
     }
 
-    /// A broker has said something in this step, a list or not; or it is lost.
-    pub(crate) fn check_heard(&self, node: NodeId, lists: Option<bool>) {
-        let heard = self.quiescence.heard.get(&node);
-        assert_eq!(heard.is_some(), lists.is_some(), "it is known who is heard");
-        let Some(heard) = heard.filter(|heard| heard.leads.is_empty() || lists == Some(true)) else { return };
-        assert_eq!(heard.silent, 0, "who speaks is not silent");
+    /// Checks the peer state after a step. `lists` is whether `node`'s envelope held a list, or `None` if `node` was
+    /// lost.
+    pub(crate) fn check_received(&self, node: NodeId, lists: Option<bool>) {
+        let peer = self.quiescence.peers.get(&node);
+        assert_eq!(peer.is_some(), lists.is_some(), "it is known who is heard");
+        let Some(peer) = peer.filter(|peer| peer.leads.is_empty() || lists == Some(true)) else { return };
+        assert_eq!(peer.silent_ticks, 0, "who speaks is not silent");
     }
 }

@@ -1,5 +1,5 @@
-//! Retention: as leader, has the log start later where what it begins with is over. The replicas are looked at in turn, each once in an
-//! interval, so that thousands cost nothing.
+//! Retention: the leader proposes a new log start offset when the oldest segments expire. Replicas are checked
+//! round-robin, each once per check interval, which keeps a tick cheap even with thousands of partitions.
 
 use std::ops::Bound;
 
@@ -16,17 +16,17 @@ use crate::requests::Waiter;
 use crate::time::Timestamp;
 
 impl Replica {
-    /// Proposes where the log is to start, whatever it holds.
+    /// Proposes a new log start offset, regardless of the retention settings.
     pub(crate) fn start_log_at(&mut self, token: Token, offset: Offset, ends_segment: bool, stamp: Timestamp) {
         if ends_segment {
-            self.filling = super::Filling::default();
+            self.active_segment = super::ActiveSegment::default();
         }
         let head = EntryHead { kind: EntryKind::LogStart(offset), stamp, rolls: Some(ends_segment) };
-        // Without data, so that it finds room on a full disk.
+        // The entry has no payload, so it is accepted even when the disk is full.
         self.raft.propose(token, head.encode(), Bytes::new());
     }
 
-    /// What is over, if anything is.
+    /// Returns the prefix of the log that has expired, if any.
     fn over(&self, now: Option<Timestamp>) -> Option<Over> {
         let log = &self.machine.log;
         if !log.is_usable() || !self.config.deletes || self.machine.groups().is_some() {
@@ -37,7 +37,7 @@ impl Replica {
 }
 
 impl Replicas {
-    /// The configuration of the topic of a partition is this now.
+    /// Applies a changed topic config to a replica.
     pub(crate) fn configure(&mut self, group: RaftGroupId, config: TopicConfig, segment_bytes: u64) {
         if let Some(replica) = self.running.get_mut(&group)
             && replica.config != config
@@ -47,8 +47,8 @@ impl Replicas {
         }
     }
 
-    /// With each tick: looks at the next replicas, and has those led here forget what is over: by its age, if there is a time to believe, and
-    /// by its size.
+    /// Runs on each tick. Checks the next few replicas, and has leaders delete the segments that exceed the time or
+    /// size retention. `now` is `None` while the wall clock is not trusted, which pauses time-based retention.
     pub(crate) fn retention_tick(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &mut Cx<'_>) {
         if !self.level().formats().retention {
             return;
@@ -56,15 +56,15 @@ impl Replicas {
         self.compaction_tick(cx.out);
         let settings = &cx.config.settings;
         let ticks = usize::try_from(settings.retention_look_every.0 / settings.tick.0.max(1)).unwrap_or(usize::MAX);
-        let after = (Bound::Excluded(self.retained), Bound::Unbounded);
+        let after = (Bound::Excluded(self.retention_cursor), Bound::Unbounded);
         let next = self.running.range(after).take(self.running.len().div_ceil(ticks.max(1)));
         let next: Vec<RaftGroupId> = next.map(|(group, _)| *group).collect();
-        self.retained = next.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
+        self.retention_cursor = next.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
         for group in next {
             let Some(replica) = self.running.get_mut(&group) else { continue };
             let by_group_time = cx.config.mutants.planted(Mutant::DueByGroupTimeAlone);
             let time = if by_group_time { Some(replica.machine.group_time) } else { now };
-            self.look_at_compaction(group, time, stamp, cx);
+            self.schedule_compaction(group, time, stamp, cx);
             let Some(replica) = self.running.get_mut(&group) else { continue };
             let Some(Over { log_start, ends_segment }) = replica.over(time) else { continue };
             if cx.config.mutants.planted(Mutant::LocalLogStart) {

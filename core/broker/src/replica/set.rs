@@ -1,8 +1,13 @@
-//! All replicas of a broker, and lists of those that need work.
+//! The set of all replicas on a broker, and the work queues that select which of them need attention.
 //!
-//! A group is here as one of three things: **recovering** (back from the disk, and not claimed by the metadata image yet), **running**, or
-//! **retiring** (its files are removed once the journal has forgotten it and none of them is read). [`Replicas::remove`] ends all of it.
-//! Does not know requests, nor other brokers but as members: what is for them waits to be taken ([`Replicas::take_messages`]).
+//! A replica is in one of three states:
+//!
+//! - **Recovering**: read from disk, but not yet assigned by the metadata image.
+//! - **Running**: participating in its Raft group.
+//! - **Retiring**: removed by [`Replicas::remove`]. Its files are deleted once the journal has dropped the group and no
+//!   disk operation on them is in flight.
+//!
+//! Messages for other brokers are queued until the broker calls [`Replicas::take_messages`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,36 +28,37 @@ use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE};
 use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{Fold, Unknown};
-use crate::peer::{CopyMessage, GroupMessage};
+use crate::peer::{GroupMessage, SnapshotMessage};
 
-/// Files of a group that is gone: removed once the journal has forgotten the group and nothing reads them.
+/// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
+/// operation uses them.
 #[derive(Debug)]
 pub(super) struct Retiring {
     forgotten: Ticket,
     pub(super) files: BTreeSet<FileId>,
-    /// Disk operations on them.
+    /// The number of disk operations in flight on these files.
     outstanding: u64,
 }
 
-/// Something for another broker.
+/// An outgoing message for another broker.
 #[derive(Debug)]
 pub(crate) enum Message {
     Raft(GroupMessage),
-    Files(CopyMessage),
+    Snapshot(SnapshotMessage),
 }
 
-/// Which part of a group a disk command is for.
+/// The component of a replica that issued a disk command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Log,
-    /// Files that are copied from a leader.
+    /// A snapshot being downloaded from the leader.
     Download,
 }
 
-/// A disk command of a group, under a tag of that part.
+/// A replica's disk command, with the issuing component and that component's tag.
 pub(crate) type GroupCommand = (RaftGroupId, Part, u64, DiskCommand);
 
-/// What a group has not brought to its segments.
+/// One replica's write backlog.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct Load {
     unwritten_bytes: u64,
@@ -60,10 +66,10 @@ struct Load {
     checkpointing: bool,
 }
 
-/// The loads of all groups, added up.
+/// The write backlog of all replicas, which drives backpressure.
 #[derive(Default, Debug)]
 pub(crate) struct Loads {
-    /// Of those groups that have any.
+    /// The replicas that have a backlog.
     groups: BTreeMap<RaftGroupId, Load>,
     pub(crate) unwritten_bytes: u64,
     pub(crate) full: u64,
@@ -71,7 +77,7 @@ pub(crate) struct Loads {
 }
 
 impl Loads {
-    /// Takes note of a group as it is now; `None` is gone.
+    /// Updates the totals from a replica's current state. `None` means that it was removed.
     fn update(&mut self, group: RaftGroupId, replica: Option<&Replica>) {
         let now = replica.map_or(Load::default(), |replica| Load {
             unwritten_bytes: replica.machine.log.unwritten_bytes(),
@@ -86,53 +92,52 @@ impl Loads {
     }
 }
 
-/// See the module.
+/// All replicas of a broker.
 #[derive(Default, Debug)]
 pub(crate) struct Replicas {
-    /// In boxes, as a replica takes some kilobytes and the map's nodes are often half empty.
+    /// Boxed because a replica takes several kilobytes and B-tree nodes are often half empty.
     pub(super) running: BTreeMap<RaftGroupId, Box<Replica>>,
     pub(super) recovering: BTreeMap<RaftGroupId, Recovering>,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
-    /// Those that time may bring something to; the others are at rest, and looked at now and then.
+    /// The replicas that need ticks. The others are idle and are visited only occasionally.
     pub(super) ticking: BTreeSet<RaftGroupId>,
-    /// The last one at rest that was looked at.
-    pub(super) looked_at: RaftGroupId,
-    /// The last one that retention looked at.
-    pub(super) retained: RaftGroupId,
+    /// The idle replica that was visited last.
+    pub(super) idle_cursor: RaftGroupId,
+    /// The replica that retention checked last.
+    pub(super) retention_cursor: RaftGroupId,
     pub(super) compactions: Compactions,
-    /// Groups in which nothing happens, and whose leaders are heard all the same.
     pub(super) quiescence: Quiescence,
-    /// Those that Raft or the state machine has something to do for.
+    /// The replicas that must be settled in this step.
     pub(super) dirty: BTreeSet<RaftGroupId>,
-    /// Those that may want something of the disk.
+    /// The replicas that may have disk commands to emit.
     pub(super) disk_pending: BTreeSet<RaftGroupId>,
-    /// Those led here whose members may not be those that the image gives them.
+    /// The replicas whose Raft configuration may differ from the metadata image. Only leaders act on this.
     pub(super) reconfiguring: BTreeSet<RaftGroupId>,
-    /// Those with something on its way to the journal.
+    /// The replicas that wait for a journal write to become durable.
     pub(super) awaiting_journal: BTreeSet<RaftGroupId>,
-    /// Those whose segments are to be read from end to end, one after the other.
+    /// The replicas queued for a scrub. They are scrubbed one at a time.
     pub(super) scrubs: BTreeSet<RaftGroupId>,
-    /// Those that copy files from their leaders, and perhaps some that did.
+    /// The replicas that are downloading a snapshot. Finished downloads are removed lazily.
     pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,
     pub(crate) loads: Loads,
-    /// What the entries of all groups in memory take.
+    /// The total size of all replicas' in-memory Raft entries.
     pub(super) window_bytes: u64,
-    /// What they may take before some are let go of.
+    /// The value of `window_bytes` above which entries are trimmed next.
     pub(super) window_full_at: u64,
-    /// So many journal files were needed when groups were last asked to let go of the oldest.
+    /// The number of journal files in use when [`Self::release_journal`] last ran.
     pub(crate) released_at: u64,
-    /// At so many journal files in use too much stood still to be rewritten.
+    /// The number of journal files in use when relocation was last skipped because there were too many entries.
     not_rewritten_at: Option<u64>,
-    /// Files that were there at the start, until they were compared with what is named.
+    /// The files found at startup with their lengths, kept until the unreferenced ones have been removed.
     pub(crate) listed: BTreeMap<FileId, u64>,
     messages: Vec<(NodeId, Message)>,
-    /// A newer version wrote an entry of this group, or the state that its leader sent.
+    /// A Raft group in which a newer version wrote an entry, or, if no entry is given, a downloaded snapshot.
     pub(super) newer: Option<(RaftGroupId, Option<Unknown>)>,
-    /// Files that no replica needs any more.
+    /// Obsolete files that are waiting to be removed.
     pub(super) unneeded: Vec<FileId>,
-    /// The planted bug: producer tables of deleted topics, by name and partition. Empty without it.
+    /// Planted bug: the producer tables of deleted topics, by topic name and partition. Otherwise empty.
     by_name: BTreeMap<(String, usize), Producers>,
 }
 
@@ -141,47 +146,47 @@ impl Replicas {
         self.running.get(&group).map(Box::as_ref)
     }
 
-    /// A replica that something is done to: it is settled in this step.
+    /// Returns a replica for modification, and marks it to be settled in this step.
     pub(crate) fn touch(&mut self, group: RaftGroupId) -> Option<&mut Replica> {
         let replica = self.running.get_mut(&group)?;
         self.dirty.insert(group);
         Some(replica)
     }
 
-    /// A replica whose log is read.
+    /// Returns a replica for reading its log, and marks it as having possible disk commands.
     pub(crate) fn read(&mut self, group: RaftGroupId) -> Option<&mut Replica> {
         let replica = self.running.get_mut(&group)?;
         self.disk_pending.insert(group);
         Some(replica)
     }
 
-    /// All that run, ascending.
+    /// Iterates over the running replicas in ascending order of Raft group.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RaftGroupId, &Replica)> {
         self.running.iter().map(|(group, replica)| (*group, replica.as_ref()))
     }
 
-    /// Whether there is anything of the group here.
+    /// Returns whether the Raft group has a running or recovering replica.
     pub(crate) fn knows(&self, group: RaftGroupId) -> bool {
         self.running.contains_key(&group) || self.recovering.contains_key(&group)
     }
 
-    /// The metadata image; none while its state is not here.
+    /// Returns the metadata image, or `None` until the controller's state is available on this broker.
     pub(crate) fn image(&self) -> Option<&Image> {
         let replica = self.running.get(&RaftGroupId::CONTROLLER)?;
         match &replica.machine.fold {
-            // Nothing is known of what was lost.
-            Fold::Controller(_) if replica.is_lost() => None,
+            // This is only an empty placeholder for the lost state.
+            Fold::Controller(_) if replica.is_state_lost() => None,
             Fold::Controller(image) => Some(image),
             Fold::Partition(_) => None,
         }
     }
 
-    /// The feature level in force, as far as the metadata image says it.
+    /// Returns the current feature level according to the metadata image.
     pub(crate) fn level(&self) -> FeatureLevel {
         self.image().map_or(FeatureLevel::FIRST, Image::level)
     }
 
-    /// A group in an operator's words.
+    /// Returns a Raft group's name for log messages, such as `orders-0`.
     pub(crate) fn name_of(&self, group: RaftGroupId) -> String {
         let named = self.image().and_then(|image| image.partition_of(group));
         match named {
@@ -195,17 +200,17 @@ impl Replicas {
         self.messages.push((node, Message::Raft(message)));
     }
 
-    pub(super) fn send_files(&mut self, node: NodeId, message: CopyMessage) {
-        self.messages.push((node, Message::Files(message)));
+    pub(super) fn send_snapshot_message(&mut self, node: NodeId, message: SnapshotMessage) {
+        self.messages.push((node, Message::Snapshot(message)));
     }
 
-    /// What is to be sent to other brokers, in order.
+    /// Takes the outgoing messages, in order.
     pub(crate) fn take_messages(&mut self) -> impl Iterator<Item = (NodeId, Message)> {
         self.messages.drain(..)
     }
 
-    /// Why this version cannot go on, in half a sentence, if it cannot.
-    pub(crate) fn take_newer(&mut self) -> Option<String> {
+    /// Returns the halt reason if a replica has found data written by a newer version.
+    pub(crate) fn take_version_error(&mut self) -> Option<String> {
         let (group, entry) = self.newer.take()?;
         let name = self.name_of(group);
         Some(match entry {
@@ -214,8 +219,9 @@ impl Replicas {
         })
     }
 
-    /// Removes everything of a group whose topic was deleted, its files last. Gives what was waited for there; `None` if nothing of it is
-    /// here. `outstanding` are the disk operations on its files.
+    /// Removes the replica of a deleted topic and schedules the deletion of its files. `outstanding` is the number of
+    /// its disk operations in flight. Returns the tokens of its pending proposals and reads, or `None` if there is no
+    /// such replica.
     pub(crate) fn remove(&mut self, group: RaftGroupId, outstanding: u64, cx: &mut Cx<'_>) -> Option<Tokens> {
         let (files, tokens): (BTreeSet<FileId>, _) = if let Some(replica) = self.running.remove(&group) {
             self.window_bytes -= replica.raft.window_bytes();
@@ -239,34 +245,36 @@ impl Replicas {
         Some(tokens)
     }
 
-    /// A disk operation of a group begins.
+    /// Records the start of a Raft group's disk operation.
     pub(crate) fn disk_begins(&mut self, group: RaftGroupId) {
         if let Some(retiring) = self.retiring.get_mut(&group) {
             retiring.outstanding += 1;
         }
     }
 
-    /// A disk operation of a group ended. Whether the group is retiring: then nothing waits for the result.
+    /// Records the end of a Raft group's disk operation. Returns whether the replica is retiring, in which case the
+    /// result is discarded.
     pub(crate) fn disk_ended(&mut self, group: RaftGroupId) -> bool {
         let Some(retiring) = self.retiring.get_mut(&group) else { return false };
         retiring.outstanding -= 1;
         true
     }
 
-    /// The files that no replica needs any more: of groups that the journal has forgotten, up to here, and that nothing reads.
+    /// Takes the files that can be deleted now, given that the journal is durable up to `durable`.
     pub(crate) fn take_retired(&mut self, durable: Ticket) -> Vec<FileId> {
-        let over = |retiring: &Retiring| retiring.outstanding == 0 && retiring.forgotten <= durable;
-        if !self.retiring.values().any(over) {
+        let removable = |retiring: &Retiring| retiring.outstanding == 0 && retiring.forgotten <= durable;
+        if !self.retiring.values().any(removable) {
             return std::mem::take(&mut self.unneeded);
         }
-        let (retired, rest) = std::mem::take(&mut self.retiring).into_iter().partition(|(_, retiring)| over(retiring));
+        let (retired, rest) =
+            std::mem::take(&mut self.retiring).into_iter().partition(|(_, retiring)| removable(retiring));
         self.retiring = rest;
         let retired: BTreeMap<RaftGroupId, Retiring> = retired;
         let unneeded = std::mem::take(&mut self.unneeded).into_iter();
         unneeded.chain(retired.into_values().flat_map(|retiring| retiring.files)).collect()
     }
 
-    /// What all groups want of the disk.
+    /// Collects the pending disk commands of all replicas.
     pub(crate) fn disk_commands(&mut self, config: &Config, files: &mut FileIds) -> Vec<GroupCommand> {
         let mut commands = Vec::new();
         let mut wanted = Vec::new();
@@ -276,7 +284,7 @@ impl Replicas {
                 self.ticking.insert(group);
                 replica.transfer.commands(files, &mut wanted);
                 commands.extend(wanted.drain(..).map(|(tag, command)| (group, Part::Download, tag, command)));
-                // Clients read from leaders only.
+                // Clients read only from leaders.
                 replica.machine.log.expect_readers(replica.raft.leading());
                 &mut replica.machine.log
             } else if let Some(recovering) = self.recovering.get_mut(&group) {
@@ -285,7 +293,7 @@ impl Replicas {
                 continue;
             };
             log.commands(files, &mut wanted);
-            // Segments that are over take what was not written of them along.
+            // Do this after `commands`, which discards the unwritten data of expired segments.
             log.evict_tail(tail_bytes);
             self.queue_job(group);
             self.loads.update(group, self.running.get(&group).map(Box::as_ref));
@@ -294,10 +302,13 @@ impl Replicas {
         commands
     }
 
-    /// A tick, or another number of journal files is needed: has the groups that keep the oldest in use let go of them. A few at a time:
-    /// checkpoints of thousands in one go would keep the disk from the journal for longer than an election takes.
+    /// Makes the replicas that pin the oldest journal files release them. Runs on each tick, and whenever the number of
+    /// files in use changes.
+    ///
+    /// Only a few replicas checkpoint at a time. Thousands of simultaneous checkpoints would delay journal writes for
+    /// longer than an election timeout.
     pub(crate) fn release_journal(&mut self, cx: &mut Cx<'_>) {
-        let (mut standing, level) = (Vec::new(), self.level());
+        let (mut stalled, level) = (Vec::new(), self.level());
         let needed = cx.journal.files_needed();
         self.released_at = needed;
         let pinning = cx.journal.groups_pinning_oldest();
@@ -309,7 +320,7 @@ impl Replicas {
                 }
                 let idle = replica.checkpoint == Checkpoint::Idle;
                 if replica.release(cx.journal, level) {
-                    standing.push(group);
+                    stalled.push(group);
                 }
                 if idle && replica.checkpoint != Checkpoint::Idle {
                     self.loads.update(group, Some(replica));
@@ -319,33 +330,33 @@ impl Replicas {
                 && recovering.rewriting.is_none_or(|ticket| ticket <= cx.journal.durable())
                 && !cx.journal.is_full()
             {
-                // No topic claims it, so nothing of it moves: what the journal still needs is in memory.
+                // An unassigned replica cannot checkpoint, but all its live entries are in memory, so relocate them.
                 recovering.rewriting = Some(cx.journal.rewrite(group, recovering.entries.clone()));
             }
         }
-        if standing.is_empty() || self.not_rewritten_at == Some(needed) {
+        if stalled.is_empty() || self.not_rewritten_at == Some(needed) {
             return;
         }
-        // Where so much stands that moving it fills the files that it shall free, it would be moved for ever: the journal grows
-        // until it is committed.
+        // If the relocated entries would fill the files that relocation is meant to free, it would repeat forever. In
+        // that case let the journal grow until the entries commit.
         let settings = &cx.config.settings;
-        let room = match cx.journal.is_quiet() {
+        let capacity = match cx.journal.is_quiet() {
             true => settings.journal_rest_bytes / 2,
             false => {
                 settings.journal_file_bytes.saturating_mul(u64::from(settings.journal_files_target.saturating_sub(1)))
             }
         };
-        let bytes: u64 = standing.iter().map(|group| self.running[group].rewritten_bytes()).sum();
-        self.not_rewritten_at = (bytes > room / 2).then_some(needed);
-        // What is rewritten takes room before it gives any back.
+        let bytes: u64 = stalled.iter().map(|group| self.running[group].rewritten_bytes()).sum();
+        self.not_rewritten_at = (bytes > capacity / 2).then_some(needed);
+        // Relocation needs extra disk space before it frees any.
         if self.not_rewritten_at.is_none() && cx.journal.takes(bytes) {
-            for group in standing {
+            for group in stalled {
                 self.running.get_mut(&group).expect("it stands").rewrite(cx.journal, cx.out);
             }
         }
     }
 
-    /// The planted bug: producers of a deleted topic are kept by the name of their partition.
+    /// Planted bug: saves a deleted topic's producer table under its partition name.
     pub(crate) fn keep_by_name(&mut self, group: RaftGroupId, name: (String, usize), cx: &Cx<'_>) {
         let fold = self.running.get(&group).map(|replica| &replica.machine.fold);
         if let (true, Some(Fold::Partition(partition))) = (cx.config.mutants.planted(Mutant::NameNotId), fold) {
@@ -353,7 +364,7 @@ impl Replicas {
         }
     }
 
-    /// The planted bug: and a new topic of that name begins with them.
+    /// Planted bug: gives the saved producer table to a new topic with the same name.
     pub(crate) fn restore_by_name(&mut self, group: RaftGroupId, name: &(String, usize)) {
         if let Some(found) = self.by_name.remove(name)
             && let Some(replica) = self.running.get_mut(&group)
@@ -362,22 +373,22 @@ impl Replicas {
         }
     }
 
-    /// How many messages about files did not fit, in this life.
-    pub(crate) fn refused_messages(&self) -> u64 {
+    /// Returns the number of snapshot messages rejected as invalid since the broker started.
+    pub(crate) fn rejected_messages(&self) -> u64 {
         self.pulls.refused
     }
 
-    /// Whether any replica is to be settled.
+    /// Returns whether any replica must be settled.
     pub(crate) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty()
     }
 
-    /// For checks: whether some segments were not read from end to end since the start, and are about to be.
+    /// For checks: whether any replica is still queued for a scrub.
     pub(crate) fn scrubs(&self) -> bool {
         !self.scrubs.is_empty()
     }
 
-    /// Panics with the first relation that does not hold.
+    /// Asserts the invariants of all replicas and of their totals.
     pub(crate) fn check(&self) {
         for replica in self.running.values() {
             replica.check();
@@ -389,23 +400,24 @@ impl Replicas {
         assert!(self.messages.is_empty(), "every message was taken");
     }
 
-    /// Panics if a log keeps more in memory than all may, and has written it. Between two steps.
+    /// Asserts between steps that no log caches more than the whole budget, except for unwritten data.
     pub(crate) fn check_tails(&self, tail_bytes: u64) {
         for (group, replica) in &self.running {
             let log = &replica.machine.log;
-            let held = log.tail_bytes();
+            let cached = log.tail_bytes();
             assert!(
-                held <= tail_bytes.max(log.unwritten_bytes()),
-                "group {group} keeps {held} bytes of batches in memory, of which {} are not written",
+                cached <= tail_bytes.max(log.unwritten_bytes()),
+                "group {group} keeps {cached} bytes of batches in memory, of which {} are not written",
                 log.unwritten_bytes()
             );
         }
     }
 
-    /// Panics if anything waits for something that does not come. Between two steps.
+    /// Asserts between steps that all pending work is in a queue that will complete it.
     pub(crate) fn check_waits(&self) {
         for (group, replica) in &self.running {
-            let waits = replica.raft.waits_for_disk() || replica.marking() || replica.transfer.is_installing();
+            let waits =
+                replica.raft.waits_for_disk() || replica.is_recording_checkpoint() || replica.transfer.is_installing();
             assert!(!waits || self.awaiting_journal.contains(group), "group {group} hears of what is durable");
         }
         assert!(!self.pulls.is_stalled(), "pieces that were asked for are being read");

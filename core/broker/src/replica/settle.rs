@@ -1,5 +1,5 @@
-//! Settles replicas: after a tick, a message, or an answer from the journal or the log, Raft and the state machine do what
-//! follows, and the results go to the requests that wait for them.
+//! Drives replicas. After a tick, a message or a disk result, *settling* a replica runs Raft and the state machine
+//! until they have no more work, and returns the outcomes for the requests that wait on them.
 
 use std::ops::Bound;
 
@@ -16,64 +16,64 @@ use crate::peer::GroupMessage;
 use crate::raft::{Output, Refused, Token};
 use crate::time::Instant;
 
-/// What was asked of a Raft group and has come to its end.
+/// The tokens of proposals and read barriers that finished without applying an entry.
 #[derive(Default, Debug)]
 pub(crate) struct Tokens {
-    /// Proposals whose outcome is not learned here.
+    /// Proposals whose outcome this broker will not learn.
     pub(crate) lost: Vec<Token>,
-    /// Barriers: this broker still leads.
+    /// Read barriers that confirmed this broker's leadership.
     pub(crate) readable: Vec<Token>,
-    /// Barriers: it does not, or not surely.
+    /// Read barriers that could not confirm it.
     pub(crate) unreadable: Vec<Token>,
 }
 
 impl Tokens {
-    /// Of an output without messages.
+    /// Extracts the tokens from a Raft output that has no messages.
     pub(super) fn of(output: Output) -> Self {
         let Output { lost, readable, unreadable, .. } = output;
         Self { lost, readable, unreadable }
     }
 }
 
-/// What came of an entry that was applied.
+/// The outcome of an applied entry.
 #[derive(Debug)]
 pub(crate) struct AppliedEntry {
-    /// Of this broker's proposal, if it was one.
+    /// The proposal's token, if this broker proposed the entry.
     pub(crate) token: Option<Token>,
     pub(crate) index: Index,
     pub(crate) outcome: Outcome,
 }
 
-/// What settling a replica gave.
+/// The result of settling a replica.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) tokens: Tokens,
     pub(crate) applied: Vec<AppliedEntry>,
-    /// It began to serve as leader.
+    /// Whether the replica started serving as leader.
     pub(crate) elected: bool,
-    /// Something was applied, or it began or ended to serve: fetches look again.
+    /// Whether an entry was applied or the replica started or stopped serving. Waiting fetches must then be woken.
     pub(crate) moved: bool,
 }
 
-/// Every replica at rest is looked at once in so many ticks.
-const REST_TICKS: usize = 200;
+/// Each idle replica is visited once in this many ticks.
+const IDLE_VISIT_TICKS: usize = 200;
 
 impl Replicas {
-    /// A tick of every replica that time may bring something to. Gives those that campaign, and in which term.
+    /// Ticks every replica that is not idle. Returns the Raft groups that are campaigning, with their terms.
     pub(crate) fn tick(&mut self, cx: &mut Cx<'_>) -> Vec<(RaftGroupId, Term)> {
         let (checkpoint_bytes, level) = (cx.config.settings.checkpoint_bytes, self.level());
         let mut campaigning = Vec::new();
         self.quiescence_tick(cx.config);
         let (running, quiescence) = (&self.running, &self.quiescence);
-        let rests = |group: &RaftGroupId| {
+        let is_idle = |group: &RaftGroupId| {
             let replica = &running[group];
             let raft = &replica.raft;
-            let heard = || !raft.leading() && raft.is_settled() && quiescence.covers(replica, cx.config.mutants);
-            (raft.is_at_rest() || quiescence.leads(*group) || heard()) && replica.has_nothing_to_do(checkpoint_bytes)
+            let listed = || !raft.leading() && raft.is_settled() && quiescence.covers(replica, cx.config.mutants);
+            (raft.is_at_rest() || quiescence.leads(*group) || listed()) && replica.is_storage_idle(checkpoint_bytes)
         };
-        self.ticking.retain(|group| !rests(group));
+        self.ticking.retain(|group| !is_idle(group));
         self.quiesce(cx);
-        for group in self.next_at_rest() {
+        for group in self.next_idle() {
             self.disk_pending.insert(group);
         }
         for group in self.ticking.iter().copied().collect::<Vec<_>>() {
@@ -95,19 +95,20 @@ impl Replicas {
         campaigning
     }
 
-    /// Some of the replicas at rest, each in its turn: their share of memory may have become smaller.
-    fn next_at_rest(&mut self) -> Vec<RaftGroupId> {
-        let resting = self.running.len() - self.ticking.len();
-        let after = (Bound::Excluded(self.looked_at), Bound::Unbounded);
-        let some = self.running.range(after).map(|(group, _)| *group).filter(|group| !self.ticking.contains(group));
-        let some: Vec<RaftGroupId> = some.take(resting.div_ceil(REST_TICKS)).collect();
-        self.looked_at = some.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
-        some
+    /// Returns the next few idle replicas, round-robin. They must be visited because their share of the cache may have
+    /// shrunk.
+    fn next_idle(&mut self) -> Vec<RaftGroupId> {
+        let idle_count = self.running.len() - self.ticking.len();
+        let after = (Bound::Excluded(self.idle_cursor), Bound::Unbounded);
+        let idle = self.running.range(after).map(|(group, _)| *group).filter(|group| !self.ticking.contains(group));
+        let idle: Vec<RaftGroupId> = idle.take(idle_count.div_ceil(IDLE_VISIT_TICKS)).collect();
+        self.idle_cursor = idle.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
+        idle
     }
 
-    /// Another broker is most likely down.
+    /// Handles the hint that another broker is down.
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
-        self.silence(node);
+        self.peer_timed_out(node);
         for (group, replica) in &mut self.running {
             if replica.raft.lost(node) {
                 self.dirty.insert(*group);
@@ -115,25 +116,26 @@ impl Replicas {
         }
     }
 
-    /// Asks a member to lead a group that is led here. False if it cannot.
-    pub(crate) fn hand_over_to(&mut self, group: RaftGroupId, member: ReplicaId) -> bool {
-        let asked = self.running.get_mut(&group).is_some_and(|replica| replica.raft.hand_over_to(member));
-        if asked {
+    /// Starts a leadership transfer to `member`. Returns `false` if the transfer cannot start.
+    pub(crate) fn transfer_leadership_to(&mut self, group: RaftGroupId, member: ReplicaId) -> bool {
+        let transferring = self.running.get_mut(&group).is_some_and(|replica| replica.raft.hand_over_to(member));
+        if transferring {
             self.dirty.insert(group);
         }
-        asked
+        transferring
     }
 
-    /// Asks others to lead whatever is led here. False once there is nothing left to hand over.
-    pub(crate) fn hand_over(&mut self, now: Instant, config: &Config) -> bool {
-        let memory = config.settings.damage_memory();
+    /// Starts a leadership transfer in every Raft group that this broker leads. Returns whether it still leads any that
+    /// could be transferred.
+    pub(crate) fn transfer_all_leadership(&mut self, now: Instant, config: &Config) -> bool {
+        let damage_ttl = config.settings.damage_report_ttl();
         let mut leads = false;
         for (group, replica) in &mut self.running {
-            let asked = replica.raft.hands_over();
-            let unfit = if asked { Vec::new() } else { replica.damaged_members(now, memory) };
-            if replica.raft.hand_over(&unfit) {
+            let transferring = replica.raft.hands_over();
+            let excluded = if transferring { Vec::new() } else { replica.damaged_members(now, damage_ttl) };
+            if replica.raft.hand_over(&excluded) {
                 leads = true;
-                if !asked {
+                if !transferring {
                     self.dirty.insert(*group);
                 }
             }
@@ -141,57 +143,59 @@ impl Replicas {
         leads
     }
 
-    /// Takes a message of Raft.
+    /// Delivers a Raft message to its replica.
     pub(crate) fn receive(&mut self, from: NodeId, message: GroupMessage, cx: &mut Cx<'_>) {
         let group = message.group;
-        // On a full disk there is room for elections and commands only: entries of a partition do as if they had been lost.
+        // On a full disk, the remaining journal space is reserved for elections and controller commands. Drop partition
+        // entries as if the network had lost them.
         let bytes = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
         if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.takes(bytes) {
             return;
         }
         let Some(replica) = self.running.get_mut(&group) else { return };
-        if replica.declines(&message.raft, cx.config.settings.window_bytes) {
+        if replica.should_drop(&message.raft, cx.config.settings.window_bytes) {
             return;
         }
         match replica.raft.receive(from, message) {
-            // While the configuration changes, some members do not know yet which replicas join and which leave.
+            // A message from a non-member is normal during a configuration change, which members learn of at different
+            // times.
             Ok(()) | Err(Refused::Stranger) => {}
             Err(refused @ (Refused::Term | Refused::Malformed | Refused::BeyondLog)) => {
-                let what = format!("a message of group {group} from {from} refused: {refused:?}");
-                cx.out.event(Event::Note(what));
+                let detail = format!("a message of group {group} from {from} refused: {refused:?}");
+                cx.out.event(Event::Note(detail));
             }
         }
         self.dirty.insert(group);
     }
 
-    /// The next replica that is to be settled.
+    /// Takes the next replica to settle.
     pub(crate) fn next_dirty(&mut self) -> Option<RaftGroupId> {
         self.dirty.pop_first()
     }
 
-    /// Lets Raft and the state machine of a replica do what there is to do.
+    /// Runs a replica's pending Raft work and applies its newly committed entries.
     pub(crate) fn settle(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) -> Option<Settled> {
         let replica = self.running.get_mut(&group)?;
         self.ticking.insert(group);
         if self.quiescence.wake(group) {
-            // Perhaps a member has lost its leader: it hears heartbeats before the group is quiescent again.
-            replica.still_ticks = 0;
+            // A member may have lost its leader. Send heartbeats for a while before quiescing again.
+            replica.idle_ticks = 0;
         }
         let was_serving = replica.raft.serving();
         let window_bytes = replica.raft.window_bytes();
         let mut output = Output::default();
         replica.raft.pump(cx.journal, cx.out, &mut output);
         let mut applied = Vec::new();
-        let past = replica.appended();
-        if !output.committed.is_empty() || !past.is_empty() || replica.repair.waits() {
+        let uncommitted = replica.appended();
+        if !output.committed.is_empty() || !uncommitted.is_empty() || replica.repair.waits() {
             let mut committed = std::mem::take(&mut output.committed);
-            committed.extend(past);
+            committed.extend(uncommitted);
             let committed = replica.take_applicable(committed);
             if !committed.is_empty() {
                 applied = replica.apply(committed, cx.out);
                 self.newer = replica.unknown.map(|entry| (group, Some(entry))).or(self.newer);
                 replica.applied(cx.out, &mut output);
-                // Applying may have made the group ready for more.
+                // Applying may have given Raft more work.
                 self.dirty.insert(group);
             }
         }
@@ -210,7 +214,7 @@ impl Replicas {
         Some(Settled { tokens, applied, elected, moved })
     }
 
-    /// Sends what Raft has to say. Gives the rest.
+    /// Queues the messages and snapshot offers of a Raft output, and returns its tokens.
     pub(super) fn deliver(&mut self, group: RaftGroupId, output: Output, cx: &mut Cx<'_>) -> Tokens {
         let Output { messages, snapshots, committed, lost, readable, unreadable } = output;
         assert!(committed.is_empty(), "what is committed was applied");
@@ -222,23 +226,24 @@ impl Replicas {
             self.send(node, message);
         }
         for (node, to) in snapshots {
-            self.offer_files(group, node, to, false, cx);
+            self.offer_snapshot(group, node, to, false, cx);
         }
         Tokens { lost, readable, unreadable }
     }
 
-    /// The groups that wait for the journal. Each is to be given to [`Self::durable`].
+    /// Takes the Raft groups that wait for the journal. The caller must pass each to [`Self::durable`].
     pub(crate) fn take_awaiting_journal(&mut self) -> impl Iterator<Item = RaftGroupId> + use<> {
         std::mem::take(&mut self.awaiting_journal).into_iter()
     }
 
-    /// The journal is durable up to here. Gives whether copied files are the replica's now: then [`Self::install`] follows.
+    /// Notifies a replica that the journal is durable up to `durable`. Returns its finished tokens, and whether a
+    /// snapshot's checkpoint record became durable. If so, the caller must call [`Self::install`].
     pub(crate) fn durable(&mut self, group: RaftGroupId, durable: Ticket, cx: &mut Cx<'_>) -> Option<(Tokens, bool)> {
         let replica = self.running.get_mut(&group)?;
         let mut output = Output::default();
         replica.raft.durable(durable, cx.out, &mut output);
-        replica.mark_durable(durable, cx.out);
-        if replica.raft.waits_for_disk() || replica.marking() || replica.transfer.is_installing() {
+        replica.checkpoint_durable(durable, cx.out);
+        if replica.raft.waits_for_disk() || replica.is_recording_checkpoint() || replica.transfer.is_installing() {
             self.awaiting_journal.insert(group);
         }
         let installed = replica.transfer.is_installed(durable);
@@ -246,7 +251,8 @@ impl Replicas {
         Some((self.deliver(group, output, cx), installed))
     }
 
-    /// A disk command of a log came to its end. Gives what came of it, and for how many bytes there was no room, if that is so.
+    /// Delivers a disk result to a replica's log. Returns the log's completions, and the size of the failed allocation
+    /// if the disk is full.
     pub(crate) fn log_done(&mut self, group: RaftGroupId, tag: u64, result: DiskResult) -> (Vec<log::Done>, u64) {
         let log = if let Some(replica) = self.running.get_mut(&group) {
             &mut replica.machine.log
@@ -259,7 +265,7 @@ impl Replicas {
         (log.done(tag, result), log.refused())
     }
 
-    /// The data and the state of a checkpoint are durable.
+    /// Writes the checkpoint record of a replica whose segments and state file are durable.
     pub(crate) fn checkpoint_ready(&mut self, group: RaftGroupId, manifest: &log::Manifest, cx: &mut Cx<'_>) {
         if let Some(replica) = self.running.get_mut(&group) {
             replica.checkpoint_ready(manifest, cx.journal);

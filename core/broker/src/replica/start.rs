@@ -1,10 +1,10 @@
-//! How replicas come to be: from what the journal gave back, or empty, once the metadata image gives them to this broker.
+//! Starts replicas once the metadata image assigns them to this broker, either from recovered state or empty.
 //!
-//! A group that the journal knows and the image does not (yet) is kept, never dropped: only a tombstone of its topic ends it.
+//! A Raft group that is in the journal but not yet in the image is kept. Only its topic's tombstone removes it.
 
 use std::collections::BTreeSet;
 
-use super::mark::MarkBody;
+use super::checkpoint_body::CheckpointBody;
 use super::{Cx, Recovering, Replica, Replicas};
 use crate::config::Config;
 use crate::controller::command::TopicKind;
@@ -19,16 +19,16 @@ use crate::partition::producers::Producers;
 use crate::partition::state_machine::{Fold, Machine, producers};
 use crate::raft::Setup;
 
-/// A replica that this broker is given.
+/// A replica that the metadata image assigns to this broker.
 #[derive(Debug)]
 pub(crate) struct Assignment {
     pub(crate) group: RaftGroupId,
     pub(crate) replica: ReplicaId,
-    /// Those that the group was founded with.
+    /// The Raft group's initial members.
     pub(crate) members: Vec<(NodeId, ReplicaId, bool)>,
     pub(crate) config: TopicConfig,
     pub(crate) kind: TopicKind,
-    /// Producers with an id below this may begin anywhere.
+    /// Producers with an id below this may start at any sequence number.
     pub(crate) heirs_below: ProducerId,
 }
 
@@ -45,14 +45,14 @@ fn log_settings(config: &Config) -> log::Settings {
     }
 }
 
-/// A state machine that nothing was applied to.
-fn blank(group: RaftGroupId, config: &Config, charter: &Charter) -> Machine {
+/// Returns a state machine with no entries applied.
+fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &Charter) -> Machine {
     let bounds = config.settings.producers();
     let fold = if group == RaftGroupId::CONTROLLER {
-        let founding = charter.members.iter().map(|seat| {
-            (seat.node, Controller { replica: seat.replica, directory: seat.directory, voter: true, renewed: 0 })
+        let founding = bootstrap.members.iter().map(|voter| {
+            (voter.node, Controller { replica: voter.replica, directory: voter.directory, voter: true, renewed: 0 })
         });
-        Fold::Controller(Box::new(Image::new(charter.cluster).founded_by(charter.level, founding)))
+        Fold::Controller(Box::new(Image::new(bootstrap.cluster).founded_by(bootstrap.level, founding)))
     } else {
         Fold::Partition(producers(Producers::default(), bounds, config.mutants).into())
     };
@@ -68,22 +68,22 @@ impl Recovering {
 }
 
 impl Replicas {
-    /// Takes what the journal gave back of a group; its state is read next.
+    /// Registers a Raft group recovered from the journal, and starts reading its state file.
     ///
     /// # Errors
     ///
-    /// Why the broker has to end: its mark cannot be read.
+    /// Returns a halt reason if the checkpoint record cannot be decoded.
     pub(crate) fn recover(
         &mut self,
         group: RaftGroupId,
         mut recovered: RecoveredGroup,
         config: &Config,
-        charter: &Charter,
+        bootstrap: &Charter,
     ) -> Result<(), Halt> {
         let mark = recovered.mark.take();
-        let mut recovering = Recovering::of(blank(group, config, charter), recovered);
+        let mut recovering = Recovering::of(empty_machine(group, config, bootstrap), recovered);
         if let Some(mark) = mark {
-            let body = MarkBody::decode(mark.body, config.newest_level);
+            let body = CheckpointBody::decode(mark.body, config.newest_level);
             let body = body.map_err(|bad| bad.halt(format_args!("the mark of group {group}")))?;
             let machine = &mut recovering.machine;
             machine.log = Log::restore(log_settings(config), body.manifest);
@@ -98,11 +98,11 @@ impl Replicas {
         Ok(())
     }
 
-    /// The state of a recovering group was read.
+    /// Loads the state file of a recovering replica.
     ///
     /// # Errors
     ///
-    /// Why the broker has to end.
+    /// Returns a halt reason if the state cannot be decoded.
     pub(crate) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes) -> Result<(), Halt> {
         let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
         let (applied, term) = (recovering.machine.applied, recovering.machine.applied_term);
@@ -114,43 +114,44 @@ impl Replicas {
         Ok(())
     }
 
-    /// The state of a recovering group cannot be read: another replica has it. `own` is this broker's replica of the controller.
+    /// Marks a recovering replica's state file as damaged, to be repaired from another replica. `own` is this broker's
+    /// controller replica id.
     ///
     /// # Errors
     ///
-    /// If it is the controller's, and there is no other.
+    /// Fails if the state is the controller's and there is no other replica.
     pub(crate) fn state_lost(
         &mut self,
         group: RaftGroupId,
-        what: String,
+        detail: String,
         own: ReplicaId,
         config: &Config,
-        charter: &Charter,
+        bootstrap: &Charter,
     ) -> Result<(), String> {
-        let mut machine = blank(group, config, charter);
+        let mut machine = empty_machine(group, config, bootstrap);
         let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
         if group == RaftGroupId::CONTROLLER && recovering.conf.as_ref().is_none_or(|conf| conf.is_alone(own)) {
-            return Err(format!("the state of the controller: {what}"));
+            return Err(format!("the state of the controller: {detail}"));
         }
         (machine.applied, machine.applied_term) = (recovering.machine.applied, recovering.machine.applied_term);
         recovering.machine = machine;
-        (recovering.restoring, recovering.lost) = (false, Some(what));
+        (recovering.restoring, recovering.lost) = (false, Some(detail));
         Ok(())
     }
 
-    /// Whether the state of a group is still being read.
+    /// Returns whether any state file is still being read.
     pub(crate) fn is_restoring(&self) -> bool {
         self.recovering.values().any(|recovering| recovering.restoring)
     }
 
-    /// Begins a replica that this broker is given, with what came back from the disk of it, if anything did. Gives whether something had.
-    pub(crate) fn start(&mut self, assignment: Assignment, charter: &Charter, cx: &mut Cx<'_>) -> bool {
+    /// Starts an assigned replica, from its recovered state if there is any. Returns whether there was.
+    pub(crate) fn start(&mut self, assignment: Assignment, bootstrap: &Charter, cx: &mut Cx<'_>) -> bool {
         let Assignment { group, replica, members, config, kind, heirs_below } = assignment;
         let found = self.recovering.remove(&group);
         let known = found.is_some();
         let mut recovering = found.unwrap_or_else(|| {
-            let nothing = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
-            Recovering::of(blank(group, cx.config, charter), nothing)
+            let empty = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
+            Recovering::of(empty_machine(group, cx.config, bootstrap), empty)
         });
         recovering.machine.inherit(heirs_below);
         recovering.machine.take_kind(kind);
@@ -169,7 +170,7 @@ impl Replicas {
         let segment_bytes = settings.segment_bytes(&config);
         let mut replica = Replica::start(setup, recovering, config, cx.out);
         replica.machine.log.set_segment_bytes(segment_bytes);
-        // A sole voter need not wait for others to keep silent.
+        // A sole voter need not wait for an election timeout.
         replica.raft.tick_if_alone();
         self.window_bytes += replica.raft.window_bytes();
         self.newer = replica.unknown.map(|entry| (group, Some(entry))).or(self.newer);
@@ -181,17 +182,19 @@ impl Replicas {
         known
     }
 
-    /// Whether files that no mark names may be all that is left of something: of a group whose marks, or whose state, are lost.
-    pub(crate) fn keeps_unnamed(&self) -> bool {
+    /// Returns whether unreferenced files must be kept. They may be the only remaining data of a replica whose
+    /// checkpoint records or state file were lost.
+    pub(crate) fn keeps_unreferenced_files(&self) -> bool {
         self.recovering.values().any(|recovering| recovering.lost.is_some())
-            || self.iter().any(|(_, replica)| replica.is_lost())
+            || self.iter().any(|(_, replica)| replica.is_state_lost())
             || self.suspended.may_own_files()
     }
 
-    /// Files that were there at the start and that nothing names: left by a crash between their making and the mark that would have named
-    /// them, or by what was lost and is whole again, or gone. Once.
+    /// Takes the files that existed at startup but that no replica references. They were left by a crash before their
+    /// checkpoint record was written, or by a lost replica that has since been repaired or removed. Each is returned
+    /// once.
     pub(crate) fn take_orphans(&mut self) -> Vec<FileId> {
-        if self.listed.is_empty() || self.keeps_unnamed() {
+        if self.listed.is_empty() || self.keeps_unreferenced_files() {
             return Vec::new();
         }
         let named = self.files();
@@ -199,7 +202,7 @@ impl Replicas {
         listed.into_keys().filter(|file| !named.contains(file)).collect()
     }
 
-    /// Every file that a group may still need, or is about to remove.
+    /// Returns every file that a replica may still need or is about to remove.
     pub(crate) fn files(&self) -> BTreeSet<FileId> {
         let recovering = self.recovering.values().flat_map(|recovering| recovering.machine.log.files());
         let running = |(_, replica): (RaftGroupId, &Replica)| {

@@ -1,15 +1,17 @@
-//! Suspended groups: the journal of this broker was damaged, and may have lost its votes and acknowledgements in them.
+//! Suspended Raft groups: those in which this broker may have lost votes or acknowledgements because its journal was
+//! damaged.
 //!
-//! In a group that the journal does not give back whole, this broker sends nothing under its former replica id any more. It
-//! needs new ids instead: for the controller's group, a broker that hears of it asks for one ([`crate::formation`]); for the
-//! others it asks itself (`RenewReplicas`) once it takes part in the controller's group. Under a new id it begins empty, and
-//! copies its data from the leader. Only an id that was minted for a request of *this* life is believed: any other may have
-//! been used, and forgotten.
+//! Raft is unsafe if a member forgets either, so the broker never again uses its old replica id in such a group. It
+//! obtains new ids instead. For the controller, another broker requests one on its behalf ([`crate::formation`]). For
+//! partitions, it sends `RenewReplicas` itself once it has rejoined the controller. Under a new id it starts empty and
+//! copies the data from the leader. It accepts only ids issued for a request of the *current* incarnation, because an
+//! earlier incarnation may have used any other id and lost that state too.
 //!
-//! If the other replicas are no majority (of one or two replicas), they cannot restore the group: such a partition stays
-//! suspended, and clients get a storage error, until it is deleted. Nothing names its files any more, so meanwhile no file is
-//! removed that may be one of them, nor the former files of groups that were copied anew. Does not know how damage is found
-//! ([`crate::journal`] does).
+//! With one or two replicas, the others are not a majority and cannot restore the group. Such a partition stays
+//! suspended, and clients get a storage error, until its topic is deleted. Its files can no longer be identified, so no
+//! unreferenced file is removed in the meantime, including the old files of groups that were rebuilt.
+//!
+//! [`crate::journal`] detects the damage.
 
 use std::collections::BTreeSet;
 
@@ -24,16 +26,16 @@ use crate::journal::{Journal, Recovered};
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 
-/// The groups in which this broker has no valid replica id.
+/// The Raft groups in which this broker has no valid replica id.
 #[derive(Debug, Default)]
 pub(crate) struct Suspended {
     groups: BTreeSet<RaftGroupId>,
-    /// The damage may have hit any group: all are suspended but these.
+    /// Set if the damage may have affected any Raft group. All groups except these are then suspended.
     all_but: Option<BTreeSet<RaftGroupId>>,
-    /// Groups that the other replicas cannot restore.
+    /// The Raft groups that the other replicas cannot restore.
     unrecoverable: BTreeSet<RaftGroupId>,
-    /// The controller was asked for new ids.
-    asked: bool,
+    /// Whether a request for new ids is pending at the controller.
+    requested: bool,
 }
 
 impl Suspended {
@@ -42,57 +44,57 @@ impl Suspended {
         Self { groups: recovered.suspended.clone(), all_but, ..Self::default() }
     }
 
-    /// Whether the group is suspended on this broker.
-    pub(crate) fn holds(&self, group: RaftGroupId) -> bool {
+    /// Returns whether the Raft group is suspended on this broker.
+    pub(crate) fn contains(&self, group: RaftGroupId) -> bool {
         self.waits_for(group) || self.unrecoverable.contains(&group)
     }
 
-    /// Whether the other replicas cannot restore what this broker had of the group.
+    /// Returns whether the Raft group is suspended and the other replicas cannot restore it.
     pub(crate) fn is_unrecoverable(&self, group: RaftGroupId) -> bool {
         self.unrecoverable.contains(&group)
     }
 
-    /// The error that clients get for a partition that this broker has no replica of.
+    /// Returns the error for clients of a partition that has no running replica on this broker.
     pub(crate) fn missing_replica_error(&self, group: RaftGroupId) -> ErrorCode {
         if self.is_unrecoverable(group) { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower }
     }
 
-    /// Whether the group is known by its id to be suspended.
-    pub(crate) fn names(&self, group: RaftGroupId) -> bool {
+    /// Returns whether the Raft group is suspended explicitly, as opposed to through `all_but`.
+    pub(crate) fn is_listed(&self, group: RaftGroupId) -> bool {
         self.groups.contains(&group) || self.unrecoverable.contains(&group)
     }
 
     fn waits_for(&self, group: RaftGroupId) -> bool {
-        let unnamed = |whole: &BTreeSet<RaftGroupId>| !whole.contains(&group);
-        self.groups.contains(&group) || self.all_but.as_ref().is_some_and(unnamed)
+        let not_intact = |intact: &BTreeSet<RaftGroupId>| !intact.contains(&group);
+        self.groups.contains(&group) || self.all_but.as_ref().is_some_and(not_intact)
     }
 
-    /// Whether new ids are waited for.
-    pub(crate) fn waits(&self) -> bool {
+    /// Returns whether the broker is waiting for new replica ids.
+    pub(crate) fn awaits_renewal(&self) -> bool {
         !self.groups.is_empty() || self.all_but.is_some()
     }
 
-    /// Whether some files on the disk may be of such groups.
+    /// Returns whether any file on disk may belong to a suspended Raft group.
     pub(crate) fn may_own_files(&self) -> bool {
-        self.waits() || !self.unrecoverable.is_empty()
+        self.awaits_renewal() || !self.unrecoverable.is_empty()
     }
 
-    /// What the controller is to be asked for, if it was not asked yet.
+    /// Returns the Raft groups to request new ids for, unless there are none or a request is already pending.
     pub(crate) fn request(&mut self) -> Option<Lost> {
-        let due = self.waits() && !std::mem::replace(&mut self.asked, true);
+        let due = self.awaits_renewal() && !std::mem::replace(&mut self.requested, true);
         due.then(|| self.lost())
     }
 
-    /// It is durable that this broker has a new replica id in the controller's group: the former one is given up.
+    /// Drops the old controller replica, now that this broker's new controller replica id is durable.
     pub(crate) fn controller_renewed(&mut self, journal: &mut Journal) {
         journal.forget(RaftGroupId::CONTROLLER);
         self.groups.remove(&RaftGroupId::CONTROLLER);
-        if let Some(whole) = &mut self.all_but {
-            whole.insert(RaftGroupId::CONTROLLER);
+        if let Some(intact) = &mut self.all_but {
+            intact.insert(RaftGroupId::CONTROLLER);
         }
     }
 
-    /// The topic of a group is deleted.
+    /// Drops a suspended Raft group whose topic was deleted.
     pub(crate) fn removed(&mut self, group: RaftGroupId, journal: &mut Journal) {
         let unrecoverable = self.unrecoverable.remove(&group);
         if self.groups.remove(&group) || unrecoverable {
@@ -102,14 +104,14 @@ impl Suspended {
 
     fn lost(&self) -> Lost {
         match &self.all_but {
-            Some(whole) => Lost::AllBut(whole.clone()),
+            Some(intact) => Lost::AllBut(intact.clone()),
             None => Lost::Only(self.groups.clone()),
         }
     }
 }
 
 impl Replicas {
-    /// Takes note of what recovery of the journal could not give back.
+    /// Suspends the Raft groups that journal recovery could not fully restore.
     pub(crate) fn suspend(
         &mut self,
         recovered: &Recovered,
@@ -130,12 +132,13 @@ impl Replicas {
         }
     }
 
-    /// What came of [`Suspended::request`]. False if nothing did: then it is asked again.
+    /// Handles the result of [`Suspended::request`]. Returns `false` if it failed, in which case the request is
+    /// repeated.
     pub(crate) fn renewed(&mut self, result: Result<Applied, Rejection>, cx: &mut Cx<'_>) -> bool {
-        self.suspended.asked = false;
+        self.suspended.requested = false;
         let Ok(Applied::ReplicasRenewed { groups, unrecoverable, .. }) = result else { return false };
         let suspended = std::mem::take(&mut self.suspended);
-        // What is named and neither renewed nor unrecoverable is no group any more.
+        // The remaining suspended groups were either renewed or deleted, so their old journal data can be dropped.
         for group in suspended.groups.iter().filter(|group| !unrecoverable.contains(group)) {
             cx.journal.forget(*group);
         }
@@ -147,16 +150,16 @@ impl Replicas {
         if let Some((first, more)) = groups.split_first() {
             let others = if more.is_empty() { String::new() } else { format!(" and of {} more", more.len()) };
             let name = self.name_of(*first);
-            let why = "its journal had lost what it promised there";
+            let reason = "its journal had lost what it promised there";
             cx.out.event(Event::Note(format!(
-                "broker {node} is another replica of {name}{others} now, and copies what it holds anew: {why}"
+                "broker {node} is another replica of {name}{others} now, and copies what it holds anew: {reason}"
             )));
         }
         for group in &unrecoverable {
             let name = self.name_of(*group);
-            let what = "a part of its journal is damaged, and without it there is no majority of the replicas";
-            let then = "what it held can not be served, and no file is cleared away, until the topic is deleted";
-            cx.out.event(Event::Note(format!("broker {node}, {name}: {what}: {then}")));
+            let detail = "a part of its journal is damaged, and without it there is no majority of the replicas";
+            let remedy = "what it held can not be served, and no file is cleared away, until the topic is deleted";
+            cx.out.event(Event::Note(format!("broker {node}, {name}: {detail}: {remedy}")));
         }
         self.suspended.unrecoverable = unrecoverable.into_iter().collect();
         true

@@ -13,7 +13,7 @@ use prost::Message as _;
 
 use super::records::{CommittedOffset, GroupMetadata, Record};
 use super::write::{GroupWrite, Guard, Identity, WriteId};
-use crate::halt::{Unreadable, whole};
+use crate::halt::{Unreadable, decode_exact};
 use crate::id::Index;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
@@ -206,7 +206,7 @@ impl Groups {
     ///
     /// Fails if the bytes are not a valid table.
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, Unreadable> {
-        let wire: WireGroups = whole(bytes)?;
+        let wire: WireGroups = decode_exact(bytes)?;
         let mut groups = Self::default();
         for record in wire.records {
             let write_id = WriteId { index: Index(record.index), ordinal: record.ordinal };

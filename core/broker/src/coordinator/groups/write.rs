@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::records::Record;
-use crate::halt::{Unreadable, whole};
+use crate::halt::{Unreadable, decode_exact};
 use crate::id::Index;
 use crate::kafka::batch::{Batch, Builder, Check, views};
 use crate::time::Timestamp;
@@ -155,7 +155,7 @@ impl GroupWrite {
     ///
     /// Fails if the data has an unsupported version, or an unknown field or guard type.
     pub(crate) fn decode(data: Bytes) -> Result<Vec<Self>, Unreadable> {
-        let wire: WireWrites = whole(data)?;
+        let wire: WireWrites = decode_exact(data)?;
         Unreadable::version(wire.version, VERSION)?;
         let write = |write: WireWrite| {
             let from = write.from.map(WriteId::from);

@@ -1,8 +1,9 @@
-//! The follower's side of a copy: it asks for files and syncs them; one mark in its journal then makes them its state and log.
+//! The follower's side of a snapshot transfer: it pulls and syncs the files, then writes one checkpoint record that
+//! makes them its state and log.
 
 use bytes::Bytes;
 
-use super::super::mark::MarkBody;
+use super::super::checkpoint_body::CheckpointBody;
 use super::super::{Cx, Replicas, Tokens};
 use super::message;
 use crate::coverage;
@@ -15,10 +16,10 @@ use crate::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE
 use crate::log::{Manifest, Progress, Received, SnapshotReceiver};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Loaded;
-use crate::peer::{CopyBody, Offer};
+use crate::peer::{Offer, SnapshotBody};
 use crate::raft::{Admission, Offered, Output};
 
-/// Files on their way from a leader.
+/// A snapshot being downloaded from the leader.
 #[derive(Debug)]
 pub(crate) struct Download {
     node: NodeId,
@@ -26,19 +27,19 @@ pub(crate) struct Download {
     pub(crate) offered: Offered,
     manifest: Manifest,
     pub(crate) files: SnapshotReceiver,
-    /// Ticks since anything moved.
-    pub(crate) quiet: u32,
-    /// How many tenths were told.
-    told: u64,
+    /// Ticks since the download last made progress.
+    pub(crate) idle_ticks: u32,
+    /// The progress last logged, in tenths. `u64::MAX` means that a failure must not be reported again.
+    tenths_reported: u64,
 }
 
-/// Copied files whose mark is on its way to the disk.
+/// A downloaded snapshot whose checkpoint record is being written.
 #[derive(Debug)]
 pub(crate) struct Installing {
     pub(crate) ticket: Ticket,
     node: NodeId,
     from: ReplicaId,
-    /// They take the place of damaged ones; the log stays what it is.
+    /// Whether the snapshot replaces damaged files. If so, the Raft log is kept.
     pub(crate) repairs_files: bool,
     offered: Offered,
     pub(crate) received: Received,
@@ -47,7 +48,8 @@ pub(crate) struct Installing {
 }
 
 impl Replicas {
-    pub(crate) fn offered(
+    /// Starts or updates a download for a leader's offer. Returns `false` if the offer is invalid.
+    pub(crate) fn handle_offer(
         &mut self,
         group: RaftGroupId,
         (node, from, to): (NodeId, ReplicaId, ReplicaId),
@@ -55,13 +57,14 @@ impl Replicas {
         offer: &Offer,
         cx: &mut Cx<'_>,
     ) -> bool {
-        // A copy whose leader is silent for long does not hold up the others: that leader may be gone for good.
+        // A stalled download does not count towards the limit on concurrent downloads, because its leader may never
+        // return.
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let running = &self.running;
         let download = |group: &RaftGroupId| running.get(group).and_then(|replica| replica.transfer.download.as_ref());
         self.downloading.retain(|group| download(group).is_some());
-        let moves = |group: &&RaftGroupId| download(group).is_some_and(|download| download.quiet < limit);
-        let arriving = self.downloading.iter().filter(moves).count();
+        let is_active = |group: &&RaftGroupId| download(group).is_some_and(|download| download.idle_ticks < limit);
+        let active_downloads = self.downloading.iter().filter(is_active).count();
         let name = self.name_of(group);
         let piece_bytes = cx.config.settings.copy_piece_bytes.min(COPY_PIECE_BYTES_MAX);
         let Some(replica) = self.running.get_mut(&group) else { return true };
@@ -72,7 +75,7 @@ impl Replicas {
         self.dirty.insert(group);
         match replica.raft.offered(node, from, to, &offered) {
             Ok(Admission::Wanted) => {}
-            // What stands in its log it may lack as files.
+            // The Raft log has these entries, but the replica needs the files for a repair.
             Ok(Admission::Held) if replica.repairs_files() => {}
             Ok(Admission::Held | Admission::Late) => return true,
             Err(_) => return false,
@@ -80,37 +83,38 @@ impl Replicas {
         let local = &mut replica.machine.log;
         match &mut replica.transfer.download {
             Some(download) if (download.from, &download.offered, &download.manifest) == (from, &offered, &manifest) => {
-                // Said again. If it could not be used once, then perhaps now.
+                // The offer is a repeat. If the download failed before, try it again.
                 if !matches!(download.files.progress(), Progress::Failed(_)) {
-                    download.quiet = download.quiet.min(COPY_RETRY_TICKS);
+                    download.idle_ticks = download.idle_ticks.min(COPY_RETRY_TICKS);
                     return true;
                 }
                 download.files.renew(manifest, local);
-                (download.quiet, download.told) = (0, 0);
+                (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
             Some(download) if offered.term < download.offered.term => return true,
             Some(download) if offered.term == download.offered.term && index < download.offered.index => return true,
             Some(download) => {
                 download.files.renew(manifest.clone(), local);
                 (download.node, download.from, download.offered, download.manifest) = (node, from, offered, manifest);
-                (download.quiet, download.told) = (0, 0);
+                (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
-            None if arriving >= COPIES_IN_MAX => return true,
+            None if active_downloads >= COPIES_IN_MAX => return true,
             None => {
                 let mut files = SnapshotReceiver::new(manifest.clone(), piece_bytes);
                 files.plant(cx.config.mutants);
-                let download = Download { node, from, offered, manifest, files, quiet: 0, told: 0 };
+                let download = Download { node, from, offered, manifest, files, idle_ticks: 0, tenths_reported: 0 };
                 replica.transfer.download = Some(Box::new(download));
                 self.downloading.insert(group);
             }
         }
         let text = format!("broker {} copies {name} from broker {node}, up to entry {index}", cx.config.node);
         cx.out.event(Event::Progress(text));
-        self.download_moved(group, cx);
+        self.advance_download(group, cx);
         true
     }
 
-    pub(crate) fn piece(
+    /// Passes a received piece to its download. Returns `true`, because a stale piece is not invalid.
+    pub(crate) fn handle_piece(
         &mut self,
         group: RaftGroupId,
         from: ReplicaId,
@@ -124,19 +128,19 @@ impl Replicas {
         else {
             return true;
         };
-        // What was asked for twice comes twice.
+        // An unexpected piece is not an error: a retried pull produces a duplicate.
         if download.files.piece(file, at, bytes, &mut replica.machine.log, cx.files).is_ok() {
-            download.quiet = 0;
-            self.download_moved(group, cx);
+            download.idle_ticks = 0;
+            self.advance_download(group, cx);
         }
         true
     }
 
-    /// A disk command for copied files came to its end.
+    /// Handles the result of a download's disk operation.
     ///
     /// # Errors
     ///
-    /// If the disk failed.
+    /// Fails if the disk failed.
     pub(crate) fn download_done(
         &mut self,
         group: RaftGroupId,
@@ -146,16 +150,16 @@ impl Replicas {
     ) -> Result<(), DiskError> {
         let Some(replica) = self.running.get_mut(&group) else { return Ok(()) };
         let download = replica.transfer.download.as_mut().expect("what has a command out is there");
-        download.quiet = 0;
+        download.idle_ticks = 0;
         download.files.done(tag, result, &mut replica.machine.log, cx.files)?;
-        self.download_moved(group, cx);
+        self.advance_download(group, cx);
         Ok(())
     }
 
-    /// Something of a download moved: what is to be asked for, told, installed?
-    fn download_moved(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+    /// Advances a download: requests more pieces and logs progress, starts the installation, or reports a failure.
+    fn advance_download(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         self.disk_pending.insert(group);
-        let (node_here, name) = (cx.config.node, self.name_of(group));
+        let (local_node, name) = (cx.config.node, self.name_of(group));
         let Some(replica) = self.running.get_mut(&group) else { return };
         let repairs_files = replica.repairs_files();
         let Some(download) = &mut replica.transfer.download else { return };
@@ -165,30 +169,31 @@ impl Replicas {
                 let asks = download.files.asks();
                 let (copied, total) = download.files.bytes();
                 let tenths = (copied.saturating_mul(10)).checked_div(total).unwrap_or(0);
-                // What is copied in no time is told once, at its end.
-                if tenths > download.told && total > 16 * u64::from(COPY_PIECE_BYTES_MAX) {
-                    download.told = tenths;
-                    let text = format!("broker {node_here} copies {name}: {} of {}", bytes(copied), bytes(total));
+                // Log progress only for large snapshots. Small ones are logged when they finish.
+                if tenths > download.tenths_reported && total > 16 * u64::from(COPY_PIECE_BYTES_MAX) {
+                    download.tenths_reported = tenths;
+                    let text = format!("broker {local_node} copies {name}: {} of {}", bytes(copied), bytes(total));
                     cx.out.event(Event::Progress(text));
                 }
-                for ask in asks {
-                    let body = CopyBody::Pull { file: ask.file, at: ask.at, len: ask.len };
+                for pull in asks {
+                    let body = SnapshotBody::Pull { file: pull.file, at: pull.at, len: pull.len };
                     let message = message(&self.running[&group], from, index, body);
-                    self.send_files(node, message);
+                    self.send_snapshot_message(node, message);
                 }
             }
-            Progress::Ready => self.install_begins(group, cx),
-            Progress::Failed(why) => {
-                let told = std::mem::replace(&mut download.told, u64::MAX) == u64::MAX;
-                // That the disk gave other bytes than it holds is remembered for the next offer.
+            Progress::Ready => self.begin_install(group, cx),
+            Progress::Failed(reason) => {
+                let already_reported = std::mem::replace(&mut download.tenths_reported, u64::MAX) == u64::MAX;
+                // If local data turned out to be corrupt, keep the download, so that the next offer does not reuse that
+                // data.
                 let needs = repairs_files || replica.raft.needs(index, download.offered.index_term);
                 if download.files.is_over() && !(download.files.distrusts() && needs) {
                     replica.transfer.download = None;
                 }
-                if !told {
-                    let message = message(&self.running[&group], from, index, CopyBody::Failed);
-                    self.send_files(node, message);
-                    cx.out.event(Event::Note(format!("broker {node_here} gives up copying {name}: {why}")));
+                if !already_reported {
+                    let message = message(&self.running[&group], from, index, SnapshotBody::Failed);
+                    self.send_snapshot_message(node, message);
+                    cx.out.event(Event::Note(format!("broker {local_node} gives up copying {name}: {reason}")));
                 }
             }
         }
@@ -201,35 +206,37 @@ impl Replicas {
         let repairs_files = replica.repairs_files();
         let Some(download) = &mut replica.transfer.download else { return };
         if !regress && !repairs_files && !replica.raft.needs(download.offered.index, download.offered.index_term) {
-            download.told = u64::MAX;
+            download.tenths_reported = u64::MAX;
             download.files.give_up("it is here already", &mut replica.machine.log);
-            return self.download_moved(group, cx);
+            return self.advance_download(group, cx);
         }
-        download.quiet = download.quiet.saturating_add(1);
-        // A leader that says nothing for so long has forgotten its offer: if it still leads, it makes another.
-        if download.quiet % COPY_RETRY_TICKS == 0 && download.quiet < limit {
+        download.idle_ticks = download.idle_ticks.saturating_add(1);
+        // Retry only until `limit`. After that the leader's lease has expired, and it makes a new offer if it still
+        // leads.
+        if download.idle_ticks % COPY_RETRY_TICKS == 0 && download.idle_ticks < limit {
             download.files.retry();
             let (from, node, index) = (download.from, download.node, download.offered.index);
-            let message = message(&self.running[&group], from, index, CopyBody::Busy);
-            self.send_files(node, message);
-            self.download_moved(group, cx);
-        } else if download.quiet % COPY_RETRY_TICKS == 0 && download.files.progress() == Progress::Ready {
-            // Nothing is missing but that this replica hears how far all is committed.
-            self.install_begins(group, cx);
+            let message = message(&self.running[&group], from, index, SnapshotBody::Busy);
+            self.send_snapshot_message(node, message);
+            self.advance_download(group, cx);
+        } else if download.idle_ticks % COPY_RETRY_TICKS == 0 && download.files.progress() == Progress::Ready {
+            // The download is complete, and was waiting only for this replica's commit index to advance.
+            self.begin_install(group, cx);
         }
     }
 
-    /// Everything that was copied is durable: one mark makes it the replica.
-    fn install_begins(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+    /// Writes the checkpoint record that installs a fully downloaded and synced snapshot.
+    fn begin_install(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let Some(replica) = self.running.get_mut(&group) else { return };
-        // A repair does not freeze the group: a snapshot may be copied while its mark is on the way. The tick comes back to it.
+        // A repair does not freeze the Raft group, so another download can finish while its record is in flight. A
+        // later tick retries.
         let Some(download) = replica.transfer.download.as_ref().filter(|_| !replica.transfer.is_installing()) else {
             return;
         };
         let Offered { term, index, index_term, .. } = download.offered;
         let repairs_files = replica.repairs(&download.offered);
         if !repairs_files && !replica.raft.installable(term, index, index_term) {
-            // Another leader has other files, or none are needed: the tick sees to that.
+            // The leader has changed, or the snapshot is no longer needed. A later tick handles both.
             return;
         }
         let Some(download) = replica.transfer.download.take() else { return };
@@ -238,18 +245,19 @@ impl Replicas {
         let received = files.take();
         let loaded = match replica.machine.read(received.extra()) {
             Ok(loaded) => loaded,
-            Err(what) => {
-                if matches!(what, Unreadable::Newer(_)) {
+            Err(detail) => {
+                if matches!(detail, Unreadable::Newer(_)) {
                     self.newer = Some((group, None));
                 }
                 replica.machine.log.give_back(&received);
-                cx.out.event(Event::Note(format!("what broker {node} gave of group {group} can not be read: {what}")));
+                cx.out
+                    .event(Event::Note(format!("what broker {node} gave of group {group} can not be read: {detail}")));
                 self.unneeded.extend(received.own_files());
                 return;
             }
         };
         let (version, manifest) = (loaded.version, received.manifest.clone());
-        let body = MarkBody { version, manifest, conf: offered.conf.clone() };
+        let body = CheckpointBody { version, manifest, conf: offered.conf.clone() };
         let mark = Mark { applied: index, applied_term: index_term, body: body.encode() };
         let journal = &mut *cx.journal;
         cx.out.event(Event::Installing { group, index, term: index_term, repairs_files });
@@ -270,7 +278,8 @@ impl Replicas {
         }
     }
 
-    /// The mark is durable: the replica is what was copied. Reads of what it was before have been given up.
+    /// Replaces the replica's state and log with the snapshot whose checkpoint record is durable. The caller must
+    /// already have failed all reads of the old log.
     pub(crate) fn install(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) -> Option<Installed> {
         let replica = self.running.get_mut(&group)?;
         let Installing { node, from, repairs_files, offered, received, loaded, copied, .. } =
@@ -279,7 +288,7 @@ impl Replicas {
         let window_bytes = replica.raft.window_bytes();
         replica.machine.log.install(received);
         replica.machine.load(index, index_term, loaded);
-        replica.begin_from_files(offered.conf.clone());
+        replica.reset_to_snapshot(offered.conf.clone());
         let mut output = Output { lost: replica.repaired(index), ..Output::default() };
         if repairs_files {
             replica.raft.checkpointed(index, index_term, &offered.conf);
@@ -297,29 +306,34 @@ impl Replicas {
         });
         replica.raft.tell(cx.out);
         if repairs_files {
-            let message = message(replica, from, index, CopyBody::Had);
-            self.send_files(node, message);
+            let message = message(replica, from, index, SnapshotBody::Had);
+            self.send_snapshot_message(node, message);
         }
         cx.out.event(Event::Sometimes(if repairs_files { coverage::HEALED } else { coverage::SNAPSHOT_INSTALLED }));
         self.dirty.insert(group);
         self.disk_pending.insert(group);
-        let did = if repairs_files { "has healed" } else { "caught up with" };
-        Some(Installed { tokens: self.deliver(group, output, cx), repaired: repairs_files, did, copied: bytes(copied) })
+        let verb = if repairs_files { "has healed" } else { "caught up with" };
+        Some(Installed {
+            tokens: self.deliver(group, output, cx),
+            repaired: repairs_files,
+            verb,
+            copied: bytes(copied),
+        })
     }
 }
 
-/// Copied files are what a replica is now.
+/// The result of installing a snapshot.
 #[derive(Debug)]
 pub(crate) struct Installed {
     pub(crate) tokens: Tokens,
-    /// They took the place of damaged ones.
+    /// Whether the snapshot replaced damaged files.
     pub(crate) repaired: bool,
-    /// In an operator's words.
-    pub(crate) did: &'static str,
+    /// The verb for the log message.
+    pub(crate) verb: &'static str,
     pub(crate) copied: String,
 }
 
-/// A number of bytes for people.
+/// Formats a byte count for a log message.
 fn bytes(count: u64) -> String {
     match count {
         0..1_024 => format!("{count} bytes"),

@@ -1,4 +1,5 @@
-//! The leader's side of a copy: files are pinned for a follower, and read piece by piece as it asks for them.
+//! The leader's side of a snapshot transfer: it pins the files for a follower and reads the pieces that the follower
+//! requests.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,25 +13,25 @@ use crate::id::{FileId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{CopyId, PinnedSnapshot};
 use crate::mutants::Mutant;
-use crate::peer::{CopyBody, Offer};
+use crate::peer::{Offer, SnapshotBody};
 use crate::raft::Conf;
 
-/// Files pinned for a member.
+/// A snapshot pinned for one member.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(super) node: NodeId,
     pub(crate) index: Index,
     index_term: Term,
-    /// The configuration there.
+    /// The Raft configuration at `index`.
     conf: Conf,
     pub(super) pinned: PinnedSnapshot,
-    /// It needs them for its repair, and not to follow.
+    /// Whether the member needs the snapshot for a repair, as opposed to catching up.
     pub(crate) repairs_files: bool,
-    /// Ticks since the member said something.
-    pub(crate) silent: u32,
+    /// Ticks since the member's last message.
+    pub(crate) silent_ticks: u32,
 }
 
-/// A piece that a member asked for.
+/// A member's request for a byte range of a snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Pull {
     pub(crate) group: RaftGroupId,
@@ -41,23 +42,23 @@ pub(crate) struct Pull {
     pub(crate) len: u32,
 }
 
-/// Pieces that members of all groups asked for: some are being read, the others wait in line.
+/// The pulls of all Raft groups. A bounded number are being read, and the rest are queued.
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     waiting: VecDeque<Pull>,
     reading: BTreeMap<CopyId, Pull>,
     next: u64,
-    /// Messages that did not fit.
+    /// The number of snapshot messages rejected as invalid.
     pub(crate) refused: u64,
 }
 
 impl Pulls {
-    /// For checks: whether a member waits for a piece, and none is read although there is room.
+    /// For checks: whether a pull is queued although another read could start.
     pub(crate) fn is_stalled(&self) -> bool {
         !self.waiting.is_empty() && self.reading.len() < COPY_READS_MAX
     }
 
-    /// The group is gone: nothing of it is read any more.
+    /// Drops the pulls of a removed replica.
     pub(crate) fn forget(&mut self, group: RaftGroupId) {
         self.waiting.retain(|pull| pull.group != group);
         self.reading.retain(|_, pull| pull.group != group);
@@ -65,8 +66,8 @@ impl Pulls {
 }
 
 impl Replicas {
-    /// A member needs more than is in memory: it is offered the files of the last checkpoint.
-    pub(crate) fn offer_files(
+    /// Pins the last checkpoint for a member and offers it as a snapshot.
+    pub(crate) fn offer_snapshot(
         &mut self,
         group: RaftGroupId,
         node: NodeId,
@@ -82,11 +83,15 @@ impl Replicas {
             }
             return;
         };
-        let (index, index_term, conf) = (replica.marked, replica.marked_term, replica.marked_conf.clone());
-        let lease = Lease { node, index, index_term, conf, pinned, repairs_files, silent: 0 };
+        let (index, index_term, conf) =
+            (replica.checkpoint_index, replica.checkpoint_term, replica.checkpoint_conf.clone());
+        let lease = Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0 };
         replica.transfer.leases.insert(to, lease);
-        let text =
-            format!("broker {node} needs files of {} up to entry {}", self.name_of(group), self.running[&group].marked);
+        let text = format!(
+            "broker {node} needs files of {} up to entry {}",
+            self.name_of(group),
+            self.running[&group].checkpoint_index
+        );
         cx.out.event(Event::Progress(text));
         self.offer(group, to);
     }
@@ -100,11 +105,11 @@ impl Replicas {
             conf: lease.conf.encode(),
             manifest: lease.pinned.manifest.encode(),
         };
-        let (node, message) = (lease.node, message(replica, to, lease.index, CopyBody::Offer(offer)));
-        self.send_files(node, message);
+        let (node, message) = (lease.node, message(replica, to, lease.index, SnapshotBody::Offer(offer)));
+        self.send_snapshot_message(node, message);
     }
 
-    /// The files pinned for a member are needed no more.
+    /// Ends a member's lease and unpins its files.
     pub(crate) fn end_lease(&mut self, group: RaftGroupId, to: ReplicaId) {
         self.pulls.waiting.retain(|pull| (pull.group, pull.to) != (group, to));
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -115,7 +120,8 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn report(&mut self, group: RaftGroupId, to: ReplicaId, installed: bool) {
+    /// Ends a member's lease and, unless it was for a repair, reports the outcome to Raft.
+    pub(crate) fn finish_transfer(&mut self, group: RaftGroupId, to: ReplicaId, installed: bool) {
         let repairs_files =
             self.running.get(&group).and_then(|replica| replica.transfer.lease_of(to)).is_some_and(|lease| lease.0);
         self.end_lease(group, to);
@@ -125,49 +131,51 @@ impl Replicas {
         }
     }
 
-    /// A tick of every lease: members that have what they need, or are silent, need the files no more.
+    /// Advances a replica's leases by one tick. Ends those whose member has caught up or timed out, and repeats offers
+    /// that got no response.
     pub(crate) fn tick_leases(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
         let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
         let Some(replica) = self.running.get_mut(&group) else { return };
         let leading = replica.raft.leading();
-        let for_ever = cx.config.mutants.planted(Mutant::LeaseNeverEnds);
-        let (mut over, mut again) = (Vec::new(), Vec::new());
+        let never_ends = cx.config.mutants.planted(Mutant::LeaseNeverEnds);
+        let (mut ended, mut to_reoffer) = (Vec::new(), Vec::new());
         for (to, lease) in &mut replica.transfer.leases {
-            lease.silent += 1;
-            if for_ever {
+            lease.silent_ticks += 1;
+            if never_ends {
                 continue;
             }
             if !leading || (!lease.repairs_files && replica.raft.has_matched(*to, lease.index)) {
-                over.push((*to, lease.node, true));
-            } else if lease.silent >= limit {
-                over.push((*to, lease.node, false));
-            } else if lease.silent % COPY_RETRY_TICKS == 0 {
-                again.push(*to);
+                ended.push((*to, lease.node, true));
+            } else if lease.silent_ticks >= limit {
+                ended.push((*to, lease.node, false));
+            } else if lease.silent_ticks % COPY_RETRY_TICKS == 0 {
+                to_reoffer.push(*to);
             }
         }
-        for (to, node, fine) in over {
-            if !fine {
+        for (to, node, succeeded) in ended {
+            if !succeeded {
                 cx.out.event(Event::Sometimes(coverage::LEASE_EXPIRED));
                 let text = format!("broker {node} asks for files of {} no more", self.name_of(group));
                 cx.out.event(Event::Note(text));
             }
-            self.report(group, to, fine);
+            self.finish_transfer(group, to, succeeded);
         }
-        for to in again {
+        for to in to_reoffer {
             self.offer(group, to);
         }
     }
 
-    pub(crate) fn pulled(&mut self, pull: Pull) -> bool {
+    /// Queues a member's pull and renews its lease. Returns `false` if the pull is invalid.
+    pub(crate) fn handle_pull(&mut self, pull: Pull) -> bool {
         let Some(replica) = self.running.get_mut(&pull.group) else { return true };
         let Some(lease) = replica.transfer.leases.get_mut(&pull.to).filter(|lease| lease.index == pull.index) else {
-            // Late, or the lease is over: another offer comes.
+            // The pull is stale or its lease has ended. The member will get a new offer.
             return true;
         };
         if !lease.pinned.has(pull.file) || pull.len == 0 || pull.len > COPY_PIECE_BYTES_MAX || pull.at > u64::MAX / 2 {
             return false;
         }
-        lease.silent = 0;
+        lease.silent_ticks = 0;
         let same = |other: &&Pull| (other.group, other.to) == (pull.group, pull.to);
         let mut of_lease = self.pulls.waiting.iter().chain(self.pulls.reading.values()).filter(same);
         let known = of_lease.clone().any(|other| *other == pull);
@@ -177,7 +185,7 @@ impl Replicas {
         true
     }
 
-    /// Reads what members asked for, a few pieces at a time.
+    /// Starts reading queued pulls, up to `COPY_READS_MAX` at a time.
     pub(crate) fn serve_pulls(&mut self) {
         while self.pulls.reading.len() < COPY_READS_MAX {
             let Some(pull) = self.pulls.waiting.pop_front() else { return };
@@ -193,15 +201,15 @@ impl Replicas {
         }
     }
 
-    /// A piece was read. What cannot be read is not answered: the member asks again, or its lease ends.
+    /// Sends a piece that was read. After a failed read nothing is sent, so the member retries or its lease expires.
     pub(crate) fn piece_read(&mut self, copy: CopyId, bytes: Option<Bytes>) {
         let Some(pull) = self.pulls.reading.remove(&copy) else { return };
         let Some(replica) = self.running.get(&pull.group) else { return };
         let Some(lease) = replica.transfer.leases.get(&pull.to) else { return };
         let Some(bytes) = bytes.filter(|bytes| bytes.len() == pull.len as usize) else { return };
-        let body = CopyBody::Piece { file: pull.file.raw(), at: pull.at, bytes };
+        let body = SnapshotBody::Piece { file: pull.file.raw(), at: pull.at, bytes };
         let (node, message) = (lease.node, message(replica, pull.to, pull.index, body));
-        self.send_files(node, message);
+        self.send_snapshot_message(node, message);
     }
 }
 

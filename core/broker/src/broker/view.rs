@@ -1,4 +1,4 @@
-//! What the broker knows, for the handlers of requests: read only, put together from the parts that know it.
+//! The read-only [`View`] of the broker that request handlers use.
 
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -15,16 +15,16 @@ use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, PartitionView, View};
 use crate::time::Timestamp;
 
-/// The parts of a broker that know something of groups.
-pub(super) struct Known<'a> {
+/// Borrows the broker components that hold metadata and replica state.
+pub(super) struct BrokerView<'a> {
     pub(super) config: &'a Config,
     pub(super) replicas: &'a Replicas,
     pub(super) cluster: &'a Cluster,
-    /// Whether the journal has no room for more records.
+    /// Whether the journal has no space for more records.
     pub(super) journal_full: bool,
 }
 
-impl View for Known<'_> {
+impl View for BrokerView<'_> {
     fn image(&self) -> Option<&Image> {
         self.replicas.image()
     }
@@ -41,7 +41,7 @@ impl View for Known<'_> {
             config: replica.config,
             term: raft.term(),
             leading: raft.leading(),
-            serving_term: raft.serves_in().ok_or_else(|| replica.refusal()),
+            serving_term: raft.serves_in().ok_or_else(|| replica.not_serving_error()),
             voters: raft.voters(),
             log_start: log.log_start(),
             next_offset: log.next_offset(),

@@ -1,18 +1,18 @@
-//! What a checkpoint mark holds beside its index: the files of the checkpoint, and the configuration of the group.
+//! The body of a checkpoint record in the journal: the checkpoint's manifest and the Raft configuration.
 
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::halt::{Unreadable, whole};
+use crate::halt::{Unreadable, decode_exact};
 use crate::level::FeatureLevel;
 use crate::log::Manifest;
 use crate::raft::Conf;
 
-/// The body of a mark.
+/// The decoded body of a checkpoint record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct MarkBody {
-    /// The version of the checkpoint: of the mark, and of the state that it names. So an older broker that finds a newer checkpoint ends
-    /// before it takes any of it for damage.
+pub(crate) struct CheckpointBody {
+    /// The format version of both the record and the state file that it references. It lets an older broker halt on a
+    /// newer checkpoint instead of mistaking it for damage.
     pub(crate) version: u32,
     pub(crate) manifest: Manifest,
     pub(crate) conf: Conf,
@@ -28,15 +28,15 @@ struct Wire {
     conf: Bytes,
 }
 
-impl MarkBody {
+impl CheckpointBody {
     pub(crate) fn encode(&self) -> Bytes {
         let wire = Wire { version: self.version, manifest: self.manifest.encode(), conf: self.conf.encode() };
         wire.encode_to_vec().into()
     }
 
-    /// The inverse of [`MarkBody::encode`], for a broker that knows feature levels up to `newest`; says what is wrong otherwise.
+    /// Decodes the output of [`CheckpointBody::encode`], for a broker that supports feature levels up to `newest`.
     pub(crate) fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, Unreadable> {
-        let wire: Wire = whole(bytes)?;
+        let wire: Wire = decode_exact(bytes)?;
         Unreadable::version(wire.version, newest.formats().checkpoint)?;
         Ok(Self {
             version: wire.version,
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn version_1_is_written_and_read() {
-        let body = MarkBody {
+        let body = CheckpointBody {
             version: 1,
             manifest: Manifest {
                 state: FileId::new(FileKind::State, 3, 7),
@@ -68,12 +68,12 @@ mod tests {
         let hex: String = body.encode().iter().map(|byte| format!("{byte:02x}")).collect();
         let golden = "08011219080110878080808380808004186420effdb6f50d28ac0230021a100801120201021a020b0c22010b2a010c";
         assert_eq!(hex, golden);
-        assert_eq!(MarkBody::decode(body.encode(), FeatureLevel::FIRST), Ok(body));
+        assert_eq!(CheckpointBody::decode(body.encode(), FeatureLevel::FIRST), Ok(body));
     }
 
     #[test]
-    fn a_newer_version_is_told_from_damage() {
-        let read = |bytes: Bytes| MarkBody::decode(bytes, FeatureLevel::FIRST);
+    fn newer_version_is_distinguished_from_damage() {
+        let read = |bytes: Bytes| CheckpointBody::decode(bytes, FeatureLevel::FIRST);
         let newer = Wire { version: 2, manifest: Bytes::from_static(b"something new"), conf: Bytes::new() };
         assert!(matches!(read(newer.encode_to_vec().into()), Err(Unreadable::Newer(_))));
         assert!(matches!(read(Bytes::from_static(b"\x08\x01\x50\x01")), Err(Unreadable::Newer(_))), "an unknown field");
