@@ -170,7 +170,7 @@ def damaged(cluster):
         file.write(bytes([byte[0] ^ 0x20]))
     removed.unlink()
     victim.start()
-    until("both are found and healed", lambda: victim.log().count(f"has healed {topic}-0") == 2)
+    until("both are found and healed", lambda: victim.log().count(f"repaired {topic}-0") == 2)
     third = next(number for number in cluster.nodes if number not in (leader, victim_number))
     for other in (leader, third):
         # With one of the others gone, what it answers and acknowledges counts.
@@ -194,7 +194,7 @@ def forgotten(cluster):
     with open(newest, "r+b") as file:
         file.truncate(newest.stat().st_size // 2)
     victim.start()
-    assert "is another replica of" in victim.log(), victim.log()[-2000:]
+    assert "under new replica ids" in victim.log(), victim.log()[-2000:]
     for other in (1, 3):
         cluster.nodes[other].kill()
         until("the two elect leaders", lambda: cluster.produce("counted on\n"))

@@ -87,9 +87,9 @@ pub enum Missed {
 impl fmt::Display for Missed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Session => "it was not heard of for as long as its session lasts",
-            Self::Join => "it did not join the next generation in time",
-            Self::Assignment => "it did not ask for its assignment in time",
+            Self::Session => "its session timed out",
+            Self::Join => "it did not rejoin before the rebalance timed out",
+            Self::Assignment => "it did not send SyncGroup in time",
         })
     }
 }

@@ -32,7 +32,7 @@ pub(crate) enum Unreadable {
 impl Unreadable {
     /// Checks that format version `found` is in the supported range `1..=known`.
     pub(crate) fn version(found: u32, known: u32) -> Result<(), Self> {
-        let reason = || format!("it is of version {found}, this broker reads up to {known}");
+        let reason = || format!("format version {found} is not supported; this broker reads versions 1 to {known}");
         match found {
             0 => Err(Self::Malformed(reason())),
             _ if found > known => Err(Self::Newer(reason())),
@@ -59,7 +59,7 @@ pub(crate) fn decode_exact<M: prost::Message + Default>(bytes: Bytes) -> Result<
     let length = bytes.len();
     let message = M::decode(bytes).map_err(Unreadable::malformed)?;
     match message.encoded_len() < length {
-        true => Err(Unreadable::Newer("it says something that this broker does not know".to_owned())),
+        true => Err(Unreadable::Newer("it contains fields that this version does not support".to_owned())),
         false => Ok(message),
     }
 }

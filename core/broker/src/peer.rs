@@ -218,14 +218,14 @@ pub enum BadEnvelope {
 impl std::fmt::Display for BadEnvelope {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Truncated => write!(f, "the envelope ends before its header does"),
+            Self::Truncated => write!(f, "the envelope is truncated"),
             Self::Version(version) => write!(
                 f,
-                "envelope format {version}, which this version does not read: every broker is to run one that knows the cluster's \
-                 feature level"
+                "envelope format {version} is not supported by this version: run a version that supports the \
+                     cluster's feature level on every broker"
             ),
-            Self::Header(detail) => write!(f, "envelope header: {detail}"),
-            Self::Payloads => write!(f, "envelope payloads do not have the lengths its header says"),
+            Self::Header(detail) => write!(f, "invalid envelope header: {detail}"),
+            Self::Payloads => write!(f, "the envelope's payload lengths do not match its header"),
         }
     }
 }
@@ -363,15 +363,15 @@ impl Envelope {
         };
         for message in self.messages {
             reserve(&mut parts, payload_bytes(&message));
-            parts.last_mut().expect("there is one").messages.push(message);
+            parts.last_mut().expect("parts is never empty").messages.push(message);
         }
         for command in self.commands {
             reserve(&mut parts, command.len());
-            parts.last_mut().expect("there is one").commands.push(command);
+            parts.last_mut().expect("parts is never empty").commands.push(command);
         }
         for copy in self.copies {
             reserve(&mut parts, piece(&copy).map_or(0, Bytes::len));
-            parts.last_mut().expect("there is one").copies.push(copy);
+            parts.last_mut().expect("parts is never empty").copies.push(copy);
         }
         parts.into_iter().for_each(send);
     }
@@ -402,10 +402,10 @@ impl Envelope {
         let header_length = header.encoded_len();
         let total = 6 + header_length + payloads.iter().map(Bytes::len).sum::<usize>();
         let mut head = Vec::with_capacity(10 + header_length);
-        head.put_u32(u32::try_from(total).expect("an envelope is bounded"));
+        head.put_u32(u32::try_from(total).expect("an envelope's length fits in u32"));
         head.put_u16(self.level.formats().envelope);
-        head.put_u32(u32::try_from(header_length).expect("an envelope is bounded"));
-        header.encode(&mut head).expect("a Vec grows");
+        head.put_u32(u32::try_from(header_length).expect("a header's length fits in u32"));
+        header.encode(&mut head).expect("writing to a Vec cannot fail");
         let mut slices = Vec::with_capacity(1 + payloads.len());
         slices.push(head.into());
         slices.extend(payloads);
@@ -431,13 +431,16 @@ impl Envelope {
         let header = wire::Header::decode(frame.slice(6..6 + header_length))
             .map_err(|error| BadEnvelope::Header(error.to_string()))?;
         if header.encoded_len() != header_length {
-            return Err(BadEnvelope::Header("it says something that this version does not know".into()));
+            return Err(BadEnvelope::Header("it contains fields that this version does not support".into()));
         }
         let mut payloads = Payloads { rest: frame.slice(6 + header_length..) };
-        let cluster: [u8; 16] =
-            header.cluster.as_ref().try_into().map_err(|_| BadEnvelope::Header("cluster id".into()))?;
+        let cluster: [u8; 16] = header
+            .cluster
+            .as_ref()
+            .try_into()
+            .map_err(|_| BadEnvelope::Header("the cluster id is not 16 bytes long".into()))?;
         if header.leading.len() % 2 != 0 || header.quiescent.len() % 2 != 0 {
-            return Err(BadEnvelope::Header("gossip".into()));
+            return Err(BadEnvelope::Header("a list of Raft groups and terms has an odd length".into()));
         }
         let mut messages = Vec::with_capacity(header.messages.len());
         for message in header.messages {
@@ -456,7 +459,9 @@ impl Envelope {
         }
         let formation = match header.formation {
             None => None,
-            Some(wire) => Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("formation message".into()))?),
+            Some(wire) => {
+                Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("malformed formation message".into()))?)
+            }
         };
         Ok(Self {
             cluster: ClusterId(cluster),
@@ -497,7 +502,7 @@ impl Payloads {
 }
 
 fn length(payload: &Bytes) -> u32 {
-    u32::try_from(payload.len()).expect("a payload is bounded")
+    u32::try_from(payload.len()).expect("a payload's length fits in u32")
 }
 
 fn piece(copy: &SnapshotMessage) -> Option<&Bytes> {
@@ -553,8 +558,10 @@ fn decode_snapshot_message(copy: wire::Copy, payloads: &mut Payloads) -> Result<
         6 => SnapshotBody::Want,
         7 => SnapshotBody::Had,
         8 => SnapshotBody::HowCompacted,
-        9 => SnapshotBody::Compacted(Offset(i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("offset".into()))?)),
-        kind => return Err(BadEnvelope::Header(format!("copy message kind {kind}"))),
+        9 => SnapshotBody::Compacted(Offset(
+            i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("the compacted offset is out of range".into()))?,
+        )),
+        kind => return Err(BadEnvelope::Header(format!("unknown snapshot message kind {kind}"))),
     };
     Ok(SnapshotMessage {
         group: RaftGroupId(copy.group),
@@ -595,12 +602,12 @@ fn encode_message(message: &GroupMessage) -> wire::GroupMessage {
 
 fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Result<GroupMessage, BadEnvelope> {
     let kind = MessageKind::from_code(message.kind)
-        .ok_or_else(|| BadEnvelope::Header(format!("message kind {}", message.kind)))?;
+        .ok_or_else(|| BadEnvelope::Header(format!("unknown Raft message kind {}", message.kind)))?;
     let mut entries = Vec::with_capacity(message.entries.len());
     for entry in message.entries {
         entries.push(RaftEntry {
             term: Term(entry.term),
-            kind: u8::try_from(entry.kind).map_err(|_| BadEnvelope::Header("entry kind".into()))?,
+            kind: u8::try_from(entry.kind).map_err(|_| BadEnvelope::Header("unknown entry kind".into()))?,
             context: entry.context,
             data: payloads.take(entry.length)?,
         });
@@ -690,7 +697,7 @@ mod tests {
         assert_eq!(Envelope::decode(frame.clone().into(), FeatureLevel::NEWEST), Ok(envelope));
         for cut in 0..frame.len() {
             let truncated = Envelope::decode(Bytes::copy_from_slice(&frame[..cut]), FeatureLevel::NEWEST);
-            assert!(truncated.is_err(), "cut at {cut}");
+            assert!(truncated.is_err(), "truncated at {cut}");
         }
     }
 }

@@ -118,9 +118,9 @@ fn a_full_disk_is_told_once_with_what_it_refused_and_again_only_after_there_was_
             assert!(house.muted.is_empty(), "waiting would not help");
             disk(&mut house, ONE).full = false;
             house.pass(Duration::from_millis(900));
-            assert_eq!(said(&house, ONE, "there is room on the disk again"), round - 1, "it may be full again soon");
+            assert_eq!(said(&house, ONE, "disk space is available again"), round - 1, "it may be full again soon");
             house.pass(Duration::from_millis(300));
-            assert_eq!(said(&house, ONE, "there is room on the disk again"), round);
+            assert_eq!(said(&house, ONE, "disk space is available again"), round);
             assert_eq!(write(&mut house, bytes), ErrorCode::None);
         }
         assert!(house.log.iter().all(|needed| needed != "0"), "{:?}", house.log);
@@ -135,7 +135,7 @@ fn a_partition_whose_segment_finds_no_room_refuses_records_and_holds_nobody_back
     disk(&mut house, ONE).full = true;
     assert_eq!([9_000, 1].map(|bytes| write(&mut house, bytes)), [ErrorCode::None, ErrorCode::KafkaStorageError]);
     house.pass(SECOND);
-    assert_eq!((house.no_room.len(), house.muted.len(), said(&house, ONE, "there is room")), (1, 0, 0));
+    assert_eq!((house.no_room.len(), house.muted.len(), said(&house, ONE, "disk space is available")), (1, 0, 0));
 }
 
 /// Checkpoints do not come to an end, and this producer is one that was read from already.
@@ -163,7 +163,7 @@ fn a_start_that_lacks_room_says_how_much_and_tries_again_with_each_tick() {
         });
         house.settle();
         let waiting = waits(&house, ONE);
-        if !waiting.starts_with("room on the disk: ") {
+        if !waiting.starts_with("disk space: ") {
             continue;
         }
         waited += 1;
@@ -186,7 +186,7 @@ fn a_leap_of_the_wall_clock_is_told_and_no_record_bears_its_time() {
     let before = house.now.wall.0;
     house.now.wall.0 += 3 * 3_600_000;
     house.pass(SECOND);
-    assert_eq!(said(&house, ONE, "the wall clock leapt by 180 minutes"), 1, "{:?}", house.notes);
+    assert_eq!(said(&house, ONE, "the wall clock jumped by 180 minutes"), 1, "{:?}", house.notes);
     assert_eq!(house.produce(ONE, conn, "t", batch(None, &["x"], 1)).log_append_time_ms, before + 1_000);
 }
 
@@ -223,7 +223,7 @@ fn a_file_that_cannot_be_removed_is_told_unless_it_is_gone_and_the_broker_goes_o
             let conn = house.open(ONE, 1);
             house.ask(ONE, conn, 6, DeleteTopicsRequest { topics, timeout_ms: 500, ..DeleteTopicsRequest::default() });
         });
-        assert_eq!((said(&house, ONE, "could not be removed"), &house.homes[&ONE].halted), (told, &None));
+        assert_eq!((said(&house, ONE, "failed to remove an obsolete file"), &house.homes[&ONE].halted), (told, &None));
     }
 }
 

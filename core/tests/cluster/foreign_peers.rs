@@ -29,12 +29,12 @@ fn join(cluster: ClusterId, directory: DirectoryId, renews: u64) -> Option<Messa
 fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
     type Spoil = fn(&mut Envelope);
     let cases: [(u32, Spoil, &str); 6] = [
-        (2, |envelope| envelope.from = NodeId(3), "an envelope says it is from 3 to 1"),
-        (2, |envelope| envelope.to = NodeId(3), "an envelope says it is from 2 to 3"),
-        (1, |envelope| envelope.from = ONE, "an envelope says it is from 1 to 1"),
-        (2, |envelope| envelope.newest = FeatureLevel::FIRST, "its version knows feature level 0"),
+        (2, |envelope| envelope.from = NodeId(3), "an envelope is addressed from broker 3 to broker 1"),
+        (2, |envelope| envelope.to = NodeId(3), "an envelope is addressed from broker 2 to broker 3"),
+        (1, |envelope| envelope.from = ONE, "an envelope is addressed from broker 1 to broker 1"),
+        (2, |envelope| envelope.newest = FeatureLevel::FIRST, "it supports feature level 0"),
         (2, |envelope| envelope.cluster = ClusterId([7; 16]), "another cluster's data directory"),
-        (4, |envelope| envelope.from = NodeId(4), "it is none of the brokers of this cluster"),
+        (4, |envelope| envelope.from = NodeId(4), "it is not a member of this cluster"),
     ];
     let mut house = strict(3, |_| {});
     let controller = |house: &House, node| house.homes[&node].broker.status().groups.remove(0);
@@ -51,7 +51,7 @@ fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
             hear(&mut house, ONE, NodeId(from), envelope.clone());
             assert_eq!((strays(&house, ONE), said(&house, ONE, why)), (count, 1), "{why}: {:?}", house.notes);
         }
-        assert_eq!(said(&house, ONE, &format!("broker 1 drops what broker {from} says")), 1);
+        assert_eq!(said(&house, ONE, &format!("broker 1 is dropping messages from broker {from}:")), 1);
         assert!(controller(&house, ONE).term < Term(50), "{why}");
     }
     hear(&mut house, ONE, TWO, whole);
@@ -65,7 +65,7 @@ fn strangers_without_end_fill_neither_the_log_nor_the_memory() {
         let envelope = blank(&house, from, ONE);
         hear(&mut house, ONE, from, envelope);
     }
-    assert_eq!((strays(&house, ONE), said(&house, ONE, "drops what broker")), (100, UNCONFIRMED_BROKERS_MAX));
+    assert_eq!((strays(&house, ONE), said(&house, ONE, "is dropping messages")), (100, UNCONFIRMED_BROKERS_MAX));
 }
 
 #[test]

@@ -221,7 +221,7 @@ fn a_broker_whose_image_is_lost_keeps_its_partitions_until_it_knows_which_were_d
     house.spoils = loses_copies;
     house.restart(TWO);
     ticks(&mut house, 20);
-    assert!(noted(&house, TWO, "damaged")[0].starts_with("broker 2, the controller: the state is damaged"));
+    assert!(noted(&house, TWO, "damaged")[0].starts_with("broker 2, the controller: the state file is damaged"));
     assert_eq!(house.homes[&TWO].broker.status().waiting_for, "the controller");
     delete(&mut house, "t");
     assert_eq!(files(&house, TWO, FileKind::Segment), segments);
@@ -296,7 +296,7 @@ fn an_operator_is_told_of_which_groups_a_broker_without_its_journal_is_another_r
     create(&mut house, "u", &[1, 2, 3], &[]);
     disk(&mut house, TWO).files.retain(|file, _| file.kind() != FileKind::Journal);
     house.restart(TWO);
-    until(&mut house, |house| !noted(house, TWO, "is another replica of t-0 and of 1 more now").is_empty());
+    until(&mut house, |house| !noted(house, TWO, "is rebuilding t-0 and 1 more from").is_empty());
     assert!(!house.homes[&TWO].broker.status().ready, "its votes do not count yet");
     house.ready();
     assert!(["t", "u"].iter().all(|topic| status(&house, TWO, topic).votes));

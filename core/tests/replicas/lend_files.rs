@@ -57,7 +57,10 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
     assert_eq!((expired(&house), said(&house, ONE, is_piece).len()), (0, 1));
     ticks(&mut house, 1);
     assert_eq!(expired(&house), 1);
-    assert_eq!(noted(&house, ONE, "no more"), ["broker 2 asks for files of t-0 no more"]);
+    assert_eq!(
+        noted(&house, ONE, "timed out"),
+        ["the snapshot transfer of t-0 to broker 2 timed out; it restarts when that broker responds again"]
+    );
     assert_eq!(house.homes[&ONE].broker.status().copies_refused, 0, "what is late is no lie");
     house.spoils = |_| {};
     until(&mut house, |house| is_level(house, TWO, "t"));

@@ -83,7 +83,7 @@ fn a_follower_far_behind_copies_what_it_missed() {
     assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", house.notes);
     assert!(met(&house, away, coverage::SEGMENTS_COPIED) > 0);
     assert!(
-        house.notes.iter().any(|(node, text)| *node == away && text.contains("caught up with t-0")),
+        house.notes.iter().any(|(node, text)| *node == away && text.contains("installed a snapshot of t-0")),
         "{:?}",
         house.notes
     );
@@ -155,7 +155,8 @@ fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
 #[test]
 fn only_what_is_missing_travels() {
     fn copied(house: &House, node: NodeId) -> u64 {
-        let note = house.notes.iter().rev().find(|(n, text)| *n == node && text.contains("caught up with t-0"));
+        let note =
+            house.notes.iter().rev().find(|(n, text)| *n == node && text.contains("installed a snapshot of t-0"));
         let (_, text) = note.expect("it caught up");
         text.rsplit_once(": ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok()).expect("KiB")
     }
@@ -361,7 +362,7 @@ fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others()
     house.pass(Duration::from_millis(500));
     house.cut_off.clear();
     house.pass(Duration::from_millis(500));
-    assert_eq!(said(&house, at, "caught up with the controller"), 1, "{:?}", house.notes);
+    assert_eq!(said(&house, at, "installed a snapshot of the controller"), 1, "{:?}", house.notes);
     let groups: Vec<_> = house.homes[&at].broker.status().groups.iter().map(|it| it.group).collect();
     assert_eq!(groups, [RaftGroupId::CONTROLLER, new]);
 }

@@ -59,7 +59,10 @@ fn only_a_newer_offer_takes_the_place_of_one_that_is_being_copied() {
     for (nth, (index, offer, taken)) in offers.into_iter().enumerate() {
         assert_eq!(takes(&mut house, "t", index, offer), taken, "{nth}");
     }
-    assert_eq!(noted(&house, TWO, "copies").last(), Some(&"broker 2 copies t-0 from broker 1, up to entry 40"));
+    assert_eq!(
+        noted(&house, TWO, "is copying").last(),
+        Some(&"broker 2 is copying a snapshot of t-0 from broker 1, up to entry 40")
+    );
     assert_eq!(house.homes[&TWO].broker.status().copies_refused, 0, "what is late is no lie");
     let lies = [
         Offer { manifest: Bytes::new(), ..later.clone() },
@@ -67,7 +70,7 @@ fn only_a_newer_offer_takes_the_place_of_one_that_is_being_copied() {
     ];
     assert!(lies.iter().all(|lie| !takes(&mut house, "t", 70, lie)));
     assert_eq!(house.homes[&TWO].broker.status().copies_refused, 2);
-    assert_eq!(noted(&house, TWO, "from 1 does not fit").len(), 2);
+    assert_eq!(noted(&house, TWO, "invalid snapshot message for t-0 from broker 1").len(), 2);
     // Nor is a broker heard that is no replica of the group.
     create(&mut house, "u", &[1, 2], &[]);
     say(&mut house, (THREE, TWO), "u", Index(1), SnapshotBody::HowCompacted);
@@ -115,7 +118,7 @@ fn a_long_copy_is_told_in_tenths_and_a_short_one_is_not() {
     let mut house = with_topic(3, &[], |settings| settings.copy_piece_bytes = u32::MAX);
     house.spoils = loses_copies;
     let piece = Bytes::from(vec![0; COPY_PIECE_BYTES_MAX as usize]);
-    let told = vec!["broker 2 copies t-0: 8 MiB of 68 MiB"];
+    let told = vec!["broker 2 is copying t-0: 8 MiB of 68 MiB"];
     for (index, pieces, told) in [(50, 17, told.clone()), (51, 16, vec![]), (52, 17, told)] {
         house.notes.clear();
         let offer = offer_of(&house, "t", pieces * piece.len() as u64, 0);
@@ -124,7 +127,7 @@ fn a_long_copy_is_told_in_tenths_and_a_short_one_is_not() {
             let SnapshotBody::Pull { file, at, .. } = copy.body else { unreachable!() };
             say(&mut house, (ONE, TWO), "t", copy.index, SnapshotBody::Piece { file, at, bytes: piece.clone() });
         }
-        assert_eq!(noted(&house, TWO, "copies t-0:"), told);
+        assert_eq!(noted(&house, TWO, "is copying t-0:"), told);
     }
 }
 
@@ -138,7 +141,10 @@ fn a_copy_that_failed_is_told_once_and_tried_again_when_it_is_offered_again() {
         serve(&mut house, |_, len| vec![1; len].into());
         ticks(&mut house, 2 * COPY_RETRY_TICKS);
         let bodies: Vec<_> = said(&house, TWO, |_| true).into_iter().map(|it| it.body).collect();
-        assert_eq!((bodies, noted(&house, TWO, "gives up copying t-0").len()), (vec![SnapshotBody::Failed], failures));
+        assert_eq!(
+            (bodies, noted(&house, TWO, "aborted the snapshot transfer of t-0").len()),
+            (vec![SnapshotBody::Failed], failures)
+        );
     }
 }
 
@@ -151,7 +157,7 @@ fn a_copy_is_dropped_without_a_word_when_its_entries_have_come() {
     write(&mut house, "t", 1);
     house.copies.clear();
     ticks(&mut house, 2 * COPY_RETRY_TICKS);
-    assert_eq!((said(&house, TWO, |_| true), noted(&house, TWO, "gives up")), (vec![], vec![]));
+    assert_eq!((said(&house, TWO, |_| true), noted(&house, TWO, "aborted")), (vec![], vec![]));
     assert!(!takes(&mut house, "t", last.0 + 1, &offer));
 }
 
@@ -176,10 +182,10 @@ fn a_state_that_cannot_be_read_is_never_installed() {
         assert!(takes(&mut house, "t", index.0, &Offer { manifest, ..offer }));
         assert_eq!(met(&house, TWO, coverage::SNAPSHOT_INSTALLED), 0);
         if newer {
-            let why = "the state of t-0 that its leader sends is of a newer version of tidelog";
+            let why = "the snapshot of t-0 from its leader was written by a newer version of tidelog";
             assert_eq!(house.homes[&TWO].halted, Some(Halt::Newer(why.into())));
         } else {
-            assert_eq!((&house.homes[&TWO].halted, noted(&house, TWO, "can not be read").len()), (&None, 1));
+            assert_eq!((&house.homes[&TWO].halted, noted(&house, TWO, "cannot read the snapshot").len()), (&None, 1));
             assert!(house.homes[&TWO].disk.files.keys().eq(&before), "nothing of it is left");
         }
     }
@@ -237,7 +243,7 @@ fn a_follower_whose_own_part_of_a_segment_is_not_what_it_wrote_copies_all_of_it(
     disk(&mut house, TWO).files.get_mut(&file).expect("it is there").flip(500);
     fall_behind(&mut house, &["t"], |_| {});
     until(&mut house, |house| is_level(house, TWO, "t"));
-    assert_eq!(noted(&house, TWO, "gives up copying").len(), 1, "{:?}", house.notes);
+    assert_eq!(noted(&house, TWO, "aborted").len(), 1, "{:?}", house.notes);
 }
 
 #[test]
@@ -248,7 +254,7 @@ fn files_are_installed_only_under_the_term_in_which_they_were_offered() {
     house.spoils = |envelope| envelope.copies.retain(|copy| !is_offer(&copy.body));
     assert!(takes(&mut house, "t", index.0, &Offer { term: Term(offer.term.0 + 1), ..offer }));
     ticks(&mut house, COPY_RETRY_TICKS);
-    assert_eq!((status(&house, TWO, "t").checkpoint, noted(&house, TWO, "gives up")), (Index(0), vec![]));
+    assert_eq!((status(&house, TWO, "t").checkpoint, noted(&house, TWO, "aborted")), (Index(0), vec![]));
 }
 
 #[test]
@@ -291,5 +297,5 @@ fn nothing_is_left_of_a_copy_whose_pieces_were_not_what_was_said() {
     });
     house.spoils = loses_copies;
     ticks(&mut house, 2);
-    assert_eq!((noted(&house, TWO, "gives up copying").len(), files(&house, TWO, FileKind::Segment)), (1, vec![]));
+    assert_eq!((noted(&house, TWO, "aborted").len(), files(&house, TWO, FileKind::Segment)), (1, vec![]));
 }

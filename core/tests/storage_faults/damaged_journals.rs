@@ -301,7 +301,11 @@ fn what_has_no_other_replica_stays_suspended_until_it_is_deleted() {
         house.ready();
         house.pass(Duration::from_secs(1));
         assert_eq!(answers(&mut house, &alone), (error, error));
-        assert!(house.notes.iter().any(|(_, text)| text.contains("no majority of the replicas")), "{:?}", house.notes);
+        assert!(
+            house.notes.iter().any(|(_, text)| text.contains("the other replicas are not a majority")),
+            "{:?}",
+            house.notes
+        );
         assert_eq!(count(&mut house, "t"), 20);
         house.restart(TWO);
     }
@@ -335,7 +339,11 @@ fn of_two_replicas_neither_can_be_made_again() {
     house.pass(Duration::from_secs(5));
     let error = ErrorCode::KafkaStorageError.code();
     assert_eq!(answers(&mut house, topic), (error, error));
-    assert!(house.notes.iter().any(|(_, text)| text.contains("no majority of the replicas")), "{:?}", house.notes);
+    assert!(
+        house.notes.iter().any(|(_, text)| text.contains("the other replicas are not a majority")),
+        "{:?}",
+        house.notes
+    );
     delete(&mut house, topic);
     house.ready();
 }

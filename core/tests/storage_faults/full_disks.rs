@@ -118,7 +118,7 @@ fn whichever_allocation_of_the_first_start_is_refused_it_goes_on_when_there_is_r
         house.settle();
         house.pass(Duration::from_secs(1));
         let status = house.homes[&ONE].broker.status();
-        assert!(status.ready || status.waiting_for.starts_with("room on the disk: "), "{}", status.waiting_for);
+        assert!(status.ready || status.waiting_for.starts_with("disk space: "), "{}", status.waiting_for);
         // And again, before there is any.
         house.restart(ONE);
         house.pass(Duration::from_secs(1));

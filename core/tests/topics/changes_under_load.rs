@@ -133,7 +133,7 @@ fn a_clock_that_leaps_destroys_nothing() {
     house.now.wall.0 -= years;
     house.pass(Duration::from_secs(10));
     assert_eq!(starts(&house), [0]);
-    assert!(house.notes.iter().any(|(_, note)| note.contains("the wall clock leapt")), "{:?}", house.notes);
+    assert!(house.notes.iter().any(|(_, note)| note.contains("the wall clock jumped")), "{:?}", house.notes);
     // Nor does the time that stands in the log for ever.
     house.pass(Duration::from_secs(2 * 60 * 60));
     assert_eq!(starts(&house), [0]);

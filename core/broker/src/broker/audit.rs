@@ -150,7 +150,7 @@ impl<'a> Inspection<'a> {
             let log = &replica.machine.log;
             let mut state = Digest(0);
             write!(state, "{:?} {} {}", replica.machine.fold, replica.machine.digest, replica.machine.group_time.0)
-                .expect("a digest takes everything");
+                .expect("writing to a digest cannot fail");
             groups.push(GroupAudit {
                 group,
                 applied: replica.machine.applied,

@@ -74,10 +74,10 @@ impl Broker {
         for (group, read) in self.reads.keys() {
             assert!(
                 self.replicas.get(*group).is_some_and(|it| it.machine.log.is_reading(*read)),
-                "a read comes to its end"
+                "every pending read is in flight in its log"
             );
         }
-        assert!(!self.requests.changed, "requests have heard of what changed");
+        assert!(!self.requests.changed, "pending requests were notified of every change");
     }
 
     /// Returns a bit set of the uncommon conditions that hold now. A step is worth checking if this value has not been
@@ -148,10 +148,13 @@ impl Broker {
             self.replicas.check_trimmed(self.config.settings.window_bytes);
         }
         let serves = out.events.iter().any(|event| matches!(event, Event::Serving { .. }));
-        assert!(gossip_due || serves || sent.iter().all(|it| it.leading.is_empty()), "who leads says so now and then");
+        assert!(
+            gossip_due || serves || sent.iter().all(|it| it.leading.is_empty()),
+            "leadership is announced only when gossip is due or a leader starts serving"
+        );
         assert!(
             heartbeat_due || sent.iter().all(|it| it.quiescent.is_none()),
-            "lists are sent when heartbeats are due"
+            "quiescent lists are sent only when a heartbeat is due"
         );
         // An applied entry may change anything, so the remaining checks do not hold.
         if out.events.iter().any(|event| matches!(event, Event::Applied { .. })) {
@@ -172,14 +175,17 @@ impl Broker {
                 self.check_retention(before.retention_cursor, tick.full, &snapshot_messages, out);
                 self.storage.check_seal(self.now.mono, &self.config);
                 self.check_notified(tick, gossip_due, heartbeat_due, &sent);
-                assert!(self.has_caught_up() || !self.waits_for().is_empty(), "who is ready has caught up");
+                assert!(
+                    self.has_caught_up() || !self.waits_for().is_empty(),
+                    "a ready broker is recorded as caught up"
+                );
             }
             Trigger::Peer(from, envelope) if self.check_is_accepted(before, envelope) => {
                 self.check_received(before, *from, envelope, &snapshot_messages)
             }
             Trigger::Request(leaders) => self.replicas.check_request(leaders, self.now.mono),
             Trigger::Lost(node, leaders) => {
-                assert_eq!(self.cluster.newest_of(*node), None, "another version may come back");
+                assert_eq!(self.cluster.newest_of(*node), None, "a lost broker's feature level is forgotten");
                 self.replicas.check_lost(*node, leaders, &self.config);
             }
             Trigger::Peer(..) | Trigger::Other => {}
@@ -192,15 +198,15 @@ impl Broker {
         for effect in &out.effects {
             match effect {
                 Effect::Send { envelope, .. } => {
-                    assert!(envelope.formation.is_some() || !envelope.is_empty(), "an envelope says something");
+                    assert!(envelope.formation.is_some() || !envelope.is_empty(), "no envelope is empty");
                     sent.push(envelope);
                 }
-                Effect::WakeAt(at) => assert!(Some(*at) != before.wake_at, "a wake is asked for once"),
+                Effect::WakeAt(at) => assert!(Some(*at) != before.wake_at, "the same wake-up is not requested twice"),
                 Effect::Disk { command: DiskCommand::Sync { files }, .. } => {
-                    assert!(!files.is_empty(), "a sync is of files")
+                    assert!(!files.is_empty(), "a sync names at least one file")
                 }
                 Effect::Disk { command: DiskCommand::Write { bytes, .. }, .. } => {
-                    assert!(bytes.iter().any(|slice| !slice.is_empty()), "a write has bytes");
+                    assert!(bytes.iter().any(|slice| !slice.is_empty()), "no write is empty");
                 }
                 _ => {}
             }
@@ -232,12 +238,15 @@ impl Broker {
         let (settings, loads) = (&self.config.settings, &self.replicas.loads);
         let full = loads.full > 0 || self.storage.journal_full || journal.is_full();
         self.storage.check_disk_full(before.full, full, self.now.mono, out);
-        assert!(full || before.disk_full || self.storage.full <= before.full, "a disk is full when it refuses room");
+        assert!(
+            full || before.disk_full || self.storage.full <= before.full,
+            "the disk is considered full only after an allocation failed"
+        );
         let enabled = u64::from(before.throttling);
         let files =
             loads.checkpointing > 0 && journal.files_needed() + enabled >= u64::from(settings.journal_files_busy);
         let bytes = loads.unwritten_bytes > settings.unwritten_bytes_max >> enabled;
-        assert_eq!(self.throttling, !full && (files || bytes), "producers are held back while the disk is behind");
+        assert_eq!(self.throttling, !full && (files || bytes), "producers are throttled exactly while the disk lags");
     }
 
     fn check_is_accepted(&self, before: &BeforeStep, envelope: &Envelope) -> bool {
@@ -265,7 +274,7 @@ impl Broker {
         }
         assert!(
             routes.len() >= STRANGE_ROUTES_MAX || routes == self.cluster.leaders.check_routes(),
-            "leaders are remembered"
+            "the leader cache holds the announced leaders"
         );
     }
 
@@ -277,7 +286,7 @@ impl Broker {
         envelope: &Envelope,
         snapshot_messages: &[&SnapshotMessage],
     ) {
-        assert_eq!(self.cluster.newest_of(from), Some(envelope.newest), "the version of a broker is known");
+        assert_eq!(self.cluster.newest_of(from), Some(envelope.newest), "the sender's feature level is recorded");
         self.replicas.check_received(from, Some(envelope.quiescent.is_some()));
         let ([message], []) = (&envelope.copies[..], &envelope.messages[..]) else { return };
         let Some(replica) = self.replicas.get(message.group) else { return };
@@ -286,7 +295,7 @@ impl Broker {
         } else if replica.raft.validate_sender(from, message.group, message.from, message.to).is_ok() {
             assert!(
                 matches!(message.body, SnapshotBody::Offer(_) | SnapshotBody::Pull { .. }),
-                "a complaint has a cause"
+                "only an offer or a pull from a valid sender can be rejected"
             );
         }
     }
@@ -297,7 +306,7 @@ impl Broker {
         let moves = self.replicas.level().formats().retention && self.replicas.iter().any(|(group, _)| group > last);
         assert!(
             if moves { retention_cursor > last } else { retention_cursor == RaftGroupId::CONTROLLER },
-            "replicas are looked at in turn"
+            "retention visits replicas round-robin"
         );
         for (id, replica) in self.replicas.iter().filter(|(group, _)| last < *group && *group <= retention_cursor) {
             self.replicas.check_horizon(replica, self.now.mono, snapshot_messages, self.config.node);
@@ -319,7 +328,7 @@ impl Broker {
             let due = self.cluster.commands.check_tick(self.now.mono);
             assert!(
                 sent.iter().map(|it| it.commands.len()).sum::<usize>() <= due,
-                "who is registered sends what is due"
+                "a registered broker sends only the commands that are due"
             );
         }
         if gossip_due {
@@ -337,7 +346,7 @@ impl Broker {
             let mut led = self.replicas.iter().filter_map(|(group, replica)| Some((group, replica.raft.serves_in()?)));
             assert!(
                 !gossip_due || led.all(|led| sent().any(|it| it.leading.contains(&led))),
-                "all hear what is led here"
+                "gossip announces every local leader to every broker"
             );
         }
     }

@@ -163,7 +163,7 @@ const SHUTDOWN_TRANSFER_MAX: Duration = Duration::from_secs(1);
 impl Broker {
     /// Creates a broker for a new incarnation. Its first input must be [`Input::Wake`].
     pub fn new(config: Config, boot: Boot) -> Self {
-        assert!(boot.counter > 0, "boots are counted from 1");
+        assert!(boot.counter > 0, "the boot counter starts at 1");
         let planted = config.mutants.planted(Mutant::BootSeedReused);
         let files = FileIds::new(if planted { 1 } else { boot.counter });
         let zero = Instant::default();
@@ -199,12 +199,12 @@ impl Broker {
         if matches!(self.phase, Phase::Halted) {
             return;
         }
-        assert!(now.mono >= self.now.mono, "the monotonic clock never goes back");
+        assert!(now.mono >= self.now.mono, "the monotonic clock must not go backwards");
         let gap = now.mono.since(self.now.mono);
         self.now = now;
         if let Some(ms) = self.clock.observe(now) {
             let leap = format!(
-                "the wall clock leapt by {} minutes: for an hour nothing is forgotten for its age",
+                "the wall clock jumped by {} minutes: time-based retention and expiry are paused for one hour",
                 ms / 60_000
             );
             out.event(Event::Note(leap));
@@ -232,7 +232,7 @@ impl Broker {
             Input::Peer { from, envelope } => self.receive_envelope(from, envelope, out),
             Input::Lost { node } => self.broker_lost(node),
             Input::DiskDone { op, result } => self.disk_done(op, result, out),
-            Input::Computed { job, output } => match self.jobs.remove(&job).expect("a computation ends once") {
+            Input::Computed { job, output } => match self.jobs.remove(&job).expect("each job completes exactly once") {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
             },
@@ -284,7 +284,9 @@ impl Broker {
                 if let Err(error) = result
                     && error != DiskError::Missing
                 {
-                    out.event(Event::Note(format!("a file that nobody needs could not be removed: {error:?}")));
+                    out.event(Event::Note(format!(
+                        "failed to remove an obsolete file from the data directory: {error:?}"
+                    )));
                 }
             }
         }
@@ -378,7 +380,7 @@ impl Broker {
     fn waits_for(&self) -> String {
         if !matches!(self.phase, Phase::Running) {
             if self.storage.full.is_some() {
-                return format!("room on the disk: {} bytes are needed to start", self.storage.bytes_needed);
+                return format!("disk space: {} bytes are needed to start", self.storage.bytes_needed);
             }
             return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
         }
@@ -389,13 +391,13 @@ impl Broker {
             return "this broker's registration".into();
         }
         if self.replicas.suspended.awaits_renewal() {
-            return "new replica ids: its journal was damaged".into();
+            return "new replica ids, because the journal was damaged".into();
         }
         let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node);
         // Until this replica is a voter, the quorum still depends on the replica that it replaces.
         let outside = self.replicas.iter().find(|(group, replica)| here(group) && !replica.raft.votes());
         if let Some((group, _)) = outside {
-            return format!("a vote in {}", self.replicas.name_of(group));
+            return format!("promotion to voter of {}", self.replicas.name_of(group));
         }
         // Only Raft groups with a local replica matter. Clients can find the other leaders through other brokers.
         let mut voting = self.replicas.iter().filter(|(group, _)| here(group));
@@ -435,7 +437,7 @@ impl Broker {
             }
             for (group, replica) in image.replicas_on(self.config.node) {
                 let here = self.replicas.get(group).is_none_or(|here| here.raft.replica() == replica);
-                assert!(here, "a replica has the id the image gives it");
+                assert!(here, "each replica has the id that the image assigns to it");
             }
         }
     }
@@ -471,20 +473,20 @@ impl Broker {
                 Wait::Job(waiter) => self.jobs.values().any(|owner| *owner == JobOwner::Request(waiter)),
                 Wait::Replicas | Wait::Image => true,
             };
-            assert!(known, "{wait:?} will end");
+            assert!(known, "{wait:?} is registered with the component that completes it");
         }
         self.replicas.check_waits();
         let journal = self.storage.journal.as_ref().expect("a running broker has a journal");
-        assert!(!journal.is_stalled(), "what waits for the journal is on its way to the disk");
+        assert!(!journal.is_stalled(), "pending journal data is being written");
         let throttled = self.connections.any_throttled();
-        assert!(!throttled || self.throttling, "a throttled connection waits for a disk that is behind");
+        assert!(!throttled || self.throttling, "connections are throttled only while the disk lags");
         // A wake-up is scheduled no later than the earliest deadline.
         let (now, settings) = (self.now.mono, &self.config.settings);
         let next: Instant = self.requests.first_deadline().map_or(self.next_tick, |due| self.next_tick.min(due));
-        assert!(self.wake_at.is_some_and(|at| at <= next), "a wake is asked for before {next:?}: {:?}", self.wake_at);
-        assert!(self.next_tick <= now + settings.tick, "a tick comes in time");
-        assert!(self.next_gossip <= now + settings.gossip_every, "gossip comes in time");
-        assert!(self.next_register <= now + REGISTER_EVERY, "a registration comes in time");
-        assert!(self.cluster.commands.is_due_by(now), "commands are sent again in time");
+        assert!(self.wake_at.is_some_and(|at| at <= next), "a wake-up is scheduled by {next:?}: {:?}", self.wake_at);
+        assert!(self.next_tick <= now + settings.tick, "the next tick is at most one interval away");
+        assert!(self.next_gossip <= now + settings.gossip_every, "the next gossip round is at most one interval away");
+        assert!(self.next_register <= now + REGISTER_EVERY, "the next registration is at most one interval away");
+        assert!(self.cluster.commands.is_due_by(now), "each command is resent within the retry interval");
     }
 }

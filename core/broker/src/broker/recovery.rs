@@ -24,8 +24,10 @@ impl Broker {
     pub(super) fn listed(&mut self, result: DiskResult, out: &mut Effects) {
         let files = match result {
             Ok(DiskOutput::Listed(files)) => files,
-            Ok(_) => unreachable!("a listing gives a listing"),
-            Err(error) => return self.halt(Halt::DiskFailed(format!("the disk can not be listed: {error:?}")), out),
+            Ok(_) => unreachable!("a List command returns a listing"),
+            Err(error) => {
+                return self.halt(Halt::DiskFailed(format!("cannot list the data directory: {error:?}")), out);
+            }
         };
         let mut formation = Vec::new();
         for (file, len) in files {
@@ -115,11 +117,12 @@ impl Broker {
                 journal::Done::Recovered(recovered) => self.recovered(*recovered, out),
                 journal::Done::Corrupt(damage) => {
                     if self.cluster.is_needed_for_majority() {
-                        return self.halt(Halt::Corrupt(format!("{damage}: what was acknowledged may be lost")), out);
+                        return self.halt(Halt::Corrupt(format!("{damage}: acknowledged data may be lost")), out);
                     }
                     let node = self.config.node;
                     out.event(Event::Note(format!(
-                        "broker {node}: {damage}: its part in what stood there is given up"
+                        "broker {node}: {damage}: the affected replicas are suspended until they can be \
+                             rebuilt from other brokers"
                     )));
                 }
                 journal::Done::Foreign(detail) => return self.halt(Halt::Foreign(detail), out),
@@ -144,7 +147,7 @@ impl Broker {
     fn recovered(&mut self, recovered: journal::Recovered, out: &mut Effects) {
         let damaged = recovered.all_suspended || !recovered.suspended.is_empty();
         if damaged && self.cluster.is_needed_for_majority() {
-            return self.halt(Halt::Corrupt("an earlier life found the journal damaged".into()), out);
+            return self.halt(Halt::Corrupt("the journal was found damaged on an earlier start".into()), out);
         }
         if recovered.cut.is_some() {
             out.event(Event::Sometimes(coverage::JOURNAL_CUT));
@@ -193,7 +196,7 @@ impl Broker {
         }
         let assignment = Assignment {
             group: RaftGroupId::CONTROLLER,
-            replica: self.cluster.controller_replica_id().expect("an observer opens no journal"),
+            replica: self.cluster.controller_replica_id().expect("an observer has no journal"),
             members: self.cluster.bootstrap().members.iter().map(|voter| (voter.node, voter.replica, true)).collect(),
             config: TopicConfig::default(),
             kind: TopicKind::Records,
@@ -234,8 +237,10 @@ impl Broker {
             && broker.directory != self.config.directory
         {
             if broker.has_retired(self.config.directory) {
-                let detail =
-                    format!("broker {node} was admitted on another data directory: wipe this one, or leave it out");
+                let detail = format!(
+                    "broker {node} was admitted on another data directory, which replaced this one: wipe this \
+                         directory or stop using it"
+                );
                 return self.halt(Halt::Foreign(detail), out);
             }
             // The image has not yet reached the entry that admitted this directory.

@@ -5,7 +5,7 @@ use super::storage::Owner;
 use super::{Broker, JobOwner, Phase};
 use crate::cluster::commands::COMMANDS_PER_ENVELOPE_MAX;
 use crate::controller::command::Command;
-use crate::disk::{DiskCommand, DiskResult};
+use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::{CommandOutcome, Event};
 use crate::halt::Halt;
@@ -265,7 +265,7 @@ impl Broker {
         if part == Part::Download {
             let done = self.with_replicas(out, |replicas, cx| replicas.download_done(group, tag, result, cx));
             if let Err(error) = done {
-                self.halt(Halt::DiskFailed(format!("{error:?}")), out);
+                self.replica_disk_failed(group, &error, out);
             }
             return;
         }
@@ -290,11 +290,16 @@ impl Broker {
                     self.take_messages();
                 }
                 log::Done::Restored { extra } => self.restored(group, extra, out),
-                log::Done::Failed(error) => return self.halt(Halt::DiskFailed(format!("{error:?}")), out),
+                log::Done::Failed(error) => return self.replica_disk_failed(group, &error, out),
                 log::Done::Corrupt(detail) => self.state_lost(group, detail, out),
                 log::Done::Full => self.note_disk_full(bytes_needed, out),
             }
         }
+    }
+
+    fn replica_disk_failed(&mut self, group: RaftGroupId, error: &DiskError, out: &mut Effects) {
+        let name = self.replicas.name_of(group);
+        self.halt(Halt::DiskFailed(format!("a file of {name}: {error:?}")), out);
     }
 
     /// Emits the pending disk commands, jobs and envelopes, and schedules the next wake-up.

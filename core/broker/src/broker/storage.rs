@@ -113,7 +113,7 @@ impl Storage {
 
     /// Completes an operation and returns its owner. Panics if the operation is not in flight.
     pub(super) fn end(&mut self, op: OpId, result: DiskResult, mutants: Mutants) -> (Owner, DiskResult) {
-        let owner = self.operations.remove(&op).expect("a disk operation ends once");
+        let owner = self.operations.remove(&op).expect("each disk operation completes exactly once");
         let ignored = mutants.planted(Mutant::SyncErrorIgnored)
             || (matches!(owner, Owner::Group(_, Part::Log, _)) && mutants.planted(Mutant::LogErrorIgnored));
         match result {
@@ -168,7 +168,7 @@ impl Storage {
     pub(super) fn note_disk_has_space(&mut self, now: Instant, out: &mut Effects) {
         if self.full.is_some_and(|seen| seen + DISK_FULL_EXPIRY <= now) {
             self.full = None;
-            out.event(Event::Progress("there is room on the disk again".into()));
+            out.event(Event::Progress("disk space is available again".into()));
         }
     }
 }
@@ -190,8 +190,11 @@ impl Storage {
     /// was last found full before the step.
     pub(super) fn check_disk_full(&self, seen: Option<Instant>, full: bool, now: Instant, out: &Effects) {
         let reported = out.events.iter().any(|event| matches!(event, Event::NoRoom { starting: false, .. }));
-        assert_eq!(reported, seen.is_none() && self.full.is_some(), "a full disk is told once");
+        assert_eq!(reported, seen.is_none() && self.full.is_some(), "a full disk is reported exactly once");
         let remembered = seen.filter(|seen| now < *seen + DISK_FULL_EXPIRY);
-        assert!(self.full == Some(now) || (!full && self.full == remembered), "a full disk is remembered for a while");
+        assert!(
+            self.full == Some(now) || (!full && self.full == remembered),
+            "the disk-full condition lasts until it expires"
+        );
     }
 }

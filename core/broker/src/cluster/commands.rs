@@ -44,7 +44,7 @@ pub(crate) struct Commands {
 impl Commands {
     /// Queues a command. `purpose` is returned when the command is applied or its deadline passes.
     pub(crate) fn submit(&mut self, command: &Command, purpose: Purpose, now: Instant, deadline: Instant) {
-        let origin = command.origin().expect("what is submitted has an origin");
+        let origin = command.origin().expect("a submitted command has an origin");
         let submission = Submission { command: command.encode(), purpose, next_send: now, deadline };
         self.open.insert(origin.sequence, submission);
         self.has_unsent = true;
@@ -90,11 +90,11 @@ impl Commands {
 
     /// Asserts after a step that no command was resent early.
     pub(crate) fn check_step(&self, oldest: Option<(u64, Instant)>, now: Instant) {
-        assert!(!self.has_unsent, "what was submitted was looked at");
+        assert!(!self.has_unsent, "new commands are processed in the same step");
         if let Some((sequence, due)) = oldest.filter(|(_, due)| *due > now) {
             assert!(
                 self.open.get(&sequence).is_none_or(|open| open.next_send == due),
-                "a command waits for its answer"
+                "a command is not resent before its retry interval"
             );
         }
     }

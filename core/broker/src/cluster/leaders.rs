@@ -115,10 +115,10 @@ impl Leaders {
                     assert_eq!(
                         routed,
                         (!announced.lost).then_some((announced.node, announced.term)),
-                        "newer leaders count"
+                        "the newer announced leader is used"
                     )
                 }
-                None => assert_eq!(routed, own, "a replica knows its leader"),
+                None => assert_eq!(routed, own, "the local replica's leader is used"),
             }
         }
     }

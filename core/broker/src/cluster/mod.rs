@@ -61,7 +61,7 @@ impl Cluster {
 
     /// Returns the formation state machine. Panics until the disk has been listed.
     pub(crate) fn formation(&mut self) -> &mut Formation {
-        self.formation.as_mut().expect("a disk that was listed is read")
+        self.formation.as_mut().expect("formation starts when the disk is listed")
     }
 
     pub(crate) fn is_listed(&self) -> bool {
@@ -104,7 +104,7 @@ impl Cluster {
 
     /// Returns the bootstrap record. Panics until the broker has joined a cluster.
     pub(crate) fn bootstrap(&self) -> &Charter {
-        &self.bootstrap.as_ref().expect("a broker that takes part has a charter").0
+        &self.bootstrap.as_ref().expect("a broker that has joined a cluster has a bootstrap record").0
     }
 
     pub(crate) fn id(&self) -> ClusterId {
@@ -186,23 +186,28 @@ impl Cluster {
     fn describe_stray(&self, node: NodeId, from: NodeId, envelope: &Envelope) -> String {
         let reason = match &self.bootstrap {
             _ if (envelope.from, envelope.to) != (from, node) || from == node => {
-                format!("an envelope says it is from {} to {}", envelope.from, envelope.to)
+                format!(
+                    "an envelope is addressed from broker {} to broker {}; check the node ids and peer addresses",
+                    envelope.from, envelope.to
+                )
             }
             _ if envelope.newest < self.level() => {
                 let (level, newest) = (self.level(), envelope.newest);
                 format!(
-                    "its version knows feature level {newest}, and the cluster is at {level}: start it with a newer one"
+                    "it supports feature level {newest}, but the cluster is at level {level}; restart it with \
+                         a newer version"
                 )
             }
             Some((bootstrap, _)) if envelope.cluster != bootstrap.cluster => {
                 let (local, theirs) = (bootstrap.cluster, envelope.cluster);
                 format!(
-                    "it is of cluster {theirs} and this broker of {local}: one of them has another cluster's data directory"
+                    "it belongs to cluster {theirs} and this broker to cluster {local}; one of them is using \
+                         another cluster's data directory"
                 )
             }
-            Some(_) | None => "it is none of the brokers of this cluster".to_owned(),
+            Some(_) | None => "it is not a member of this cluster".to_owned(),
         };
-        format!("broker {node} drops what broker {from} says: {reason}")
+        format!("broker {node} is dropping messages from broker {from}: {reason}")
     }
 
     /// Returns the envelope that will be sent to `to` at the end of this step.

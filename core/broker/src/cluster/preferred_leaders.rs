@@ -124,7 +124,7 @@ impl PreferredLeaders {
         for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
             let first = image.partition_of(group).and_then(|(.., partition)| partition.replicas.first());
             let other = first.map(|first| first.1).filter(|first| *first != replica.raft.replica());
-            assert_eq!(self.preferred.get(&group).map(|it| it.replica), other, "it is known who should lead");
+            assert_eq!(self.preferred.get(&group).map(|it| it.replica), other, "the preferred leader is tracked");
         }
     }
 
@@ -141,36 +141,36 @@ impl PreferredLeaders {
         let election_timeout = config.settings.election_timeout_max();
         let delay = Duration(election_timeout.0.saturating_mul(PREFER_ELECTIONS.into()));
         let hands_over = |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
-        assert!(self.transferring.is_none_or(hands_over), "who was asked is waited for while it may take over");
+        assert!(self.transferring.is_none_or(hands_over), "a transfer is tracked only while it is in flight");
         assert!(
             self.transferring == transferring || !transferring.is_some_and(hands_over),
-            "one group is handed over at a time"
+            "only one leadership transfer is in flight"
         );
         let (mut ready, mut changing) = (false, false);
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };
             let healthy = !replica.damaged_members(now, config.settings.damage_report_ttl()).contains(&it.replica);
             let eligible = replica.raft.check_heir(it.replica) && healthy;
-            assert!(!eligible || it.seen == now, "it is seen who could lead");
+            assert!(!eligible || it.seen == now, "an eligible preferred leader is recorded");
             let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
             if now.since(it.seen) > election_timeout
                 || (transferring == Some(*group) && self.transferring != transferring)
             {
-                assert_eq!(it.since, None, "who is silent or did not take over waits anew");
+                assert_eq!(it.since, None, "the delay restarts after a timeout or a failed transfer");
             } else {
                 assert!(
                     it.since == before || (before.is_none() && eligible),
-                    "a wait begins with who could lead, and goes on"
+                    "the delay starts when a replica becomes eligible and then keeps running"
                 );
             }
             let waited = eligible && it.since.is_some_and(|since| now.since(since) >= delay);
             assert!(
                 waited || self.transferring == transferring || self.transferring != Some(*group),
-                "nobody is asked early"
+                "no transfer starts before its delay has passed"
             );
             ready |= waited;
             changing |= waited && (replica.raft.hands_over() || !replica.raft.check_is_idle());
         }
-        assert!(!ready || changing || self.transferring.is_some(), "who has waited is asked");
+        assert!(!ready || changing || self.transferring.is_some(), "a transfer starts once its delay has passed");
     }
 }

@@ -58,36 +58,49 @@ impl Replica {
         assert_eq!(
             log.segment_bytes(),
             config.settings.segment_bytes(&self.config),
-            "segments are as their topic says"
+            "the segment size matches the topic config"
         );
-        assert!(raft.agrees(machine.applied, machine.applied_term), "the term of what is applied is known");
-        assert!(self.idle_ticks <= config.settings.election_ticks_max, "a group is still for an election timeout");
+        assert!(raft.agrees(machine.applied, machine.applied_term), "the applied term matches the Raft log");
+        assert!(self.idle_ticks <= config.settings.election_ticks_max, "idle ticks are capped at one election timeout");
         let goal = machine.goal().compacted.to;
-        assert!(goal <= log.next_offset(), "only what is there is to be compacted");
-        assert_eq!(self.is_compaction_behind(), log.compacted().to < goal, "it is known what is left to compact");
-        assert!(log.active_since() <= Some(machine.group_time), "batches are appended by the time of the group");
+        assert!(goal <= log.next_offset(), "the compaction target is within the log");
+        assert_eq!(self.is_compaction_behind(), log.compacted().to < goal, "pending compaction is detected");
+        assert!(
+            log.active_since() <= Some(machine.group_time),
+            "the active segment is not newer than the Raft group's time"
+        );
         if let Fold::Partition(partition) = &machine.fold {
             partition.producers.check_table(machine.group_time);
         }
     }
 
     fn check_checkpoint(&self, durable: Ticket) {
-        assert_eq!(self.is_checkpointing(), self.machine.log.is_checkpointing(), "the log takes part in a checkpoint");
-        assert!(self.removing.as_ref().is_none_or(|(ticket, _)| *ticket > durable), "a durable removal is done");
-        assert!(self.raft.agrees(self.checkpoint_index, self.checkpoint_term), "the term of what is marked is known");
+        assert_eq!(
+            self.is_checkpointing(),
+            self.machine.log.is_checkpointing(),
+            "the replica and its log agree on whether a checkpoint is in flight"
+        );
+        assert!(
+            self.removing.as_ref().is_none_or(|(ticket, _)| *ticket > durable),
+            "a durable removal has been completed"
+        );
+        assert!(
+            self.raft.agrees(self.checkpoint_index, self.checkpoint_term),
+            "the checkpoint's term matches the Raft log"
+        );
         let (covered, conf) = match self.checkpoint {
             Checkpoint::Idle => (self.checkpoint_index, &self.checkpoint_conf),
             Checkpoint::Writing { applied, .. } => (applied.0, &self.conf),
             Checkpoint::Recording { ticket, applied } => {
-                assert!(ticket > durable, "a durable mark counts");
+                assert!(ticket > durable, "a durable checkpoint record has been processed");
                 (applied.0, &self.conf)
             }
         };
         if covered == self.machine.applied {
-            assert_eq!(self.applied_bytes, 0, "bytes are counted from the last checkpoint on");
+            assert_eq!(self.applied_bytes, 0, "applied bytes are counted from the last checkpoint");
             assert!(
                 self.repair.waits() || conf.voters == self.raft.conf().voters,
-                "a checkpoint has the voters of its time"
+                "a checkpoint holds the voters as of its index"
             );
         }
     }
@@ -107,7 +120,7 @@ impl Replica {
             match head.kind {
                 EntryKind::LogStart(offset) => {
                     let active = segments.last().is_some_and(|last| last.end == offset && !last.sealed);
-                    assert_eq!(head.rolls, Some(active), "the active segment is sealed when it is over");
+                    assert_eq!(head.rolls, Some(active), "the active segment is sealed exactly when it expires");
                     start = Some(offset);
                 }
                 EntryKind::Compact(goal) => compact = Some(goal.compacted.to),
@@ -122,7 +135,7 @@ impl Replica {
     /// exceeds neither.
     fn check_retained(&self, segments: &[Extent], start: Option<Offset>, now: Option<Timestamp>) {
         let (config, deleted) = (&self.config, segments.partition_point(|segment| Some(segment.end) <= start));
-        assert_eq!(segments[..deleted].last().map(|segment| segment.end), start, "whole segments go");
+        assert_eq!(segments[..deleted].last().map(|segment| segment.end), start, "retention deletes whole segments");
         let deletes = config.deletes && self.machine.groups().is_none();
         for (at, segment) in segments.iter().enumerate().take(deleted + 1) {
             let behind: u64 = segments[at + 1..].iter().map(|segment| segment.bytes).sum();
@@ -130,7 +143,11 @@ impl Replica {
             let newest = Some(segment.max_timestamp).filter(|at| at.0 >= 0 && Some(*at) <= now).or(segment.appended);
             let old =
                 now.zip(newest).is_some_and(|(now, at)| (0..now.0.saturating_sub(at.0)).contains(&config.retention_ms));
-            assert_eq!(at < deleted, deletes && (old || surplus), "retention takes what is over: {segment:?}");
+            assert_eq!(
+                at < deleted,
+                deletes && (old || surplus),
+                "retention deletes exactly the expired segments: {segment:?}"
+            );
         }
     }
 
@@ -150,7 +167,7 @@ impl Replica {
         assert_eq!(
             to,
             eligible.last().filter(|_| due).map(|last| last.end),
-            "a log is compacted when that is worth it"
+            "compaction is proposed exactly when it is due"
         );
     }
 }
@@ -169,29 +186,35 @@ impl Replicas {
             replica.machine.log.check_scrub(self.scrubs.contains(&group));
             assert!(
                 !self.recovering.contains_key(&group) && !self.suspended.contains(group),
-                "a group is here as one thing"
+                "a running replica is neither recovering nor suspended"
             );
             let downloads = replica.transfer.check_timers().iter().any(|(to, ..)| to.is_none());
-            assert!(!downloads || self.downloading.contains(&group), "copies that arrive are counted");
+            assert!(!downloads || self.downloading.contains(&group), "every download is tracked");
             if !self.ticking.contains(&group) {
                 assert!(
                     replica.check_is_idle() && !downloads && !replica.is_installing(),
-                    "who rests has nothing to do"
+                    "a replica that is not ticked has no pending work"
                 );
-                assert!(replica.applied_bytes < config.settings.checkpoint_bytes, "who rests needs no checkpoint");
-                assert!(self.check_needs_no_heartbeat(replica), "who rests needs no heartbeats");
+                assert!(
+                    replica.applied_bytes < config.settings.checkpoint_bytes,
+                    "a replica that is not ticked needs no checkpoint"
+                );
+                assert!(self.check_needs_no_heartbeat(replica), "a replica that is not ticked needs no heartbeats");
             }
         }
         for groups in [&self.ticking, &self.awaiting_journal, &self.reconfiguring, &self.scrubs] {
             assert!(
                 groups.iter().all(|group| self.running.contains_key(group)),
-                "nothing is to be done for who is gone"
+                "work sets hold only running replicas"
             );
         }
-        assert!(self.disk_pending.is_empty() && self.unneeded.is_empty(), "the disk was asked for everything");
+        assert!(self.disk_pending.is_empty() && self.unneeded.is_empty(), "all pending disk commands were emitted");
         let budget = config.settings.window_bytes;
-        assert!(self.window_bytes <= budget.max(self.window_full_at), "entries are let go of when they are too many");
-        assert!(self.window_full_at <= self.window_bytes + budget / 4, "after a peak the budget holds again");
+        assert!(
+            self.window_bytes <= budget.max(self.window_full_at),
+            "in-memory entries are trimmed when they exceed the budget"
+        );
+        assert!(self.window_full_at <= self.window_bytes + budget / 4, "the trim threshold falls again after a peak");
         let runs = |group| self.running.contains_key(&group) || self.recovering.contains_key(&group);
         journal.check_settled(|group, suspended| if suspended { self.suspended.contains(group) } else { runs(group) });
         self.check_loads();
@@ -231,15 +254,15 @@ impl Replicas {
             let may = active_segment.known.is_some_and(|at| old((now.since(at).0 / 1_000) as i64));
             assert!(
                 if rolls { bytes > 0 && (must || may) } else { bytes == 0 || !must },
-                "a segment ends when it is due"
+                "a segment rolls exactly when it is due"
             );
             assert_eq!(
                 replica.active_segment.bytes,
                 if rolls { len } else { bytes + len },
-                "what is proposed is counted on"
+                "the projected segment size includes the proposal"
             );
             if !rolls && since.is_some() && active_segment.known.is_some() && active_segment.base == log.active_base() {
-                assert_eq!(replica.active_segment.known, active_segment.known, "a segment grows older");
+                assert_eq!(replica.active_segment.known, active_segment.known, "the active segment's age is not reset");
             }
         }
     }
@@ -249,10 +272,14 @@ impl Replicas {
     pub(crate) fn check_lost(&self, node: NodeId, leaders: &[(RaftGroupId, NodeId)], config: &Config) {
         for (group, leader) in leaders {
             let Some(Replica { raft, .. }) = self.get(*group).filter(|it| !it.raft.leading()) else { continue };
-            assert_eq!(raft.leader().is_none(), *leader == node, "only who is lost leads no more");
+            assert_eq!(
+                raft.leader().is_none(),
+                *leader == node,
+                "only followers of the lost broker forget their leader"
+            );
             let soon =
                 self.ticking.contains(group) && raft.check_timers().0 >= config.settings.election_ticks_min as usize;
-            assert!(soon || *leader != node, "a leader that is lost is not waited for");
+            assert!(soon || *leader != node, "followers of a lost broker campaign early");
         }
         self.check_received(node, None);
     }
@@ -266,7 +293,10 @@ impl Replicas {
     pub(crate) fn check_trimmed(&self, budget: u64) {
         let rafts = self.running.values().map(|replica| &replica.raft);
         let keeping = rafts.filter(|raft| !raft.leading() && raft.base().0 < raft.applied_index());
-        assert!(keeping.map(|raft| raft.window_bytes()).sum::<u64>() <= budget / 4 * 3, "windows are trimmed");
+        assert!(
+            keeping.map(|raft| raft.window_bytes()).sum::<u64>() <= budget / 4 * 3,
+            "followers' in-memory entries fit the budget after trimming"
+        );
     }
 
     /// Returns whether a replica is damaged or a snapshot transfer is in flight. Both are rare.
@@ -304,11 +334,7 @@ impl Replicas {
     pub(crate) fn check_tick(&self, before: &BeforeTick, sent: &[&SnapshotMessage], config: &Config) {
         let older = before.silent_ticks.iter().map(|(node, silent)| (*node, silent + 1));
         let live: Vec<_> = older.filter(|(_, silent)| *silent < config.settings.election_ticks_min).collect();
-        assert_eq!(
-            self.quiescence.check_silent_ticks(),
-            live,
-            "a broker is missed after the shortest election timeout"
-        );
+        assert_eq!(self.quiescence.check_silent_ticks(), live, "a peer times out after the minimum election timeout");
         for prior in before.replicas.iter().filter(|prior| prior.ticking) {
             let Some(replica) = self.get(prior.group) else { continue };
             let sent: Vec<_> = sent.iter().copied().filter(|message| message.group == prior.group).collect();
@@ -321,13 +347,13 @@ impl Replicas {
                 self.check_idle(prior, replica, config);
             }
         }
-        assert!(self.listed.is_empty() || self.keeps_unreferenced_files(), "files that nothing names are cleared away");
+        assert!(self.listed.is_empty() || self.keeps_unreferenced_files(), "unreferenced files are removed");
         let lost =
             self.running.values().any(|it| it.is_state_lost()) || self.recovering.values().any(|it| it.lost.is_some());
         assert_eq!(
             self.keeps_unreferenced_files(),
             lost || self.suspended.may_own_files(),
-            "files are kept for what is lost"
+            "unreferenced files are kept exactly while a replica's state is lost or suspended"
         );
         self.check_reconfiguring();
     }
@@ -337,26 +363,29 @@ impl Replicas {
         let (raft, threshold) = (&replica.raft, config.settings.election_ticks_max);
         let (elapsed, wanted) = raft.check_timers();
         if prior.idle && prior.needs_no_heartbeat {
-            assert!(elapsed == prior.timers.0 || raft.hands_over(), "who has nothing to do rests");
+            assert!(elapsed == prior.timers.0 || raft.hands_over(), "an idle replica is not ticked");
             return;
         }
         let sends_snapshot = raft.leading() || !prior.copies.is_empty();
-        assert!(sends_snapshot || wanted == prior.timers.1.saturating_sub(1), "a wish for files grows older");
+        assert!(sends_snapshot || wanted == prior.timers.1.saturating_sub(1), "the snapshot request timer counts down");
         if raft.campaigning() && !prior.campaigning && raft.term().0 > 0 {
-            assert!(prior.timers.0 + 1 >= config.settings.election_ticks_min as usize, "nobody campaigns early");
+            assert!(
+                prior.timers.0 + 1 >= config.settings.election_ticks_min as usize,
+                "no replica campaigns before its election timeout"
+            );
         }
         if self.level() == FeatureLevel::FIRST {
             return;
         }
         match prior.followed.filter(|_| prior.idle && self.check_members_are_live(replica, config)) {
-            None => assert_eq!(replica.idle_ticks, 0, "a group in which something happens is not still"),
+            None => assert_eq!(replica.idle_ticks, 0, "activity resets the idle ticks"),
             Some(_) if prior.idle_ticks < threshold => {
-                assert_eq!(replica.idle_ticks, prior.idle_ticks + 1, "still ticks are counted")
+                assert_eq!(replica.idle_ticks, prior.idle_ticks + 1, "idle ticks are counted")
             }
             Some(live) => {
                 // The Raft group may have been woken again in the same step.
                 let quiesced = self.quiescence.leads(prior.group) || replica.idle_ticks == 0;
-                assert_eq!(quiesced, live, "a still group whose members are heard becomes quiescent");
+                assert_eq!(quiesced, live, "an idle Raft group becomes quiescent exactly when all members are live");
             }
         }
     }
@@ -368,14 +397,17 @@ impl ReplicaBeforeTick {
         if self.checkpointing || replica.is_installing() {
             return;
         }
-        assert!(!self.removal_due || replica.removing.is_some(), "files that are over are given back");
+        assert!(!self.removal_due || replica.removing.is_some(), "expired segment files are removed");
         let blocked = replica.is_state_lost() || replica.repair.waits();
         if replica.checkpoint == Checkpoint::Idle {
-            assert!(!self.checkpoint_due || blocked, "a checkpoint that is due begins");
+            assert!(!self.checkpoint_due || blocked, "a checkpoint starts when it is due");
         } else {
             let sends_snapshot = self.timers.1 > 0 || replica.raft.check_timers().1 > 0 || !self.copies.is_empty();
             let frees = pinned && replica.checkpoint_index < replica.machine.applied;
-            assert!(!blocked && (self.checkpoint_due || sends_snapshot || frees), "a checkpoint has a cause");
+            assert!(
+                !blocked && (self.checkpoint_due || sends_snapshot || frees),
+                "no checkpoint starts without a reason"
+            );
         }
     }
 }

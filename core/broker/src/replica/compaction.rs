@@ -261,10 +261,7 @@ impl Replicas {
 
 impl Horizon {
     pub(super) fn check(&self) {
-        assert!(
-            self.since.iter().is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1),
-            "logs are compacted further as time goes by"
-        );
+        assert!(self.since.iter().is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "horizon offsets and times ascend");
     }
 }
 
@@ -275,10 +272,10 @@ impl Replicas {
         let (raft, Horizon { reported, since, .. }) = (&replica.raft, &replica.horizon);
         assert!(
             !replica.is_compaction_behind() || self.compactions.waiting.contains(&raft.id()),
-            "who is behind waits"
+            "a log behind its compaction target is queued"
         );
         if !replica.config.compacts && replica.machine.groups().is_none() {
-            assert!(since.is_empty(), "tombstones stay where nothing is compacted");
+            assert!(since.is_empty(), "an uncompacted log has no tombstone horizon");
         } else if raft.serving() && replica.transfer.is_idle() {
             let own = replica.machine.log.marked_compacted().to;
             let mut all = own;
@@ -287,25 +284,25 @@ impl Replicas {
                 let requests = sent
                     .iter()
                     .any(|it| (it.group, it.to, &it.body) == (raft.id(), *member, &SnapshotBody::HowCompacted));
-                assert_eq!(requests, to < own && *node != here, "members are asked until they are as far");
+                assert_eq!(requests, to < own && *node != here, "exactly the lagging members are polled");
                 all = all.min(to);
             }
-            assert_eq!(since.back().map(|(to, _)| *to), Some(all), "it is known since when all are so far");
+            assert_eq!(since.back().map(|(to, _)| *to), Some(all), "the horizon ends at the minimum compacted offset");
             let retention = Duration::from_millis(replica.config.delete_retention_ms.unsigned_abs());
             assert!(
                 since.iter().skip(1).all(|(_, at)| now.since(*at) < retention),
-                "of what is due the furthest counts"
+                "only the latest expired horizon entry is kept"
             );
         }
     }
 
     pub(super) fn check_compactions(&self) {
         let Compactions { current, last, next_job, .. } = self.compactions;
-        assert!(current.is_none_or(|(group, _)| group == last), "logs take turns");
+        assert!(current.is_none_or(|(group, _)| group == last), "the log being compacted is the one picked last");
         for (group, replica) in self.iter() {
             let turn = current.is_some() && group == last;
-            assert!(turn || !replica.machine.log.is_compacting(), "one log is compacted at a time");
-            assert!(replica.job_number <= next_job, "computations are numbered");
+            assert!(turn || !replica.machine.log.is_compacting(), "only one log is compacted at a time");
+            assert!(replica.job_number <= next_job, "job numbers come from the counter");
         }
     }
 }
@@ -325,15 +322,15 @@ mod tests {
     fn tombstones_are_due_when_all_logs_have_been_compacted_for_long_enough() {
         let mut horizon = Horizon::default();
         horizon.reported(OTHERS[0], Offset(70));
-        assert_eq!(due(&mut horizon, 80, 0), 0, "one has said nothing");
+        assert_eq!(due(&mut horizon, 80, 0), 0, "one replica has not reported");
         horizon.reported(OTHERS[1], Offset(50));
         assert_eq!(due(&mut horizon, 80, 5), 0);
         assert_eq!(due(&mut horizon, 80, 14), 0);
         horizon.reported(OTHERS[1], Offset(90));
-        assert_eq!(due(&mut horizon, 80, 16), 50, "the others go on");
+        assert_eq!(due(&mut horizon, 80, 16), 50, "further compaction does not restart the timer");
         assert_eq!(due(&mut horizon, 80, 25), 50);
         assert_eq!(due(&mut horizon, 80, 26), 70);
         horizon.forget(OTHERS[1]);
-        assert_eq!(due(&mut horizon, 80, 27), 0, "it may be given an old log");
+        assert_eq!(due(&mut horizon, 80, 27), 0, "the replica may install a less compacted snapshot");
     }
 }

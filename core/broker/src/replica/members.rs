@@ -65,7 +65,7 @@ impl Replicas {
             let target = self.target(*group).unwrap_or_default();
             let votes = |member: &Member| member.2 && conf.voters.contains(&member.1);
             let complete = conf.outgoing.is_empty() && conf.nodes.len() == target.len() && target.iter().all(votes);
-            assert!(!complete, "a group that has its members is left alone");
+            assert!(!complete, "a Raft group that has its target members is not queued");
         }
     }
 }

@@ -145,7 +145,7 @@ impl Replica {
     /// Starts a replica. Committed entries after the checkpoint are reapplied before Raft starts.
     pub(crate) fn start(setup: Setup, recovering: Recovering, config: TopicConfig, out: &mut Effects) -> Self {
         let Recovering { hard, base, entries, mut machine, conf, restoring, lost, rewriting } = recovering;
-        assert!(!restoring, "a replica starts when its state is read");
+        assert!(!restoring, "a replica starts only after its state is loaded");
         let mutants = setup.mutants;
         let (checkpoint_index, checkpoint_term) = (machine.applied, machine.applied_term);
         let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
@@ -340,7 +340,7 @@ impl Replica {
     /// Writes the checkpoint record, now that the checkpoint's segments and state file are durable.
     pub(crate) fn checkpoint_ready(&mut self, manifest: &Manifest, journal: &mut Journal) {
         let Checkpoint::Writing { applied, version } = self.checkpoint else {
-            panic!("a checkpoint is ready that was not begun")
+            panic!("a checkpoint completed that was never started")
         };
         if self.transfer.is_installing() {
             // A snapshot is about to replace the files of this checkpoint.
@@ -426,8 +426,12 @@ impl Replica {
     pub(crate) fn check(&self) {
         self.raft.check();
         self.machine.log.check();
-        assert_eq!(self.raft.applied_index(), self.machine.applied, "Raft knows what is applied");
-        assert!(self.checkpoint_index <= self.machine.applied, "a checkpoint covers what is applied");
+        assert_eq!(
+            self.raft.applied_index(),
+            self.machine.applied,
+            "Raft and the state machine agree on the applied index"
+        );
+        assert!(self.checkpoint_index <= self.machine.applied, "a checkpoint covers only applied entries");
     }
 }
 

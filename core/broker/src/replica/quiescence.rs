@@ -63,7 +63,7 @@ impl Quiescence {
     pub(super) fn check(&self, running: &BTreeMap<RaftGroupId, Box<Replica>>) {
         for group in &self.led {
             let raft = &running[group].raft;
-            assert!(raft.serving() && raft.is_settled(), "group {group} is quiescent while nothing happens");
+            assert!(raft.serving() && raft.is_settled(), "quiescent Raft group {group} has no work in flight");
         }
     }
 
@@ -197,13 +197,20 @@ impl Quiescence {
 impl Replicas {
     pub(super) fn check_quiescence(&self, config: &Config) {
         for replica in self.quiescence.led.iter().map(|group| &self.running[group]) {
-            assert!(self.level() >= QUIESCENCE, "older versions know no quiescence");
-            assert_eq!(replica.raft.check_is_followed(), Some(true), "members of a quiescent group lack nothing");
-            assert!(self.check_members_are_live(replica, config), "brokers of a quiescent group are heard");
-            assert_eq!(replica.idle_ticks, config.settings.election_ticks_max, "a quiescent group was still for long");
+            assert!(self.level() >= QUIESCENCE, "quiescence requires feature level 1");
+            assert_eq!(
+                replica.raft.check_is_followed(),
+                Some(true),
+                "all members of a quiescent Raft group are caught up"
+            );
+            assert!(self.check_members_are_live(replica, config), "all brokers of a quiescent Raft group are live");
+            assert_eq!(
+                replica.idle_ticks, config.settings.election_ticks_max,
+                "a quiescent Raft group was idle for a full election timeout"
+            );
         }
         for (node, list) in &self.quiescence.lists {
-            assert!(self.check_shared(*node).eq(list.iter().copied()), "lists are of what is quiescent now");
+            assert!(self.check_shared(*node).eq(list.iter().copied()), "cached lists are up to date");
         }
     }
 
@@ -242,18 +249,22 @@ impl Replicas {
         let must_reply = self.quiescence.peers.get(&node).is_some_and(|peer| !peer.leads.is_empty());
         assert!(
             self.check_shared(node).all(|it| list.is_some_and(|list| list.contains(&it))),
-            "what is quiescent is listed"
+            "every shared quiescent Raft group is listed"
         );
-        assert_eq!(list.is_some(), nonempty || notified || must_reply, "an empty list takes one back, or answers one");
-        assert_eq!(self.quiescence.notified.contains(&node), nonempty, "it is known who was told");
+        assert_eq!(
+            list.is_some(),
+            nonempty || notified || must_reply,
+            "an empty list is sent only to withdraw a list or to reply to one"
+        );
+        assert_eq!(self.quiescence.notified.contains(&node), nonempty, "the receivers of nonempty lists are tracked");
     }
 
     /// Checks the peer state after a step. `lists` is whether `node`'s envelope held a list, or `None` if `node` was
     /// lost.
     pub(crate) fn check_received(&self, node: NodeId, lists: Option<bool>) {
         let peer = self.quiescence.peers.get(&node);
-        assert_eq!(peer.is_some(), lists.is_some(), "it is known who is heard");
+        assert_eq!(peer.is_some(), lists.is_some(), "exactly the live peers are tracked");
         let Some(peer) = peer.filter(|peer| peer.leads.is_empty() || lists == Some(true)) else { return };
-        assert_eq!(peer.silent_ticks, 0, "who speaks is not silent");
+        assert_eq!(peer.silent_ticks, 0, "a message resets the peer's timer");
     }
 }

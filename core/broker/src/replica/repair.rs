@@ -170,15 +170,15 @@ impl Replica {
             return None;
         }
         let detail = match (&self.repair.lost, self.machine.log.damage()) {
-            (Some(detail), _) => format!("the state is damaged ({detail})"),
+            (Some(detail), _) => format!("the state file is damaged ({detail})"),
             (None, Some((file, detail))) => format!("{file} is damaged ({detail})"),
             (None, None) => return None,
         };
         let alone = self.raft.conf().is_alone(self.raft.replica());
         let remedy = if alone {
-            "there is no other replica: what it held can not be served, until the topic is deleted or a backup is restored"
+            "there is no other replica, so the damaged data is unavailable; restore a backup or delete the topic"
         } else {
-            "its files are copied anew from the leader of the partition"
+            "repairing it with a snapshot from the leader; check this broker's disk"
         };
         Some(format!("{detail}: {remedy}"))
     }
@@ -334,14 +334,20 @@ impl Replica {
     pub(super) fn check_repair(&self) -> Index {
         let (Repair { lost, apply_paused, waiting, transfer_retry_ticks, .. }, applied) =
             (&self.repair, self.machine.applied);
-        assert!(waiting.iter().zip(applied.0 + 1..).all(|(entry, at)| entry.index.0 == at), "entries wait in order");
+        assert!(
+            waiting.iter().zip(applied.0 + 1..).all(|(entry, at)| entry.index.0 == at),
+            "queued entries are contiguous"
+        );
         assert!(
             waiting.is_empty() || lost.is_some() || *apply_paused || self.transfer.is_repairing(),
-            "entries wait for files"
+            "entries are queued only during a repair"
         );
-        assert_eq!(self.repair.waits(), !waiting.is_empty(), "it is known whether entries wait");
-        assert!(lost.is_none() || applied == self.checkpoint_index, "nothing is applied to what is lost");
-        assert!(*transfer_retry_ticks <= HAND_OVER_AGAIN_TICKS, "a damaged leader asks again in time");
+        assert_eq!(self.repair.waits(), !waiting.is_empty(), "queued entries are detected");
+        assert!(lost.is_none() || applied == self.checkpoint_index, "no entry is applied while the state is lost");
+        assert!(
+            *transfer_retry_ticks <= HAND_OVER_AGAIN_TICKS,
+            "a damaged leader retries the leadership transfer in time"
+        );
         waiting.last().map_or(applied, |entry| entry.index)
     }
 
@@ -350,10 +356,10 @@ impl Replica {
     pub(super) fn check_repair_tick(&self, ticks: u32, sent: &[&SnapshotMessage], config: &Config) {
         let requests_snapshot = sent.iter().any(|message| message.body == SnapshotBody::Want);
         let damaged = self.repair.lost.is_some() || self.machine.log.damage().is_some();
-        assert!(!damaged || self.repair.reported, "operators hear of damage");
+        assert!(!damaged || self.repair.reported, "damage is reported to the operator");
         assert!(
             !requests_snapshot || (self.repair.reported && ticks.is_multiple_of(COPY_RETRY_TICKS)),
-            "files are wanted for damage"
+            "a repair is requested only for reported damage, at the retry interval"
         );
         let follows = self.raft.leader().is_some_and(|(node, _)| node != config.node);
         // The tick that resumes applying does nothing else.
@@ -361,13 +367,13 @@ impl Replica {
             assert_eq!(
                 (self.repair.ticks, self.repair.transfer_retry_ticks),
                 (ticks.wrapping_add(1), 0),
-                "a follower counts ticks"
+                "a damaged follower counts ticks"
             );
             assert!(
                 requests_snapshot || !ticks.is_multiple_of(COPY_RETRY_TICKS) || !self.transfer.is_idle(),
-                "who is damaged asks"
+                "a damaged follower requests a snapshot"
             );
         }
-        assert!(!requests_snapshot || self.repair.ticks != ticks, "who has asked waits");
+        assert!(!requests_snapshot || self.repair.ticks != ticks, "a repair request advances the retry timer");
     }
 }

@@ -192,7 +192,7 @@ impl Replicas {
         match named {
             Some((topic, partition, _)) => format!("{}-{partition}", topic.name),
             None if group == RaftGroupId::CONTROLLER => "the controller".into(),
-            None => format!("group {group}"),
+            None => format!("Raft group {group}"),
         }
     }
 
@@ -215,7 +215,7 @@ impl Replicas {
         let name = self.name_of(group);
         Some(match entry {
             Some(Unknown(index)) => format!("entry {index} of {name} was written by a newer version of tidelog"),
-            None => format!("the state of {name} that its leader sends is of a newer version of tidelog"),
+            None => format!("the snapshot of {name} from its leader was written by a newer version of tidelog"),
         })
     }
 
@@ -351,7 +351,7 @@ impl Replicas {
         // Relocation needs extra disk space before it frees any.
         if self.not_rewritten_at.is_none() && cx.journal.takes(bytes) {
             for group in stalled {
-                self.running.get_mut(&group).expect("it stands").rewrite(cx.journal, cx.out);
+                self.running.get_mut(&group).expect("a stalled replica is running").rewrite(cx.journal, cx.out);
             }
         }
     }
@@ -394,10 +394,10 @@ impl Replicas {
             replica.check();
         }
         let window_bytes: u64 = self.running.values().map(|replica| replica.raft.window_bytes()).sum();
-        assert_eq!(window_bytes, self.window_bytes, "bytes in memory are counted");
+        assert_eq!(window_bytes, self.window_bytes, "the total size of in-memory entries is correct");
         let unwritten: u64 = self.loads.groups.values().map(|load| load.unwritten_bytes).sum();
-        assert_eq!(unwritten, self.loads.unwritten_bytes, "the loads of groups add up");
-        assert!(self.messages.is_empty(), "every message was taken");
+        assert_eq!(unwritten, self.loads.unwritten_bytes, "the total of unwritten bytes matches the per-replica loads");
+        assert!(self.messages.is_empty(), "no outgoing message is left queued");
     }
 
     /// Asserts between steps that no log caches more than the whole budget, except for unwritten data.
@@ -407,7 +407,7 @@ impl Replicas {
             let cached = log.tail_bytes();
             assert!(
                 cached <= tail_bytes.max(log.unwritten_bytes()),
-                "group {group} keeps {cached} bytes of batches in memory, of which {} are not written",
+                "Raft group {group} caches {cached} bytes of batches, of which only {} are unwritten",
                 log.unwritten_bytes()
             );
         }
@@ -418,15 +418,18 @@ impl Replicas {
         for (group, replica) in &self.running {
             let waits =
                 replica.raft.waits_for_disk() || replica.is_recording_checkpoint() || replica.transfer.is_installing();
-            assert!(!waits || self.awaiting_journal.contains(group), "group {group} hears of what is durable");
+            assert!(
+                !waits || self.awaiting_journal.contains(group),
+                "Raft group {group} is registered as waiting for the journal"
+            );
         }
-        assert!(!self.pulls.is_stalled(), "pieces that were asked for are being read");
+        assert!(!self.pulls.is_stalled(), "requested snapshot pieces are being read");
         self.quiescence.check(&self.running);
-        assert!(self.dirty.is_empty(), "every group was settled");
+        assert!(self.dirty.is_empty(), "every replica is settled");
         let waits =
             |group: &RaftGroupId| self.running[group].raft.leading() && self.running[group].raft.waits_for_disk();
         let forgotten = self.running.keys().find(|group| !self.ticking.contains(group) && waits(group));
-        assert_eq!(forgotten, None, "a replica with something under way is not at rest");
+        assert_eq!(forgotten, None, "a leader with a write in flight is ticked");
     }
 }
 
@@ -434,18 +437,30 @@ impl Replicas {
     pub(super) fn check_loads(&self) {
         let sum = |of: fn(&Replica) -> u64| self.iter().map(|(_, replica)| of(replica)).sum::<u64>();
         let Loads { groups, unwritten_bytes, full, checkpointing } = &self.loads;
-        assert_eq!(*unwritten_bytes, sum(|it| it.machine.log.unwritten_bytes()), "unwritten bytes are counted");
-        assert_eq!(*full, sum(|it| it.machine.log.is_full().into()), "logs without room are counted");
-        assert_eq!(*checkpointing, sum(|it| (it.checkpoint != Checkpoint::Idle).into()), "checkpoints are counted");
-        assert!(groups.values().all(|load| *load != Load::default()), "only groups with a load are listed");
+        assert_eq!(
+            *unwritten_bytes,
+            sum(|it| it.machine.log.unwritten_bytes()),
+            "the total of unwritten bytes is correct"
+        );
+        assert_eq!(*full, sum(|it| it.machine.log.is_full().into()), "the count of logs without disk space is correct");
+        assert_eq!(
+            *checkpointing,
+            sum(|it| (it.checkpoint != Checkpoint::Idle).into()),
+            "the count of checkpoints in flight is correct"
+        );
+        assert!(groups.values().all(|load| *load != Load::default()), "only replicas with a backlog have a load entry");
     }
 
     pub(super) fn check_retiring(&self, durable: Ticket, out: impl Fn(RaftGroupId) -> usize) {
         for (group, retiring) in &self.retiring {
-            assert_eq!(retiring.outstanding, out(*group) as u64, "commands of a group that is gone are counted");
+            assert_eq!(
+                retiring.outstanding,
+                out(*group) as u64,
+                "a retiring replica's count of disk operations is correct"
+            );
             assert!(
                 retiring.outstanding > 0 || retiring.forgotten > durable,
-                "files of a group that is gone are removed"
+                "a retiring replica's files are removed as soon as possible"
             );
         }
     }

@@ -161,7 +161,8 @@ impl Replicas {
             // times.
             Ok(()) | Err(Refused::Stranger) => {}
             Err(refused @ (Refused::Term | Refused::Malformed | Refused::BeyondLog)) => {
-                let detail = format!("a message of group {group} from {from} refused: {refused:?}");
+                let name = self.name_of(group);
+                let detail = format!("rejected an invalid Raft message for {name} from broker {from}: {refused:?}");
                 cx.out.event(Event::Note(detail));
             }
         }
@@ -217,7 +218,7 @@ impl Replicas {
     /// Queues the messages and snapshot offers of a Raft output, and returns its tokens.
     pub(super) fn deliver(&mut self, group: RaftGroupId, output: Output, cx: &mut Cx<'_>) -> Tokens {
         let Output { messages, snapshots, committed, lost, readable, unreadable } = output;
-        assert!(committed.is_empty(), "what is committed was applied");
+        assert!(committed.is_empty(), "committed entries are applied before the output is delivered");
         let twice = cx.config.mutants.planted(Mutant::SaidTwice);
         for (node, message) in messages {
             if twice {

@@ -84,7 +84,7 @@ impl Replicas {
         let mut recovering = Recovering::of(empty_machine(group, config, bootstrap), recovered);
         if let Some(mark) = mark {
             let body = CheckpointBody::decode(mark.body, config.newest_level);
-            let body = body.map_err(|bad| bad.halt(format_args!("the mark of group {group}")))?;
+            let body = body.map_err(|bad| bad.halt(format_args!("the checkpoint record of Raft group {group}")))?;
             let machine = &mut recovering.machine;
             machine.log = Log::restore(log_settings(config), body.manifest);
             machine.log.plant(config.mutants);
@@ -104,10 +104,12 @@ impl Replicas {
     ///
     /// Returns a halt reason if the state cannot be decoded.
     pub(crate) fn restored(&mut self, group: RaftGroupId, state: bytes::Bytes) -> Result<(), Halt> {
-        let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
+        let recovering = self.recovering.get_mut(&group).expect("only a recovering replica reads its state file");
         let (applied, term) = (recovering.machine.applied, recovering.machine.applied_term);
-        let loaded =
-            recovering.machine.read(state).map_err(|bad| bad.halt(format_args!("the state of group {group}")))?;
+        let loaded = recovering
+            .machine
+            .read(state)
+            .map_err(|bad| bad.halt(format_args!("the state file of Raft group {group}")))?;
         recovering.machine.load(applied, term, loaded);
         recovering.machine.log.compare(&self.listed);
         recovering.restoring = false;
@@ -129,9 +131,9 @@ impl Replicas {
         bootstrap: &Charter,
     ) -> Result<(), String> {
         let mut machine = empty_machine(group, config, bootstrap);
-        let recovering = self.recovering.get_mut(&group).expect("a state is read for a recovering group");
+        let recovering = self.recovering.get_mut(&group).expect("only a recovering replica reads its state file");
         if group == RaftGroupId::CONTROLLER && recovering.conf.as_ref().is_none_or(|conf| conf.is_alone(own)) {
-            return Err(format!("the state of the controller: {detail}"));
+            return Err(format!("the state file of the controller: {detail}"));
         }
         (machine.applied, machine.applied_term) = (recovering.machine.applied, recovering.machine.applied_term);
         recovering.machine = machine;

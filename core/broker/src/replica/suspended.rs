@@ -148,17 +148,17 @@ impl Replicas {
         cx.out.event(Event::Sometimes(coverage::REPLICAS_RENEWED));
         let node = cx.config.node;
         if let Some((first, more)) = groups.split_first() {
-            let others = if more.is_empty() { String::new() } else { format!(" and of {} more", more.len()) };
+            let others = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
             let name = self.name_of(*first);
-            let reason = "its journal had lost what it promised there";
+            let reason = "its journal was damaged and may have lost votes or acknowledgements";
             cx.out.event(Event::Note(format!(
-                "broker {node} is another replica of {name}{others} now, and copies what it holds anew: {reason}"
+                "broker {node} is rebuilding {name}{others} from other brokers under new replica ids: {reason}"
             )));
         }
         for group in &unrecoverable {
             let name = self.name_of(*group);
-            let detail = "a part of its journal is damaged, and without it there is no majority of the replicas";
-            let remedy = "what it held can not be served, and no file is cleared away, until the topic is deleted";
+            let detail = "the journal is damaged, and the other replicas are not a majority";
+            let remedy = "the partition is unavailable, and obsolete files are not removed, until you delete the topic";
             cx.out.event(Event::Note(format!("broker {node}, {name}: {detail}: {remedy}")));
         }
         self.suspended.unrecoverable = unrecoverable.into_iter().collect();

@@ -26,18 +26,25 @@ impl Replica {
         for (to, lease) in &transfer.leases {
             assert!(
                 lease.silent_ticks < limit && lease.index <= self.checkpoint_index,
-                "a checkpoint is lent while it is asked for"
+                "a lease is unexpired and covers a durable checkpoint"
             );
-            assert_eq!(transfer.lease_of(*to), Some((lease.repairs_files, lease.index)), "a lease is found");
-            assert!(transfer.pinned().contains(&lease.index), "it is known which checkpoints are lent");
+            assert_eq!(
+                transfer.lease_of(*to),
+                Some((lease.repairs_files, lease.index)),
+                "a lease can be looked up by its member"
+            );
+            assert!(transfer.pinned().contains(&lease.index), "every leased checkpoint is listed as pinned");
             lease.pinned.check(&mut pinned);
         }
         if let Some(download) = &transfer.download {
             download.files.check(&mut pinned);
-            assert!(download.files.files().take(1).all(|file| self.has_file(file)), "files that arrive are known");
+            assert!(
+                download.files.files().take(1).all(|file| self.has_file(file)),
+                "downloaded files belong to the replica"
+            );
         }
         if let Some(installing) = &transfer.installing {
-            assert!(installing.ticket > durable, "files count once their mark is durable");
+            assert!(installing.ticket > durable, "a snapshot is installed as soon as its checkpoint record is durable");
             installing.received.check(&mut pinned);
         }
         pinned
@@ -58,7 +65,7 @@ impl Replica {
             if let Some(to) = *to {
                 let prepare_shutdown =
                     !self.raft.leading() || silent_ticks >= limit || self.raft.matched(to) >= Some(*index);
-                assert!(prepare_shutdown || self.transfer.leases.contains_key(&to), "a lease ends for a cause");
+                assert!(prepare_shutdown || self.transfer.leases.contains_key(&to), "no lease ends without a reason");
                 let offers = sent.iter().any(|it| it.to == to && matches!(it.body, SnapshotBody::Offer(_)));
                 let Some(lease) = self.transfer.leases.get(&to).filter(|it| it.node != config.node) else { continue };
                 // Skip a lease that was created in this step.
@@ -66,21 +73,25 @@ impl Replica {
                     assert_eq!(
                         (lease.silent_ticks, offers),
                         (silent_ticks, retry_due),
-                        "an offer is made again now and then"
+                        "an offer is repeated at the retry interval"
                     );
                     assert!(
                         lease.repairs_files || self.raft.matched(to) < Some(lease.index),
-                        "who has all needs no files"
+                        "a member that has caught up holds no lease"
                     );
                 }
             } else if let Some(download) =
                 self.transfer.download.as_ref().filter(|it| it.files.progress() == Progress::Going)
             {
                 let busy = sent.iter().any(|message| message.body == SnapshotBody::Busy);
-                assert_eq!((download.idle_ticks, busy), (silent_ticks, retry_due), "who copies says so now and then");
+                assert_eq!(
+                    (download.idle_ticks, busy),
+                    (silent_ticks, retry_due),
+                    "a downloading follower sends Busy at the retry interval"
+                );
                 assert!(
                     download.offered.index > self.raft.commit() || !self.repair.check_is_idle(),
-                    "what is here is not copied"
+                    "a follower does not download a snapshot that it already covers"
                 );
             }
         }
@@ -92,11 +103,13 @@ impl Replica {
         let matching = lease.filter(|lease| lease.index == message.index);
         match message.body {
             SnapshotBody::Busy | SnapshotBody::Pull { .. } => {
-                assert!(matching.is_none_or(|it| it.silent_ticks == 0), "who asks keeps the lease")
+                assert!(matching.is_none_or(|it| it.silent_ticks == 0), "a follower's message renews its lease")
             }
-            SnapshotBody::Failed => assert!(matching.is_none() || !sent.is_empty(), "a lease ends when its copy fails"),
+            SnapshotBody::Failed => {
+                assert!(matching.is_none() || !sent.is_empty(), "a lease ends when its transfer fails")
+            }
             SnapshotBody::Had => {
-                assert!(lease.is_none_or(|lease| !lease.repairs_files), "a lease ends with its repair")
+                assert!(lease.is_none_or(|lease| !lease.repairs_files), "a repair lease ends when the repair completes")
             }
             SnapshotBody::Want => {
                 let can_offer = self.raft.serving() && !self.is_damaged() && message.index <= self.machine.applied;
@@ -106,14 +119,14 @@ impl Replica {
                     && message.index.0 > 0
                     && self.raft.conf().contains(message.from)
                     && !self.is_installing();
-                assert!(helps || !owed, "who wants files is offered some, or they are made");
+                assert!(helps || !owed, "a repair request leads to an offer or a checkpoint");
             }
             SnapshotBody::HowCompacted => {
                 let stays = self.transfer.download.is_none() && self.transfer.installing.is_none();
                 let to = if stays { self.machine.log.marked_compacted().to } else { Offset(0) };
                 assert!(
                     sent.iter().any(|it| it.body == SnapshotBody::Compacted(to)),
-                    "a leader is told what a crash would leave"
+                    "a follower reports its durable compacted offset"
                 );
             }
             SnapshotBody::Offer(_) | SnapshotBody::Piece { .. } | SnapshotBody::Compacted(_) => {}

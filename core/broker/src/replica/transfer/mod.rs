@@ -183,7 +183,8 @@ impl Replicas {
 
     fn reject_message(&mut self, group: RaftGroupId, node: NodeId, cx: &mut Cx<'_>) {
         self.pulls.refused += 1;
-        cx.out.event(Event::Note(format!("a message about files of group {group} from {node} does not fit")));
+        let name = self.name_of(group);
+        cx.out.event(Event::Note(format!("rejected an invalid snapshot message for {name} from broker {node}")));
     }
 
     /// Advances every lease and download by one tick.

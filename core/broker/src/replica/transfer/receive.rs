@@ -107,7 +107,10 @@ impl Replicas {
                 self.downloading.insert(group);
             }
         }
-        let text = format!("broker {} copies {name} from broker {node}, up to entry {index}", cx.config.node);
+        let text = format!(
+            "broker {} is copying a snapshot of {name} from broker {node}, up to entry {index}",
+            cx.config.node
+        );
         cx.out.event(Event::Progress(text));
         self.advance_download(group, cx);
         true
@@ -149,7 +152,7 @@ impl Replicas {
         cx: &mut Cx<'_>,
     ) -> Result<(), DiskError> {
         let Some(replica) = self.running.get_mut(&group) else { return Ok(()) };
-        let download = replica.transfer.download.as_mut().expect("what has a command out is there");
+        let download = replica.transfer.download.as_mut().expect("a download outlives its disk operations");
         download.idle_ticks = 0;
         download.files.done(tag, result, &mut replica.machine.log, cx.files)?;
         self.advance_download(group, cx);
@@ -172,7 +175,7 @@ impl Replicas {
                 // Log progress only for large snapshots. Small ones are logged when they finish.
                 if tenths > download.tenths_reported && total > 16 * u64::from(COPY_PIECE_BYTES_MAX) {
                     download.tenths_reported = tenths;
-                    let text = format!("broker {local_node} copies {name}: {} of {}", bytes(copied), bytes(total));
+                    let text = format!("broker {local_node} is copying {name}: {} of {}", bytes(copied), bytes(total));
                     cx.out.event(Event::Progress(text));
                 }
                 for pull in asks {
@@ -193,7 +196,9 @@ impl Replicas {
                 if !already_reported {
                     let message = message(&self.running[&group], from, index, SnapshotBody::Failed);
                     self.send_snapshot_message(node, message);
-                    cx.out.event(Event::Note(format!("broker {local_node} gives up copying {name}: {reason}")));
+                    cx.out.event(Event::Note(format!(
+                        "broker {local_node} aborted the snapshot transfer of {name}: {reason}"
+                    )));
                 }
             }
         }
@@ -207,7 +212,7 @@ impl Replicas {
         let Some(download) = &mut replica.transfer.download else { return };
         if !regress && !repairs_files && !replica.raft.needs(download.offered.index, download.offered.index_term) {
             download.tenths_reported = u64::MAX;
-            download.files.give_up("it is here already", &mut replica.machine.log);
+            download.files.give_up("the replica has already caught up", &mut replica.machine.log);
             return self.advance_download(group, cx);
         }
         download.idle_ticks = download.idle_ticks.saturating_add(1);
@@ -250,8 +255,8 @@ impl Replicas {
                     self.newer = Some((group, None));
                 }
                 replica.machine.log.give_back(&received);
-                cx.out
-                    .event(Event::Note(format!("what broker {node} gave of group {group} can not be read: {detail}")));
+                let name = self.name_of(group);
+                cx.out.event(Event::Note(format!("cannot read the snapshot of {name} from broker {node}: {detail}")));
                 self.unneeded.extend(received.own_files());
                 return;
             }
@@ -312,7 +317,7 @@ impl Replicas {
         cx.out.event(Event::Sometimes(if repairs_files { coverage::HEALED } else { coverage::SNAPSHOT_INSTALLED }));
         self.dirty.insert(group);
         self.disk_pending.insert(group);
-        let verb = if repairs_files { "has healed" } else { "caught up with" };
+        let verb = if repairs_files { "repaired" } else { "installed a snapshot of" };
         Some(Installed {
             tokens: self.deliver(group, output, cx),
             repaired: repairs_files,

@@ -88,7 +88,7 @@ impl Replicas {
         let lease = Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0 };
         replica.transfer.leases.insert(to, lease);
         let text = format!(
-            "broker {node} needs files of {} up to entry {}",
+            "offering broker {node} a snapshot of {} up to entry {}",
             self.name_of(group),
             self.running[&group].checkpoint_index
         );
@@ -155,7 +155,11 @@ impl Replicas {
         for (to, node, succeeded) in ended {
             if !succeeded {
                 cx.out.event(Event::Sometimes(coverage::LEASE_EXPIRED));
-                let text = format!("broker {node} asks for files of {} no more", self.name_of(group));
+                let text = format!(
+                    "the snapshot transfer of {} to broker {node} timed out; it restarts when that broker \
+                     responds again",
+                    self.name_of(group)
+                );
                 cx.out.event(Event::Note(text));
             }
             self.finish_transfer(group, to, succeeded);
@@ -216,16 +220,16 @@ impl Replicas {
 impl Replicas {
     pub(in crate::replica) fn check_pulls(&self) {
         let Pulls { waiting, reading, next, .. } = &self.pulls;
-        assert!(reading.len() <= COPY_READS_MAX, "few pieces are read at a time");
+        assert!(reading.len() <= COPY_READS_MAX, "concurrent snapshot reads are bounded");
         for (copy, pull) in reading {
             let reads = self.get(pull.group).is_some_and(|replica| !replica.machine.log.check_is_idle());
-            assert!(copy.0 < *next && reads, "a piece that is read is at the disk");
+            assert!(copy.0 < *next && reads, "a piece being read has a disk operation in flight");
         }
         for pull in waiting {
             let lease = self.get(pull.group).and_then(|replica| replica.transfer.leases.get(&pull.to));
-            assert!(lease.is_some_and(|lease| lease.index == pull.index), "pieces wait under a lease");
+            assert!(lease.is_some_and(|lease| lease.index == pull.index), "every queued pull has a matching lease");
         }
         let all = || waiting.iter().chain(reading.values());
-        assert!(all().all(|pull| all().filter(|other| *other == pull).count() == 1), "a piece is read once");
+        assert!(all().all(|pull| all().filter(|other| *other == pull).count() == 1), "no pull is queued twice");
     }
 }
