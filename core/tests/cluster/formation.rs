@@ -3,7 +3,9 @@
 #![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 
 use tidelog_core::disk::{DiskCommand, DiskOutput};
-use tidelog_core::formation::{Charter, Formation, Membership, NoRecord, Pledge, Record, Role, Seat, Setup, Written};
+use tidelog_core::formation::{
+    BootstrapRecord, BootstrapVote, Formation, InitialVoter, Membership, NoRecord, Record, Role, Setup, Written,
+};
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
 use tidelog_core::level::FeatureLevel;
@@ -295,13 +297,13 @@ fn a_charter_copied_to_another_directory_is_refused() {
     assert!(matches!(halted(&house, ONE), Some(Halt::Foreign(why)) if why.contains("copied")));
 }
 
-pub(crate) fn charter() -> Charter {
-    let seat = |node: u32| Seat {
+pub(crate) fn charter() -> BootstrapRecord {
+    let seat = |node: u32| InitialVoter {
         node: NodeId(node),
         directory: DirectoryId([0x10 + node as u8; 16]),
         replica: ReplicaId(u64::from(node)),
     };
-    Charter {
+    BootstrapRecord {
         cluster: ClusterId([7; 16]),
         founder: DirectoryId([0x11; 16]),
         members: (1..=3).map(seat).collect(),
@@ -312,7 +314,7 @@ pub(crate) fn charter() -> Charter {
 /// What is on disks today stays readable.
 #[test]
 fn formats_stay_readable() {
-    let pledge = Pledge { founder: DirectoryId([0x11; 16]) };
+    let pledge = BootstrapVote { founder: DirectoryId([0x11; 16]) };
     let records = [
         ("pledge", include_str!("../golden/formation_pledge_v1.hex"), Record::Pledge(pledge)),
         (
@@ -341,7 +343,7 @@ fn formats_stay_readable() {
 /// The record of a cluster at a higher level says so, and an older version refuses it.
 #[test]
 fn a_record_names_the_feature_level() {
-    let record = Record::Charter(Charter { level: FeatureLevel(1), ..charter() }, Role::Member(ReplicaId(2)));
+    let record = Record::Charter(BootstrapRecord { level: FeatureLevel(1), ..charter() }, Role::Member(ReplicaId(2)));
     let written = Written { directory: DirectoryId([0x12; 16]), record, opened: 3, number: 1, level: FeatureLevel(1) };
     let bytes = written.encode();
     assert_eq!(Written::decode(&bytes, FeatureLevel::NEWEST), Ok(written));

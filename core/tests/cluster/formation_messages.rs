@@ -3,7 +3,8 @@
 
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::formation::{
-    Charter, Formation, Membership, Message, NoRecord, Pledge, Record, Report, Role, Seat, Setup, Written,
+    BootstrapRecord, BootstrapVote, Formation, InitialVoter, Membership, Message, NoRecord, Record, Report, Role,
+    Setup, Written,
 };
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, FileKind, NodeId, ReplicaId};
@@ -155,7 +156,8 @@ fn a_disk_that_is_not_read_yet_is_not_taken_for_empty() {
 
 #[test]
 fn data_on_the_disk_of_no_member_stops_a_broker_for_good() {
-    for record in [Record::Charter(charter(), Role::Observer), Record::Pledge(Pledge { founder: directory(1) })] {
+    for record in [Record::Charter(charter(), Role::Observer), Record::Pledge(BootstrapVote { founder: directory(1) })]
+    {
         let mut alone = Alone::starting(setup(2, 3), disk_with(&[record]), true);
         assert!(matches!(alone.work()[..], [Report::Stop(Halt::Corrupt(_))]));
         assert_eq!(alone.formation.next_wake(), None);
@@ -207,7 +209,8 @@ fn a_replica_id_is_taken_only_if_it_was_asked_for_and_no_founder_had_it() {
 
 #[test]
 fn brokers_of_another_cluster_are_named_once_and_only_so_many() {
-    let formed = |cluster| Message::Formed { directory: directory(1), charter: Charter { cluster, ..charter() } };
+    let formed =
+        |cluster| Message::Formed { directory: directory(1), charter: BootstrapRecord { cluster, ..charter() } };
     let (own, other) = (charter().cluster, ClusterId([8; 16]));
     let mut alone = Alone::chartered(MEMBER);
     alone.ignores(1, formed(own));
@@ -226,7 +229,7 @@ fn only_so_many_applicants_are_remembered_and_of_each_its_latest_disk() {
     for from in 10..10 + MOST {
         assert!(notes(&alone.hear(from, join(from)), "asks to be admitted"));
         alone.ignores(from, join(from));
-        assert_eq!(alone.formation.asked(), [(NodeId(from), directory(from), 0)]);
+        assert_eq!(alone.formation.take_join_requests(), [(NodeId(from), directory(from), 0)]);
     }
     alone.ignores(10 + MOST, join(10 + MOST));
     assert!(notes(&alone.hear(10, join(9)), "broker 10 asks to be admitted"));
@@ -272,9 +275,10 @@ fn only_a_member_writes_down_that_the_level_was_raised() {
 #[test]
 fn the_short_file_of_an_older_version_grows_before_it_takes_a_long_charter() {
     let voters = VOTERS_MAX as u32;
-    let seat = |node| Seat { node: NodeId(node), directory: directory(node), replica: ReplicaId(node.into()) };
-    let charter = Charter { members: (1..=voters).map(seat).collect(), ..charter() };
-    let mut alone = Alone::started(setup(2, voters), disk_with(&[Record::Pledge(Pledge { founder: directory(1) })]));
+    let seat = |node| InitialVoter { node: NodeId(node), directory: directory(node), replica: ReplicaId(node.into()) };
+    let charter = BootstrapRecord { members: (1..=voters).map(seat).collect(), ..charter() };
+    let mut alone =
+        Alone::started(setup(2, voters), disk_with(&[Record::Pledge(BootstrapVote { founder: directory(1) })]));
     alone.hear(1, Message::Formed { directory: directory(1), charter });
     // Records go by turns: this one into the file of the pledge.
     alone.formation.journal_opened(3);
@@ -325,7 +329,7 @@ fn a_founder_counts_a_pledge_until_the_voter_says_otherwise_and_late_words_say_n
             alone.hear(from, message);
         }
         let reports = alone.hear(3, answer(3, Some(directory(1)), nonce));
-        let charter = Charter { cluster: alone.formation.cluster(), level: FeatureLevel::NEWEST, ..charter() };
+        let charter = BootstrapRecord { cluster: alone.formation.cluster(), level: FeatureLevel::NEWEST, ..charter() };
         assert_eq!(reports == [Report::Chartered(charter, Role::Member(ReplicaId(1)))], founds, "{reports:?}");
         assert_eq!(alone.formation.level() == FeatureLevel::NEWEST, founds);
     }
@@ -371,7 +375,8 @@ fn an_observer_heeds_no_founder_and_is_told_of_the_cluster_that_it_asks() {
 
 #[test]
 fn voters_and_files_may_be_listed_in_any_order() {
-    let disk = disk_with(&[Record::Pledge(Pledge { founder: directory(1) }), Record::Charter(charter(), MEMBER)]);
+    let disk =
+        disk_with(&[Record::Pledge(BootstrapVote { founder: directory(1) }), Record::Charter(charter(), MEMBER)]);
     let setup = Setup { voters: [3, 1, 2, 1].map(NodeId).into(), ..setup(2, 3) };
     let formation = Formation::open(setup, disk.listing().into_iter().rev().collect(), true);
     let mut alone = Alone { formation, disk, ids: FileIds::new(2), keeps_files: false };

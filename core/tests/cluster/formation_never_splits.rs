@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
-use tidelog_core::formation::{Charter, Formation, Membership, Message, Report, Role, Setup};
+use tidelog_core::formation::{BootstrapRecord, Formation, Membership, Message, Report, Role, Setup};
 use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, ReplicaId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
@@ -23,7 +23,7 @@ struct Machine {
     directory: DirectoryId,
     files: BTreeMap<FileId, Vec<u8>>,
     flight: Vec<(u64, DiskCommand)>,
-    charter: Option<(Charter, Role)>,
+    charter: Option<(BootstrapRecord, Role)>,
 }
 
 fn run(files: &mut BTreeMap<FileId, Vec<u8>>, command: &DiskCommand) -> DiskResult {
@@ -130,7 +130,7 @@ impl World {
     }
 
     fn check(&self) {
-        let members: Vec<&Charter> = self
+        let members: Vec<&BootstrapRecord> = self
             .machines
             .values()
             .filter_map(|machine| match &machine.charter {

@@ -21,8 +21,8 @@ fn three_files(rest_bytes: u64) -> (Host, [FileId; 3]) {
 
 /// Nothing is written from one look to the next.
 fn rest(host: &mut Host) {
-    host.journal.look();
-    host.journal.look();
+    host.journal.sample_write_rate();
+    host.journal.sample_write_rate();
     host.settle();
 }
 
@@ -38,7 +38,7 @@ fn each_file_is_twice_as_long_as_the_last_up_to_the_longest_unless_little_is_wri
         let mut lengths = vec![host.disk.files[&host.last_block().file].len() as u64];
         for index in 1..=24 {
             if quiet {
-                host.journal.look();
+                host.journal.sample_write_rate();
             }
             let block = host.write(A, index, 28_000);
             lengths.extend((block.at == 0).then(|| host.disk.files[&block.file].len() as u64));
@@ -55,7 +55,7 @@ fn a_journal_is_quiet_while_less_than_a_first_file_is_written_between_two_looks(
         rest(&mut host);
         assert_eq!(host.write(C, 2, bytes - 400).len, bytes);
         assert_eq!(host.journal.is_quiet(), quiet, "load is noticed at once");
-        host.journal.look();
+        host.journal.sample_write_rate();
         assert_eq!(host.journal.is_quiet(), quiet);
     }
 }

@@ -107,7 +107,7 @@ fn a_spare_that_holds_more_than_can_move_is_a_regular_file_once_another_was_made
     let (mut host, _) = on_a_spare();
     host.write(B, 2, 11_000);
     make_room(&mut host, SPARE);
-    assert!(host.journal.takes(100));
+    assert!(host.journal.can_accept(100));
 }
 
 #[test]
@@ -125,14 +125,14 @@ fn a_full_disk_is_asked_again_when_told_and_for_less() {
 #[test]
 fn on_a_full_disk_records_leave_half_of_what_is_left() {
     let mut host = Host::with(roomy());
-    assert!(host.journal.takes(10 * FIRST));
+    assert!(host.journal.can_accept(10 * FIRST));
     host.disk.full = true;
     let block = host.write(A, 1, FIRST / 2);
     // Their block takes up to a sector more than they do.
     let half = (FIRST - block.at - block.len) / 2 - SECTOR as u64;
-    assert!(host.journal.takes(half) && !host.journal.takes(half + 1));
+    assert!(host.journal.can_accept(half) && !host.journal.can_accept(half + 1));
     host.journal.append(A, entries(2..=2, 1, 1000), None, None);
-    assert!(!host.journal.takes(half - 1000), "what waits counts");
+    assert!(!host.journal.can_accept(half - 1000), "what waits counts");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn no_records_are_taken_while_the_spares_are_too_short_for_the_groups() {
     let mut host = Host::with(roomy());
     host.disk.full = true;
     (1..=10).for_each(|group| _ = host.write(RaftGroupId(group), 1, 10));
-    assert!(!host.journal.takes(1));
+    assert!(!host.journal.can_accept(1));
     // One retry is enough for both.
     make_room(&mut host, 2 * SPARE);
     assert!(!host.journal.is_full());
@@ -152,7 +152,7 @@ fn votes_go_on_for_ever_in_two_spares_and_what_is_live_there_moves_along() {
     host.journal.append(B, entries(2..=3, 1, 100), None, None);
     for term in 1..=120 {
         assert!(votes(&mut host, term), "term {term}");
-        assert!(host.journal.is_full() && !host.journal.takes(1));
+        assert!(host.journal.is_full() && !host.journal.can_accept(1));
         assert_eq!(host.journal.files_needed(), 2);
     }
     assert!(host.journal.opened() > 4);
@@ -164,7 +164,7 @@ fn votes_go_on_for_ever_in_two_spares_and_what_is_live_there_moves_along() {
 fn a_journal_on_a_spare_takes_records_again_as_soon_as_there_is_room() {
     let (mut host, _) = on_a_spare();
     make_room(&mut host, FIRST + SPARE);
-    assert!(!host.journal.is_full() && host.journal.takes(FIRST));
+    assert!(!host.journal.is_full() && host.journal.can_accept(FIRST));
     assert_eq!(starts_without_room(host).groups[&B].entries, entries(1..=1, 1, 100));
 }
 
@@ -173,11 +173,11 @@ fn on_a_full_disk_any_file_that_becomes_free_serves_as_a_spare() {
     let (mut host, _) = on_a_spare();
     host.journal.mark(A, mark(1, 1));
     host.settle();
-    assert!(!host.journal.takes(100));
-    host.journal.look();
-    host.journal.look();
+    assert!(!host.journal.can_accept(100));
+    host.journal.sample_write_rate();
+    host.journal.sample_write_rate();
     host.settle();
-    assert!(host.journal.takes(100));
+    assert!(host.journal.can_accept(100));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_first_file_beside_which_only_one_spare_had_room_counts_as_the_other() {
     let mut host = Host::start(disk, 1, roomy());
     host.settle();
     host.write(B, 1, 100);
-    assert!(!host.journal.takes(1));
+    assert!(!host.journal.can_accept(1));
     assert!((1..=200).all(|term| votes(&mut host, term)));
     assert_eq!(starts_without_room(host).groups[&B].entries, entries(1..=1, 1, 100));
 }
@@ -258,7 +258,7 @@ fn whenever_the_disk_fills_up_and_power_is_lost_the_next_start_needs_no_room() {
         host.disk.grants = Some(grants);
         let mut tickets = Vec::new();
         for term in 2..=commands {
-            if host.journal.takes(1500) {
+            if host.journal.can_accept(1500) {
                 let index = tickets.len() as u64 + 1;
                 tickets.push(host.journal.append(A, entries(index..=index, 1, 1500), None, None));
             }

@@ -103,7 +103,7 @@ fn news_of_a_broker_count_only_with_those_that_follow_it() {
     for (node, leads) in [(1, true), (2, false)] {
         let mut lone = follower();
         let patient = (0..LONGEST).all(|_| {
-            lone.group.heard_leader(NodeId(node));
+            lone.group.reset_election_timer(NodeId(node));
             campaigns_within(&mut lone, 1).is_none()
         });
         assert_eq!(patient, leads);
@@ -113,7 +113,7 @@ fn news_of_a_broker_count_only_with_those_that_follow_it() {
     let mut lone = leader();
     assert!(!lone.group.lost(NodeId(3)));
     for _ in 0..2 * SHORTEST {
-        lone.group.heard_leader(NodeId(3));
+        lone.group.reset_election_timer(NodeId(3));
         lone.lead_for(1, &[]);
     }
     assert!(!lone.group.leading(), "a leader needs a quorum, whatever it hears of itself");
@@ -140,29 +140,29 @@ fn the_time_of_a_campaign_is_not_left_to_chance() {
 fn a_follower_is_level_when_it_has_what_the_leader_of_its_term_had_at_first() {
     let mut lone = founder(2, Recovered::default());
     heartbeat(&mut lone, 1, 1);
-    assert!(!lone.group.level());
+    assert!(!lone.group.is_caught_up());
     lone.append(1, (0, 0), &[entry(1)], 1);
-    assert!(lone.group.level());
+    assert!(lone.group.is_caught_up());
 
     heartbeat(&mut lone, 2, 0);
-    assert!(!lone.group.level(), "this leader does not know yet how far the group is");
+    assert!(!lone.group.is_caught_up(), "this leader does not know yet how far the group is");
     heartbeat(&mut lone, 1, 1);
-    assert!(!lone.group.level(), "the one before does not know any more");
+    assert!(!lone.group.is_caught_up(), "the one before does not know any more");
     heartbeat(&mut lone, 2, 3);
     lone.append(2, (1, 1), &[entry(2), entry(2)], 2);
     heartbeat(&mut lone, 2, 9);
-    assert!(!lone.group.level());
+    assert!(!lone.group.is_caught_up());
     lone.append(2, (3, 2), &[], 3);
-    assert!(lone.group.level(), "or it would never be while the group is busy");
+    assert!(lone.group.is_caught_up(), "or it would never be while the group is busy");
 }
 
 #[test]
 fn a_group_falls_silent_only_when_no_heartbeat_has_anything_to_say() {
     let mut lone = leader();
     committed_by(&mut lone, 1, 6);
-    assert!(!lone.group.hears_all());
+    assert!(!lone.group.all_members_active());
     committed_by(&mut lone, 2, 6);
-    assert!(lone.group.hears_all() && !lone.group.may_quiesce(), "it is not known what 2 holds");
+    assert!(lone.group.all_members_active() && !lone.group.may_quiesce(), "it is not known what 2 holds");
     lone.held_by(2, 6);
     assert!(lone.group.may_quiesce());
 
@@ -176,7 +176,7 @@ fn a_group_falls_silent_only_when_no_heartbeat_has_anything_to_say() {
         committed_by(&mut lone, member, 7);
     }
     assert!(lone.group.may_quiesce());
-    assert!(lone.group.hand_over(&[]) && !lone.group.may_quiesce());
+    assert!(lone.group.transfer_leadership(&[]) && !lone.group.may_quiesce());
 
     let mut joint = leader_of(Conf { outgoing: vec![ReplicaId(3)], ..voters(&[1, 3]) });
     committed_by(&mut joint, 1, 6);

@@ -31,7 +31,7 @@ fn configured(lone: &Lone) -> Option<u64> {
 
 /// The nodes that a leader tells to take over.
 fn heirs(lone: &mut Lone, unfit: &[ReplicaId]) -> Vec<u32> {
-    assert!(lone.group.hand_over(unfit));
+    assert!(lone.group.transfer_leadership(unfit));
     lone.pump();
     lone.sent(MessageKind::TimeoutNow).iter().map(|(node, _)| *node).collect()
 }
@@ -39,7 +39,7 @@ fn heirs(lone: &mut Lone, unfit: &[ReplicaId]) -> Vec<u32> {
 #[test]
 fn a_group_is_formed_when_it_has_just_the_members_it_shall_have_each_in_its_role() {
     let target = [member(1, true), member(2, true), member(3, true), member(4, false)];
-    let formed = |conf| Lone::new(ReplicaId(3), conf).group.is_formed(&target);
+    let formed = |conf| Lone::new(ReplicaId(3), conf).group.matches_target(&target);
     assert!(formed(with_learner()));
     assert!(!formed(voters(&[1, 2, 3, 4])));
     assert!(!formed(Conf::of(&[&target[..], &[member(5, false)]].concat())));
@@ -62,7 +62,7 @@ fn a_change_holds_from_its_commit_on_and_after_a_restart() {
         let (base, entries) = (lone.group.base(), lone.group.entries_after(Index(5)));
         let recovered = Recovered { hard, applied: Index(applied), base, entries, conf };
         let mut again = Lone::start(ReplicaId(3), [1, 2, 3].map(|id| member(id, true)).to_vec(), recovered);
-        again.group.tell(&mut again.events);
+        again.group.emit_configured(&mut again.events);
         assert_eq!(configured(&again), Some(from));
         assert_eq!(again.group.conf(), if applied == 6 { lone.group.conf() } else { &before });
         again.append(2, (6, 2), &[], 6);
@@ -102,7 +102,7 @@ fn a_leader_changes_nothing_before_it_serves() {
     let mut lone = follower();
     lone.elect();
     for last in [6, 7] {
-        lone.group.form(&[member(1, true), member(2, true), member(3, true), member(4, false)], Index(1));
+        lone.group.reconfigure(&[member(1, true), member(2, true), member(3, true), member(4, false)], Index(1));
         assert_eq!(lone.group.last(), Index(last));
         lone.held_by(1, 6);
     }

@@ -63,7 +63,7 @@ fn a_member_that_has_just_installed_files_gets_what_follows_from_memory() {
         if deposed {
             lone.append(3, (10, 2), &[], 10);
         }
-        assert_eq!(lone.group.feeds_copiers(), base == 7);
+        assert_eq!(lone.group.is_sending_snapshot(), base == 7);
         assert!(lone.group.trim(0, if deposed { &[Index(7)] } else { &[] }, u64::MAX));
         assert_eq!(lone.group.base().0, Index(base));
     }

@@ -39,16 +39,16 @@ fn a_snapshot_is_installed_by_a_follower_of_its_term_that_has_nothing_else_to_do
 
 #[test]
 fn a_leader_hands_over_to_a_voter_that_keeps_up_and_not_amid_a_change() {
-    assert!(!follower().group.hand_over_to(ReplicaId(1)));
+    assert!(!follower().group.transfer_leadership_to(ReplicaId(1)));
     let mut lone = leader();
     assert_eq!([1, 2, 3, 4].map(|id| lone.group.could_lead(ReplicaId(id))), [true, false, false, false]);
-    assert!(!lone.group.hand_over_to(ReplicaId(2)) && !lone.group.hands_over());
-    assert!(lone.group.hand_over_to(ReplicaId(1)));
-    assert!(!lone.group.hand_over_to(ReplicaId(1)), "it was asked");
+    assert!(!lone.group.transfer_leadership_to(ReplicaId(2)) && !lone.group.is_transferring_leadership());
+    assert!(lone.group.transfer_leadership_to(ReplicaId(1)));
+    assert!(!lone.group.transfer_leadership_to(ReplicaId(1)), "it was asked");
 
     let mut lone = leader();
-    lone.group.form(&[1, 2, 3, 4].map(|id| (NodeId(id), ReplicaId(id.into()), true)), Index(1));
-    assert!(!lone.group.hand_over_to(ReplicaId(1)));
+    lone.group.reconfigure(&[1, 2, 3, 4].map(|id| (NodeId(id), ReplicaId(id.into()), true)), Index(1));
+    assert!(!lone.group.transfer_leadership_to(ReplicaId(1)));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tidelog_core::broker::{Broker, GroupStatus, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
-use tidelog_core::formation::{Charter, Message};
+use tidelog_core::formation::{BootstrapRecord, Message};
 use tidelog_core::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{
@@ -118,7 +118,7 @@ impl Victim<'_> {
         }
     }
 
-    fn hear(&mut self, from: NodeId, envelope: Envelope) -> (Reaction, Option<Charter>) {
+    fn hear(&mut self, from: NodeId, envelope: Envelope) -> (Reaction, Option<BootstrapRecord>) {
         let (before, mut out) = (self.broker.status(), Effects::default());
         self.broker.step(self.now, Input::Peer { from, envelope }, &mut out);
         let after = self.broker.status();
@@ -146,7 +146,12 @@ impl Victim<'_> {
         (reaction, charters.pop())
     }
 
-    fn expect(&mut self, what: &str, envelope: Envelope, expected: Reaction) -> Result<Option<Charter>, String> {
+    fn expect(
+        &mut self,
+        what: &str,
+        envelope: Envelope,
+        expected: Reaction,
+    ) -> Result<Option<BootstrapRecord>, String> {
         let (reaction, charter) = self.hear(envelope.from, envelope);
         compare(what, reaction, expected).map(|()| charter)
     }
@@ -220,8 +225,9 @@ impl Victim<'_> {
         }
         let charter = self.expect("a stranger's hello", says(hello), Reaction { charters: 1, ..nothing })?;
         let charter = charter.expect("one was counted");
-        let formed =
-            |cluster| says(Message::Formed { directory: DISK, charter: Charter { cluster, ..charter.clone() } });
+        let formed = |cluster| {
+            says(Message::Formed { directory: DISK, charter: BootstrapRecord { cluster, ..charter.clone() } })
+        };
         self.expect("its own charter", formed(blank.cluster), nothing)?;
         for notes in [1, 0] {
             self.expect("the charter of another cluster", formed(ELSEWHERE), Reaction { notes, ..nothing })?;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tidelog_core::controller::command::Command;
 use tidelog_core::controller::image::Image;
 use tidelog_core::disk::DiskOutput;
-use tidelog_core::formation::{self, Charter};
+use tidelog_core::formation::{self, BootstrapRecord};
 use tidelog_core::id::{ClusterId, FileId, FileIds, FileKind, Offset, ReplicaId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::log::{self, Done, Log, Manifest};
@@ -197,7 +197,7 @@ fn is_manifest(manifest: &Manifest) -> bool {
 }
 
 /// No two members have a number, a disk or a replica id in common, and the founder is one of them.
-fn is_charter(charter: &Charter) -> bool {
+fn is_charter(charter: &BootstrapRecord) -> bool {
     let members = &charter.members;
     let disks: BTreeSet<_> = members.iter().map(|seat| seat.directory).collect();
     let replicas: BTreeSet<_> = members.iter().map(|seat| seat.replica).filter(|replica| replica.0 > 0).collect();

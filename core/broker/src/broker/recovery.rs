@@ -12,7 +12,7 @@ use crate::coverage;
 use crate::disk::{DiskCommand, DiskOutput, DiskResult};
 use crate::effect::{Effect, Effects};
 use crate::event::Event;
-use crate::formation::{Charter, Report, Role};
+use crate::formation::{BootstrapRecord, Report, Role};
 use crate::halt::Halt;
 use crate::id::{FileKind, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
@@ -48,14 +48,14 @@ impl Broker {
         if !self.cluster.is_listed() {
             return;
         }
-        for (node, directory, renews) in self.cluster.formation().asked() {
+        for (node, directory, renews) in self.cluster.formation().take_join_requests() {
             let member = self.replicas.image().and_then(|image| image.controllers().get(&node)).copied();
             let Some(member) = member.filter(|member| member.directory == directory) else { continue };
             if renews > member.renewed {
                 let command = RenewController { node, directory, boot: renews };
                 self.send_command(Command::RenewController(command).encode());
             } else if renews == member.renewed || renews == 0 {
-                self.cluster.formation().welcome(node, directory, renews, member.replica);
+                self.cluster.formation().send_admitted(node, directory, renews, member.replica);
             }
         }
         let formation = self.cluster.formation();
@@ -82,7 +82,7 @@ impl Broker {
         }
     }
 
-    fn bootstrapped(&mut self, bootstrap: Charter, role: Role, out: &mut Effects) {
+    fn bootstrapped(&mut self, bootstrap: BootstrapRecord, role: Role, out: &mut Effects) {
         let replica = match role {
             Role::Member(replica) => replica,
             Role::Observer => ReplicaId(0),

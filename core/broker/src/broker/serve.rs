@@ -176,7 +176,7 @@ impl Broker {
     /// Proposes consumer group changes to their `__consumer_offsets` partition. On a full disk they are rejected, and
     /// the coordinator retries them periodically.
     fn coordinate(&mut self, group: RaftGroupId, waiter: Waiter, parts: Bytes) -> Option<(Waiter, Outcome)> {
-        if !self.storage.journal().takes(parts.len() as u64) {
+        if !self.storage.journal().can_accept(parts.len() as u64) {
             let result = Err(ErrorCode::KafkaStorageError);
             return Some((waiter, Outcome::Applied { index: Index(0), result }));
         }

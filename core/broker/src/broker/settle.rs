@@ -95,7 +95,7 @@ impl Broker {
         }
         if now >= self.next_journal_check {
             self.next_journal_check = now + self.config.settings.journal_look_every;
-            self.storage.journal().look();
+            self.storage.journal().sample_write_rate();
         }
         if now >= self.next_gossip {
             self.next_gossip = now + self.config.settings.gossip_every;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::config::{Boot, Config};
 use crate::controller::image::Image;
 use crate::disk::DiskCommand;
-use crate::formation::{Charter, Formation, Membership, Role, Setup};
+use crate::formation::{BootstrapRecord, Formation, Membership, Role, Setup};
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
@@ -29,7 +29,7 @@ use preferred_leaders::PreferredLeaders;
 pub(crate) struct Cluster {
     formation: Option<Formation>,
     /// The cluster's bootstrap record and this broker's role. Set once they are durable.
-    bootstrap: Option<(Charter, Role)>,
+    bootstrap: Option<(BootstrapRecord, Role)>,
     pub(crate) leaders: Leaders,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
@@ -98,12 +98,12 @@ impl Cluster {
     }
 
     /// Records the bootstrap record and this broker's role, which are now durable.
-    pub(crate) fn bootstrapped(&mut self, bootstrap: Charter, role: Role) {
+    pub(crate) fn bootstrapped(&mut self, bootstrap: BootstrapRecord, role: Role) {
         self.bootstrap = Some((bootstrap, role));
     }
 
     /// Returns the bootstrap record. Panics until the broker has joined a cluster.
-    pub(crate) fn bootstrap(&self) -> &Charter {
+    pub(crate) fn bootstrap(&self) -> &BootstrapRecord {
         &self.bootstrap.as_ref().expect("a broker that has joined a cluster has a bootstrap record").0
     }
 

@@ -79,7 +79,7 @@ impl PreferredLeaders {
             }
         }
         if let Some(group) = self.transferring {
-            if replicas.get(group).is_some_and(|replica| replica.raft.hands_over()) {
+            if replicas.get(group).is_some_and(|replica| replica.raft.is_transferring_leadership()) {
                 return;
             }
             self.transferring = None;
@@ -140,7 +140,8 @@ impl PreferredLeaders {
     ) {
         let election_timeout = config.settings.election_timeout_max();
         let delay = Duration(election_timeout.0.saturating_mul(PREFER_ELECTIONS.into()));
-        let hands_over = |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.hands_over());
+        let hands_over =
+            |group: RaftGroupId| replicas.get(group).is_some_and(|replica| replica.raft.is_transferring_leadership());
         assert!(self.transferring.is_none_or(hands_over), "a transfer is tracked only while it is in flight");
         assert!(
             self.transferring == transferring || !transferring.is_some_and(hands_over),
@@ -150,7 +151,7 @@ impl PreferredLeaders {
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };
             let healthy = !replica.damaged_members(now, config.settings.damage_report_ttl()).contains(&it.replica);
-            let eligible = replica.raft.check_heir(it.replica) && healthy;
+            let eligible = replica.raft.check_transferee(it.replica) && healthy;
             assert!(!eligible || it.seen == now, "an eligible preferred leader is recorded");
             let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
             if now.since(it.seen) > election_timeout
@@ -169,7 +170,7 @@ impl PreferredLeaders {
                 "no transfer starts before its delay has passed"
             );
             ready |= waited;
-            changing |= waited && (replica.raft.hands_over() || !replica.raft.check_is_idle());
+            changing |= waited && (replica.raft.is_transferring_leadership() || !replica.raft.check_is_idle());
         }
         assert!(!ready || changing || self.transferring.is_some(), "a transfer starts once its delay has passed");
     }

@@ -1,60 +1,60 @@
-//! The messages by which brokers form a cluster or join one. They travel in an envelope without a cluster id.
+//! Messages that brokers exchange to form or join a cluster. Their envelopes carry no cluster id.
 
 use bytes::Bytes;
 
-use super::record::{Charter, uuid, wire::Charter as WireCharter};
+use super::record::{BootstrapRecord, uuid, wire::BootstrapRecord as WireBootstrapRecord};
 use crate::id::{ClusterId, DirectoryId, NodeId, ReplicaId};
 use crate::limits::VOTERS_MAX;
 
-/// A message about membership. Its envelope names the sender and the receiver.
+/// A cluster formation message. The envelope identifies the sender and the receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
-    /// "My disk is empty, and this is the list I was started with."
+    /// Announces that the sender does not belong to a cluster yet, and carries its bootstrap vote if it has cast one.
     Hello {
-        /// The sender's disk.
+        /// The sender's data directory.
         directory: DirectoryId,
-        /// The voters it was told of, ascending.
+        /// The sender's configured voter list, in ascending order.
         voters: Vec<NodeId>,
-        /// The founder's disk it is pledged to.
+        /// The sender's bootstrap vote: the data directory of the bootstrap node that it voted for.
         pledge: Option<DirectoryId>,
-        /// A number that changes whenever the sender starts or pledges.
+        /// A number that changes whenever the sender restarts or votes.
         nonce: u64,
-        /// The receiver's nonce, as the sender heard it last; zero before. A receiver that gets its own nonce back knows that the
-        /// sender's disk still exists.
+        /// The last nonce that the sender received from the receiver, or zero. A receiver that gets its current nonce
+        /// back knows that this message is not a delayed one from a directory that has since been wiped.
         echo: u64,
     },
-    /// "I am a member of this cluster."
+    /// Announces that the sender is a member of an existing cluster.
     Formed {
-        /// The sender's disk.
+        /// The sender's data directory.
         directory: DirectoryId,
-        /// Its charter.
-        charter: Charter,
+        /// The cluster's bootstrap record.
+        charter: BootstrapRecord,
     },
-    /// "My disk was empty when this cluster was formed already: give me something to do." Or, of a member: "My journal was
-    /// damaged: give me another replica of the controller."
+    /// Requests a replica id in the controller's Raft group. Sent by an observer, or by a member whose journal was
+    /// damaged.
     Join {
-        /// The sender's disk.
+        /// The sender's data directory.
         directory: DirectoryId,
-        /// The cluster it wants to join.
+        /// The cluster to join.
         cluster: ClusterId,
-        /// Where its clients are told to connect to.
+        /// The host name that the sender advertises to clients.
         host: String,
-        /// The port there.
+        /// The port that the sender advertises to clients.
         port: u16,
-        /// Of a member, its boot counter; zero of an observer.
+        /// The sender's boot counter if it is a member that needs a new replica id; zero for an observer.
         renews: u64,
     },
-    /// "You are admitted."
+    /// Grants a [`Message::Join`] request.
     Admitted {
-        /// The sender's disk.
+        /// The sender's data directory.
         directory: DirectoryId,
         /// The cluster.
         cluster: ClusterId,
-        /// The disk that is admitted.
+        /// The data directory that was admitted.
         admitted: DirectoryId,
-        /// Its replica id in the controller group.
+        /// The replica id assigned to it in the controller's Raft group.
         replica: ReplicaId,
-        /// The life in which a member asked for that; zero for an observer.
+        /// The `renews` value of the request.
         renews: u64,
     },
 }
@@ -66,7 +66,7 @@ pub(crate) struct Wire {
     #[prost(message, optional, tag = "2")]
     hello: Option<Hello>,
     #[prost(message, optional, tag = "3")]
-    formed: Option<WireCharter>,
+    formed: Option<WireBootstrapRecord>,
     #[prost(message, optional, tag = "4")]
     join: Option<Join>,
     #[prost(message, optional, tag = "5")]
@@ -90,7 +90,7 @@ struct Hello {
     #[prost(uint32, repeated, tag = "1")]
     voters: Vec<u32>,
     #[prost(bytes = "bytes", tag = "2")]
-    pledge: Bytes,
+    vote: Bytes,
     #[prost(fixed64, tag = "3")]
     nonce: u64,
     #[prost(fixed64, tag = "4")]
@@ -109,25 +109,25 @@ struct Join {
     renews: u64,
 }
 
-/// The longest host name that is listened to (RFC 1035).
+/// Maximum length of a host name in a `Join` message (RFC 1035).
 const HOST_BYTES_MAX: usize = 255;
 
 impl Message {
     pub(crate) fn to_wire(&self) -> Wire {
         match self {
-            Self::Hello { directory, voters, pledge, nonce, echo } => Wire {
+            Self::Hello { directory, voters, pledge: vote, nonce, echo } => Wire {
                 directory: Bytes::copy_from_slice(&directory.0),
                 hello: Some(Hello {
                     voters: voters.iter().map(|node| node.0).collect(),
-                    pledge: pledge.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0)),
+                    vote: vote.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0)),
                     nonce: *nonce,
                     echo: *echo,
                 }),
                 ..Wire::default()
             },
-            Self::Formed { directory, charter } => Wire {
+            Self::Formed { directory, charter: bootstrap } => Wire {
                 directory: Bytes::copy_from_slice(&directory.0),
-                formed: Some(charter.into()),
+                formed: Some(bootstrap.into()),
                 ..Wire::default()
             },
             Self::Join { directory, cluster, host, port, renews } => Wire {
@@ -153,7 +153,7 @@ impl Message {
         }
     }
 
-    /// The message, if it is one.
+    /// Validates a decoded message. Returns `None` if it is malformed.
     pub(crate) fn parse(wire: Wire) -> Option<Self> {
         let directory = DirectoryId(uuid(&wire.directory)?);
         match (wire.hello, wire.formed, wire.join, wire.admitted) {
@@ -163,13 +163,13 @@ impl Message {
                 if !ascending || voters.is_empty() || voters.len() > VOTERS_MAX {
                     return None;
                 }
-                let pledge = match hello.pledge.is_empty() {
+                let vote = match hello.vote.is_empty() {
                     true => None,
-                    false => Some(DirectoryId(uuid(&hello.pledge)?)),
+                    false => Some(DirectoryId(uuid(&hello.vote)?)),
                 };
-                Some(Self::Hello { directory, voters, pledge, nonce: hello.nonce, echo: hello.echo })
+                Some(Self::Hello { directory, voters, pledge: vote, nonce: hello.nonce, echo: hello.echo })
             }
-            (None, Some(charter), None, None) => Some(Self::Formed { directory, charter: charter.parse()? }),
+            (None, Some(bootstrap), None, None) => Some(Self::Formed { directory, charter: bootstrap.parse()? }),
             (None, None, Some(join), None) => {
                 if join.host.len() > HOST_BYTES_MAX {
                     return None;
@@ -177,12 +177,12 @@ impl Message {
                 let (cluster, port) = (ClusterId(uuid(&join.cluster)?), u16::try_from(join.port).ok()?);
                 Some(Self::Join { directory, cluster, host: join.host, port, renews: join.renews })
             }
-            (None, None, None, Some(word)) if word.replica > 0 => Some(Self::Admitted {
+            (None, None, None, Some(admission)) if admission.replica > 0 => Some(Self::Admitted {
                 directory,
-                cluster: ClusterId(uuid(&word.cluster)?),
-                admitted: DirectoryId(uuid(&word.admitted)?),
-                replica: ReplicaId(word.replica),
-                renews: word.renews,
+                cluster: ClusterId(uuid(&admission.cluster)?),
+                admitted: DirectoryId(uuid(&admission.admitted)?),
+                replica: ReplicaId(admission.replica),
+                renews: admission.renews,
             }),
             _ => None,
         }
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_broker_says_is_no_message() {
+    fn invalid_messages_are_rejected() {
         let (directory, cluster) = (DirectoryId([1; 16]), ClusterId([2; 16]));
         let hello = |voters: Vec<u32>| {
             let voters = voters.into_iter().map(NodeId).collect();
@@ -203,11 +203,11 @@ mod tests {
         let join = |len| Message::Join { directory, cluster, host: "h".repeat(len), port: 9092, renews: 3 };
         let admitted =
             |id| Message::Admitted { directory, cluster, admitted: directory, replica: ReplicaId(id), renews: 3 };
-        let most = VOTERS_MAX as u32;
-        for message in [hello((0..most).collect()), join(HOST_BYTES_MAX), admitted(1)] {
+        let max = VOTERS_MAX as u32;
+        for message in [hello((0..max).collect()), join(HOST_BYTES_MAX), admitted(1)] {
             assert_eq!(Message::parse(message.to_wire()), Some(message));
         }
-        let lists = [vec![], vec![1, 1], vec![2, 1], (0..=most).collect()];
+        let lists = [vec![], vec![1, 1], vec![2, 1], (0..=max).collect()];
         for message in lists.into_iter().map(hello).chain([join(HOST_BYTES_MAX + 1), admitted(0)]) {
             assert_eq!(Message::parse(message.to_wire()), None, "{message:?}");
         }

@@ -1,26 +1,43 @@
-//! How brokers with empty disks form a cluster, and how a broker knows which cluster its disk belongs to.
+//! Cluster formation: how brokers with empty data directories agree on a new cluster, and how a broker knows which
+//! cluster its data directory belongs to.
 //!
-//! The **charter** is the record of a formed cluster: its id and its first voters. A **pledge** is a voter's promise to take part
-//! in a charter that the founder writes.
+//! An empty directory proves nothing: the broker may be new, or its disk may have been wiped. If empty brokers simply
+//! started Raft, a wiped broker could vote twice in one term or create a second cluster. Formation therefore runs
+//! before Raft, and identifies each voter by its data directory id as well as by its node id.
 //!
-//! Nothing is assumed from an empty disk. The lowest listed voter is the founder. It writes the charter once every listed voter
-//! has said that its disk is empty, that it was told of the same list, and that it has durably pledged itself to the founder's
-//! *disk*; the founder sends the charter only when that is durable. A voter takes the charter if it lists this voter's disk, and
-//! either the pledge is to the disk that wrote it, or another member passes it on. A voter that has taken a charter never pledges
-//! again. A pledged voter turns to another disk of the founder only when that disk answers it: late messages of a wiped disk
-//! change no pledge. So no two clusters are formed of the same disks, as long as not more than one is wiped meanwhile. If a
-//! cluster was formed without a broker's disk, that broker is an observer: it has no replica and no vote until it is admitted.
+//! # Terms
 //!
-//! - [`record`]: the records on the disk. [`message`]: the messages. `protocol`: which messages are sent and believed.
+//! - The **bootstrap node** is the lowest node id in the configured voter list. Only that broker creates a cluster.
+//! - A **bootstrap vote** ([`BootstrapVote`]) is a voter's durable commitment to join the cluster that one particular
+//!   data directory of the bootstrap node creates.
+//! - The **bootstrap record** ([`BootstrapRecord`]) holds the cluster id and the initial voters. It never changes.
+//! - A **member** has a replica id in the controller's Raft group. An **observer** has found a cluster that was formed
+//!   without its data directory. It has no replicas and no vote until the controller admits it.
+//! - The **journal watermark** is the sequence number of the newest journal file known to be durable. A member stores
+//!   it with the bootstrap record, so that a lost or truncated journal is not mistaken for a new one.
 //!
-//! Does no IO: it knows files by id and brokers by number. Does not know how an observer is admitted (the controller does). A
-//! charter that the medium lost before the journal was opened counts as an empty disk.
+//! # Protocol
 //!
-//! Its records take new disk space only once, when the disk is young: two files are written in turn, so that a broker that starts
-//! on a full disk can still write its record.
+//! 1. Each broker without a cluster periodically sends [`Message::Hello`] to the other voters.
+//! 2. A voter that receives the bootstrap node's `Hello`, with the same voter list as its own, persists a vote for that
+//!    node's directory and then responds.
+//! 3. When every other voter has voted for its directory, the bootstrap node persists the bootstrap record and then
+//!    sends it to them in [`Message::Formed`].
+//! 4. A voter becomes a member if the record lists its directory, and either it voted for the directory that wrote the
+//!    record or another member relayed the record. A broker that has accepted a bootstrap record never votes again.
 //!
-//! A member's record also says how far its journal was opened, so that a journal that vanished is noticed. A member whose journal
-//! lost what it promised in the controller group asks like an observer, and gets a new replica id in that group.
+//! A voter moves its vote to a different directory of the bootstrap node only when that directory echoes the voter's
+//! current nonce, so delayed messages from a wiped directory cannot change a vote. As a result, the same directories
+//! never form two clusters, provided that at most one of them is wiped during formation.
+//!
+//! An observer sends [`Message::Join`] until it is admitted. A member that has lost the controller's Raft state to
+//! journal damage does the same, and receives a new replica id. The controller makes both decisions.
+//!
+//! # Storage
+//!
+//! [`Formation`] performs no I/O: it emits disk commands and messages. It allocates two small files for its first
+//! record and then overwrites them alternately, so a broker that starts on a full disk can still update its record. If
+//! the bootstrap record is lost before the journal has been created, the directory counts as empty.
 
 mod message;
 mod protocol;
@@ -30,7 +47,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use message::Message;
 pub(crate) use message::Wire;
-pub use record::{Charter, NoRecord, Pledge, RECORD_BYTES_MAX, Record, Role, Seat, Written};
+#[doc(hidden)]
+pub use record::{BootstrapRecord as Charter, BootstrapVote as Pledge, InitialVoter as Seat};
+pub use record::{BootstrapRecord, BootstrapVote, InitialVoter, NoRecord, RECORD_BYTES_MAX, Record, Role, Written};
 
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::halt::Halt;
@@ -39,73 +58,73 @@ use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant};
 
-/// What a formation is told.
+/// Configuration of a [`Formation`].
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// This broker.
     pub node: NodeId,
-    /// Its formatted disk.
+    /// This broker's data directory.
     pub directory: DirectoryId,
-    /// The listed voters, in any order; none is a single node.
+    /// The configured voters, in any order. An empty list means a single-node cluster.
     pub voters: Vec<NodeId>,
-    /// Where clients connect to this broker; it says so when it asks to be admitted.
+    /// The host name advertised to clients. It is sent in join requests.
     pub host: String,
-    /// The port there.
+    /// The port advertised to clients.
     pub port: u16,
-    /// A seed no other incarnation of any broker has.
+    /// A random seed, unique to this incarnation of this broker.
     pub seed: u64,
-    /// How often it says that it waits.
+    /// The interval for resending messages and retrying writes.
     pub every: Duration,
-    /// The newest feature level that this broker knows.
+    /// The highest feature level that this broker supports.
     pub newest: FeatureLevel,
     /// Planted bugs.
     pub mutants: Mutants,
 }
 
-/// What the broker has to hear.
+/// An event that the broker must handle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// The disk is of this cluster, durably.
-    Chartered(Charter, Role),
-    /// Something an operator should read.
+    /// The bootstrap record and this broker's role in the cluster are durable.
+    Chartered(BootstrapRecord, Role),
+    /// A message for the operator's log.
     Note(String),
-    /// The disk has no room for what is to be written. It is tried again.
+    /// A record could not be written because the disk is full. The write will be retried.
     NoRoom {
         /// How many bytes are needed.
         needed: u64,
     },
-    /// A rare situation, named in [`crate::coverage`].
+    /// A coverage point from [`crate::coverage`] was reached.
     Sometimes(&'static str),
-    /// It is durable that the journal was opened so far as was said last.
+    /// A higher journal watermark is durable; see [`Formation::journal_opened`].
     Opened,
-    /// The broker cannot go on.
+    /// The broker must stop.
     Stop(Halt),
 }
 
-/// How far a broker is in becoming part of a cluster.
+/// A broker's progress towards cluster membership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Membership {
-    /// It reads its disk.
+    /// The broker is reading its formation files.
     #[default]
     Starting,
-    /// Its disk is empty, and so is everything it knows of.
+    /// The data directory is empty, and the broker knows of no existing cluster.
     Forming,
-    /// The cluster was formed without its disk.
+    /// The cluster was formed without this data directory.
     Observer,
-    /// It is a voter of the controller group.
+    /// The broker has a replica id in the controller's Raft group.
     Member,
 }
 
-/// An observer that asks to be admitted, or a member that asks for another replica id.
+/// A broker that has sent a join request: an observer, or a member that needs a new replica id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applicant {
-    /// Its disk.
+    /// The applicant's data directory.
     pub directory: DirectoryId,
-    /// Where its clients are told to connect to.
+    /// The host name that it advertises to clients.
     pub host: String,
-    /// The port there.
+    /// The port that it advertises to clients.
     pub port: u16,
-    /// Of a member that asks for another replica id, its boot counter; zero of an observer.
+    /// Its boot counter if it is a member that needs a new replica id; zero for an observer.
     pub renews: u64,
 }
 
@@ -113,113 +132,114 @@ pub struct Applicant {
 const TAG_TASK: u64 = 0;
 const TAG_REMOVE: u64 = 1;
 
-/// How long a file for records is made, if no record is longer.
+/// Size of a formation file, unless the record needs more.
 const SLOT_BYTES: u64 = 4096;
 
-/// A file for records.
+/// A file that holds, or will hold, one record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Slot {
     file: FileId,
     len: u64,
-    /// Whether this life knows that so much is durably its.
-    sure: bool,
+    /// Whether this incarnation has made sure that `len` bytes are durably allocated.
+    allocated: bool,
 }
 
-/// What the disk is asked for, one thing after the other.
+/// The current disk task. Tasks run one at a time.
 #[derive(Debug)]
 enum Task {
     Idle,
-    /// Reads the files, the last one in the list first.
+    /// Reading the files in `remaining`, last first.
     Reading {
-        left: Vec<(FileId, u64)>,
+        remaining: Vec<(FileId, u64)>,
         found: Option<(Slot, Written)>,
     },
-    /// Makes durable what was read: an earlier life may have been killed before its write was.
-    Keeping {
+    /// Syncing the record that was read: the previous incarnation may have been killed before its write was durable.
+    Syncing {
         record: Record,
         slot: Slot,
         synced: bool,
     },
-    /// Writes a record, once there is a file for it, and one for the next.
+    /// Writing a record, after allocating a file for it and one for the next record.
     Writing {
         written: Written,
-        /// What is asked for, if anything is.
+        /// The operation in flight, if any.
         step: Option<Step>,
     },
     Stopped,
 }
 
-/// A step on the way to a record.
+/// One disk operation of [`Task::Writing`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
-    /// The file gets this length.
+    /// Allocates the file to this length.
     Allocate(FileId, u64),
-    /// The record is written into the file.
+    /// Writes the record to the file.
     Write(FileId),
 }
 
-/// What a founder was told by a listed voter.
+/// The contents of a voter's `Hello`.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct PeerHello {
     directory: DirectoryId,
-    pledge: Option<DirectoryId>,
-    /// The newest feature level that it knows.
+    vote: Option<DirectoryId>,
+    /// The highest feature level that the voter supports.
     newest: FeatureLevel,
 }
 
-/// One broker's way into a cluster.
+/// The cluster formation state machine of one broker.
 ///
-/// - what is said to others about this disk is durable before
-/// - a member's record never changes, but for its replica id if it asked for another one, and for the word how far its journal
-///   was opened, which only grows
+/// Invariants:
+/// - A vote or bootstrap record is durable before it is sent to another broker.
+/// - A member's record changes in only three ways: it gets a new replica id on request, its journal watermark grows, or
+///   its feature level grows.
 #[derive(Debug)]
 pub struct Formation {
     setup: Setup,
-    /// What is durable and counts.
+    /// The current durable record.
     record: Option<Record>,
-    /// Where that stands, and its number.
+    /// The file that holds `record`, and the record's sequence number.
     slot: Option<Slot>,
     number: u64,
-    /// Where the next one may be written.
+    /// Files available for the next record.
     slots: Vec<Slot>,
-    /// How far the journal was opened: what is durable of that, and what is to be.
-    opened: u64,
-    opened_now: u64,
-    /// The feature level in force: what is durable of that, and what is to be.
+    /// The journal watermark: the durable value, and the latest value.
+    watermark_written: u64,
+    watermark: u64,
+    /// The active feature level: the durable value, and the latest value.
     level_written: FeatureLevel,
     level: FeatureLevel,
-    /// The life in which this member asks for another replica id; zero if it does not.
+    /// The boot counter while this member is requesting a new replica id; otherwise zero.
     renews: u64,
-    /// Whether the disk was read.
-    open: bool,
-    /// Whether the disk holds anything else of a broker.
-    others: bool,
+    /// Whether the formation files have been read.
+    loaded: bool,
+    /// Whether the data directory holds broker data other than formation files.
+    has_other_data: bool,
     task: Task,
-    /// The next thing to ask the disk for.
-    wanted: Option<DiskCommand>,
-    /// Files that no longer count.
+    next_command: Option<DiskCommand>,
+    /// Obsolete files, to be removed.
     stale: Vec<FileId>,
-    heard: BTreeMap<NodeId, Heard>,
-    /// The numbers of listed voters, as heard last.
+    votes: BTreeMap<NodeId, PeerHello>,
+    /// The last nonce received from each voter.
     echoes: BTreeMap<NodeId, u64>,
-    /// How often something was written in this life.
-    written: u64,
-    /// Brokers that were told of another list, and that list.
-    differing: BTreeMap<NodeId, Vec<NodeId>>,
-    complained: BTreeSet<NodeId>,
+    /// The number of records written by this incarnation.
+    write_count: u64,
+    /// Brokers that are configured with a different voter list, and their lists.
+    mismatched: BTreeMap<NodeId, Vec<NodeId>>,
+    warned: BTreeSet<NodeId>,
     applicants: BTreeMap<NodeId, Applicant>,
-    /// The applicants that asked since [`Formation::asked`] was called last.
-    asked: BTreeSet<NodeId>,
+    /// Brokers that sent a join request since the last call to [`Formation::take_join_requests`].
+    join_requests: BTreeSet<NodeId>,
     sends: Vec<(NodeId, Message)>,
     reports: Vec<Report>,
-    next_say: Instant,
-    /// When the word about the journal may be tried again.
-    next_word: Instant,
+    next_send: Instant,
+    /// The earliest time for the next write of the journal watermark or the feature level.
+    next_update: Instant,
 }
 
 impl Formation {
-    /// Begins with the formation files of a listing (ids and lengths), and whether anything else is on the disk.
-    pub fn open(mut setup: Setup, mut files: Vec<(FileId, u64)>, others: bool) -> Self {
+    /// Starts reading the formation files, given as ids and lengths. `has_other_data` is true if the data directory
+    /// holds any other broker data.
+    pub fn open(mut setup: Setup, mut files: Vec<(FileId, u64)>, has_other_data: bool) -> Self {
         if setup.voters.is_empty() {
             setup.voters.push(setup.node);
         }
@@ -232,75 +252,76 @@ impl Formation {
             slot: None,
             number: 0,
             slots: Vec::new(),
-            opened: 0,
-            opened_now: 0,
+            watermark_written: 0,
+            watermark: 0,
             level_written: FeatureLevel::FIRST,
             level: FeatureLevel::FIRST,
             renews: 0,
-            open: false,
-            others,
+            loaded: false,
+            has_other_data,
             task: Task::Idle,
-            wanted: None,
+            next_command: None,
             stale: Vec::new(),
-            heard: BTreeMap::new(),
+            votes: BTreeMap::new(),
             echoes: BTreeMap::new(),
-            written: 0,
-            differing: BTreeMap::new(),
-            complained: BTreeSet::new(),
+            write_count: 0,
+            mismatched: BTreeMap::new(),
+            warned: BTreeSet::new(),
             applicants: BTreeMap::new(),
-            asked: BTreeSet::new(),
+            join_requests: BTreeSet::new(),
             sends: Vec::new(),
             reports: Vec::new(),
-            next_say: Instant::default(),
-            next_word: Instant::default(),
+            next_send: Instant::default(),
+            next_update: Instant::default(),
         };
         formation.read_next(files, None);
         formation
     }
 
-    /// What it wants of the disk.
+    /// Appends the disk commands to run. Pass each result to [`Formation::done`] with the command's tag.
     pub fn commands(&mut self, ids: &mut FileIds, commands: &mut Vec<(u64, DiskCommand)>) {
-        self.write_on(ids);
-        commands.extend(self.wanted.take().map(|command| (TAG_TASK, command)));
+        self.advance_write(ids);
+        commands.extend(self.next_command.take().map(|command| (TAG_TASK, command)));
         if matches!(self.task, Task::Idle) {
             commands.extend(self.stale.drain(..).map(|file| (TAG_REMOVE, DiskCommand::Remove { file })));
         }
     }
 
-    /// The next step of writing a record: two files are there before the first is written.
-    fn write_on(&mut self, ids: &mut FileIds) {
+    /// Issues the next operation of a record write. Both files are allocated before the first record is written.
+    fn advance_write(&mut self, ids: &mut FileIds) {
         let Task::Writing { written, step: step @ None } = &mut self.task else { return };
         let bytes = written.encode();
         let len = SLOT_BYTES.max(bytes.len() as u64);
-        let wanted = if self.slot.is_none() { 2 } else { 1 };
-        let unfit = self.slots.iter().find(|slot| !slot.sure || slot.len < len).copied();
-        if unfit.is_none() && self.slots.len() >= wanted {
+        let slots_needed = if self.slot.is_none() { 2 } else { 1 };
+        let unprepared = self.slots.iter().find(|slot| !slot.allocated || slot.len < len).copied();
+        if unprepared.is_none() && self.slots.len() >= slots_needed {
             let file = self.slots.first().expect("one is wanted at least").file;
             *step = Some(Step::Write(file));
-            self.wanted = Some(DiskCommand::Write { file, at: 0, bytes: vec![bytes], durable: true, cold: false });
+            self.next_command =
+                Some(DiskCommand::Write { file, at: 0, bytes: vec![bytes], durable: true, cold: false });
             return;
         }
-        let slot = unfit.unwrap_or_else(|| {
-            let slot = Slot { file: ids.mint(FileKind::Formation), len: 0, sure: false };
+        let slot = unprepared.unwrap_or_else(|| {
+            let slot = Slot { file: ids.mint(FileKind::Formation), len: 0, allocated: false };
             self.slots.push(slot);
             slot
         });
         let len = len.max(slot.len);
         *step = Some(Step::Allocate(slot.file, len));
-        self.wanted = Some(DiskCommand::Allocate { file: slot.file, len });
+        self.next_command = Some(DiskCommand::Allocate { file: slot.file, len });
     }
 
-    /// What it wants said to other brokers.
+    /// Takes the messages to send to other brokers.
     pub fn sends(&mut self) -> Vec<(NodeId, Message)> {
         std::mem::take(&mut self.sends)
     }
 
-    /// What the broker has to hear.
+    /// Takes the events that the broker must handle.
     pub fn reports(&mut self) -> Vec<Report> {
         std::mem::take(&mut self.reports)
     }
 
-    /// A disk operation came to its end.
+    /// Handles the result of a disk command.
     pub fn done(&mut self, tag: u64, result: DiskResult) {
         if tag == TAG_REMOVE {
             if let Err(error) = result {
@@ -309,29 +330,29 @@ impl Formation {
             return;
         }
         match (std::mem::replace(&mut self.task, Task::Idle), result) {
-            (Task::Reading { mut left, found }, Ok(DiskOutput::Read(bytes))) => {
-                let (file, len) = left.pop().expect("what is read is in the list");
-                self.judge(Slot { file, len, sure: false }, &bytes, left, found);
+            (Task::Reading { mut remaining, found }, Ok(DiskOutput::Read(bytes))) => {
+                let (file, len) = remaining.pop().expect("what is read is in the list");
+                self.on_file_read(Slot { file, len, allocated: false }, &bytes, remaining, found);
             }
-            (Task::Keeping { record, slot, synced: false }, Ok(_)) => {
-                self.wanted = Some(DiskCommand::Sync { files: vec![slot.file] });
-                self.task = Task::Keeping { record, slot, synced: true };
+            (Task::Syncing { record, slot, synced: false }, Ok(_)) => {
+                self.next_command = Some(DiskCommand::Sync { files: vec![slot.file] });
+                self.task = Task::Syncing { record, slot, synced: true };
             }
-            (Task::Keeping { record, slot, synced: true }, Ok(_)) => {
-                self.slot = Some(Slot { sure: true, ..slot });
-                self.opened(Some(record));
+            (Task::Syncing { record, slot, synced: true }, Ok(_)) => {
+                self.slot = Some(Slot { allocated: true, ..slot });
+                self.on_loaded(Some(record));
             }
             (Task::Writing { written, step: Some(Step::Allocate(file, len)) }, Ok(_)) => {
                 if let Some(slot) = self.slots.iter_mut().find(|slot| slot.file == file) {
-                    *slot = Slot { file, len, sure: true };
+                    *slot = Slot { file, len, allocated: true };
                 }
                 self.task = Task::Writing { written, step: None };
             }
-            (Task::Writing { written, step: Some(Step::Write(file)) }, Ok(_)) => self.wrote(written, file),
-            // The same words will be said again, and then the disk may have room.
+            (Task::Writing { written, step: Some(Step::Write(file)) }, Ok(_)) => self.on_written(written, file),
+            // Drop the write. The message or timer that triggered it will repeat, and by then there may be space.
             (Task::Writing { step: Some(Step::Allocate(file, len)), .. }, Err(DiskError::Full)) => {
-                let there = self.slots.iter().find(|slot| slot.file == file).map_or(0, |slot| slot.len);
-                self.reports.push(Report::NoRoom { needed: len - there });
+                let current_len = self.slots.iter().find(|slot| slot.file == file).map_or(0, |slot| slot.len);
+                self.reports.push(Report::NoRoom { needed: len - current_len });
             }
             (Task::Writing { step: None, .. } | Task::Idle | Task::Stopped | Task::Reading { .. }, Ok(_)) => {
                 unreachable!("the disk does what it was asked")
@@ -340,90 +361,95 @@ impl Formation {
         }
     }
 
-    fn read_next(&mut self, left: Vec<(FileId, u64)>, found: Option<(Slot, Written)>) {
-        if let Some((file, len)) = left.last() {
-            self.wanted = Some(DiskCommand::Read { file: *file, at: 0, len: (*len).min(RECORD_BYTES_MAX) });
-            self.task = Task::Reading { left, found };
+    fn read_next(&mut self, remaining: Vec<(FileId, u64)>, found: Option<(Slot, Written)>) {
+        if let Some((file, len)) = remaining.last() {
+            self.next_command = Some(DiskCommand::Read { file: *file, at: 0, len: (*len).min(RECORD_BYTES_MAX) });
+            self.task = Task::Reading { remaining, found };
             return;
         }
-        // One more is enough: the longest, which lacks least of what a record may need.
+        // One spare file is enough. Keep the longest, which is the least likely to need more space.
         self.slots.sort_by_key(|slot| (slot.len, slot.file));
         while self.slots.len() > 1 {
             self.stale.push(self.slots.remove(0).file);
         }
-        let Some((slot, written)) = found else { return self.opened(None) };
-        (self.opened, self.opened_now) = (written.opened, written.opened);
+        let Some((slot, written)) = found else { return self.on_loaded(None) };
+        (self.watermark_written, self.watermark) = (written.opened, written.opened);
         (self.level_written, self.level) = (written.level, written.level);
         self.number = written.number;
-        self.wanted = Some(DiskCommand::Allocate { file: slot.file, len: slot.len });
-        self.task = Task::Keeping { record: written.record, slot, synced: false };
+        self.next_command = Some(DiskCommand::Allocate { file: slot.file, len: slot.len });
+        self.task = Task::Syncing { record: written.record, slot, synced: false };
     }
 
-    fn judge(&mut self, slot: Slot, bytes: &[u8], left: Vec<(FileId, u64)>, mut found: Option<(Slot, Written)>) {
+    fn on_file_read(
+        &mut self,
+        slot: Slot,
+        bytes: &[u8],
+        remaining: Vec<(FileId, u64)>,
+        mut found: Option<(Slot, Written)>,
+    ) {
         let dropped = self.setup.mutants.planted(Mutant::FieldDropped);
         let newest = if dropped { FeatureLevel::NEWEST } else { self.setup.newest };
         match Written::decode(bytes, newest) {
             Ok(Written { directory, .. }) if directory != self.setup.directory => {
-                let what =
+                let text =
                     format!("its charter was written for the directory {directory}: it was copied from elsewhere");
-                self.stop(Halt::Foreign(what));
+                self.stop(Halt::Foreign(text));
             }
             Ok(written) => {
-                // Files without numbers come in the order of their age.
+                // Unnumbered records tie. Files are read newest first, so the newest one wins.
                 if found.as_ref().is_none_or(|(_, newest)| newest.number < written.number) {
                     self.slots.extend(found.replace((slot, written)).map(|(slot, _)| slot));
                 } else {
                     self.slots.push(slot);
                 }
-                self.read_next(left, found);
+                self.read_next(remaining, found);
             }
             Err(NoRecord::Torn) => {
                 if bytes.iter().any(|byte| *byte != 0) {
                     self.reports.push(Report::Sometimes(crate::coverage::FORMATION_TORN));
                 }
                 self.slots.push(slot);
-                self.read_next(left, found);
+                self.read_next(remaining, found);
             }
             Err(NoRecord::Version(version)) => {
                 let known = self.setup.newest.formats().formation;
-                let what = format!("its charter has format {version}, this version reads up to {known}");
-                self.stop(Halt::Newer(what));
+                let text = format!("its charter has format {version}, this version reads up to {known}");
+                self.stop(Halt::Newer(text));
             }
         }
     }
 
-    /// The disk is read.
-    fn opened(&mut self, record: Option<Record>) {
-        self.open = true;
+    /// Checks the record found at startup against the configuration and the rest of the data directory.
+    fn on_loaded(&mut self, record: Option<Record>) {
+        self.loaded = true;
         match &record {
-            Some(Record::Charter(charter, role)) => {
+            Some(Record::Charter(bootstrap, role)) => {
                 let any_list = self.setup.mutants.planted(Mutant::AnyListTaken);
-                if !(any_list || charter.voters().eq(self.setup.voters.iter().copied())) {
-                    let what = self.other_list(charter);
-                    return self.stop(Halt::Foreign(what));
+                if !(any_list || bootstrap.voters().eq(self.setup.voters.iter().copied())) {
+                    let text = self.describe_record_mismatch(bootstrap);
+                    return self.stop(Halt::Foreign(text));
                 }
-                if *role == Role::Observer && self.others {
+                if *role == Role::Observer && self.has_other_data {
                     return self.stop(Halt::Corrupt("the data of a broker that has no part in its cluster".to_owned()));
                 }
-                self.reports.push(Report::Chartered(charter.clone(), *role));
+                self.reports.push(Report::Chartered(bootstrap.clone(), *role));
             }
-            Some(Record::Pledge(_)) | None if self.others => {
+            Some(Record::Pledge(_)) | None if self.has_other_data => {
                 return self.stop(Halt::Corrupt("there is data, but no charter says of which cluster".to_owned()));
             }
             Some(Record::Pledge(_)) | None => {}
         }
         self.record = record;
-        self.found();
+        self.try_bootstrap();
     }
 
-    fn other_list(&self, charter: &Charter) -> String {
-        let then: Vec<NodeId> = charter.voters().collect();
-        let (then, now) = (self.show(&then), self.show(&self.setup.voters));
-        format!("its cluster was formed of {then}, and it was started for {now}; told of the first, it starts")
+    fn describe_record_mismatch(&self, bootstrap: &BootstrapRecord) -> String {
+        let original: Vec<NodeId> = bootstrap.voters().collect();
+        let (original, now) = (self.describe_voters(&original), self.describe_voters(&self.setup.voters));
+        format!("its cluster was formed of {original}, and it was started for {now}; told of the first, it starts")
     }
 
-    /// A list for people.
-    fn show(&self, voters: &[NodeId]) -> String {
+    fn describe_voters(&self, voters: &[NodeId]) -> String {
         if voters == [self.setup.node] {
             return "a single node (no --cluster)".to_owned();
         }
@@ -431,30 +457,30 @@ impl Formation {
         format!("brokers {}", names.join(", "))
     }
 
-    /// Compares the list of this broker with that of the first broker that was started with another one.
-    fn other_lists(&self) -> String {
-        let Some((node, theirs)) = self.differing.first_key_value() else { return String::new() };
-        let (theirs, ours) = (self.show(theirs), self.show(&self.setup.voters));
+    /// Describes the mismatch between this broker's voter list and that of the first peer whose list differs.
+    fn describe_peer_mismatch(&self) -> String {
+        let Some((node, theirs)) = self.mismatched.first_key_value() else { return String::new() };
+        let (theirs, ours) = (self.describe_voters(theirs), self.describe_voters(&self.setup.voters));
         format!("the same list everywhere: broker {node} was started for {theirs}, this one for {ours}")
     }
 
-    /// What there is to write: a record, and what is known now beside it.
+    /// Builds the task that writes `record` with the latest journal watermark and feature level.
     fn to_write(&self, record: Record) -> Task {
-        let charter = match &record {
-            Record::Charter(charter, _) => charter.level,
+        let bootstrap = match &record {
+            Record::Charter(bootstrap, _) => bootstrap.level,
             Record::Pledge(_) => FeatureLevel::FIRST,
         };
         let written = Written {
             directory: self.setup.directory,
             record,
-            opened: self.opened_now,
+            opened: self.watermark,
             number: self.number + 1,
-            level: self.level.max(charter),
+            level: self.level.max(bootstrap),
         };
         Task::Writing { written, step: None }
     }
 
-    fn wrote(&mut self, written: Written, file: FileId) {
+    fn on_written(&mut self, written: Written, file: FileId) {
         let Written { record, opened, number, level, .. } = written;
         let at =
             self.slots.iter().position(|slot| slot.file == file).expect("what is written to is a file for records");
@@ -468,109 +494,112 @@ impl Formation {
         }
         (self.number, self.level_written) = (number, level);
         self.level = self.level.max(level);
-        self.written += 1;
-        if opened > self.opened {
-            self.opened = opened;
+        self.write_count += 1;
+        if opened > self.watermark_written {
+            self.watermark_written = opened;
             self.reports.push(Report::Opened);
         }
         if self.record.as_ref() == Some(&record) {
             return;
         }
         self.renews = 0;
-        if let Record::Charter(charter, role) = &record {
-            self.reports.push(Report::Chartered(charter.clone(), *role));
+        if let Record::Charter(bootstrap, role) = &record {
+            self.reports.push(Report::Chartered(bootstrap.clone(), *role));
         }
         self.record = Some(record);
-        self.tell();
+        self.announce_record();
     }
 
-    fn note(&mut self, what: String) {
-        self.reports.push(Report::Note(what));
+    fn note(&mut self, text: String) {
+        self.reports.push(Report::Note(text));
     }
 
-    fn stop(&mut self, why: Halt) {
+    fn stop(&mut self, reason: Halt) {
         self.task = Task::Stopped;
-        self.wanted = None;
-        self.reports.push(Report::Stop(why));
+        self.next_command = None;
+        self.reports.push(Report::Stop(reason));
     }
 
     fn idle(&self) -> bool {
-        self.open && matches!(self.task, Task::Idle)
+        self.loaded && matches!(self.task, Task::Idle)
     }
 
-    /// The charter, if this broker is a member of its cluster.
-    fn membership_charter(&self) -> Option<&Charter> {
+    /// Returns the bootstrap record if this broker is a member.
+    fn member_record(&self) -> Option<&BootstrapRecord> {
         match &self.record {
-            Some(Record::Charter(charter, Role::Member(_))) => Some(charter),
+            Some(Record::Charter(bootstrap, Role::Member(_))) => Some(bootstrap),
             Some(Record::Charter(_, Role::Observer) | Record::Pledge(_)) | None => None,
         }
     }
 
-    /// How far the journal of this member is known to have been opened: the sequence of a file of it that was durable.
+    /// Returns the durable journal watermark, or zero if there is none.
     pub fn journal_was_opened(&self) -> u64 {
-        self.opened
+        self.watermark_written
     }
 
-    /// A file of the journal is durable. The record of the charter keeps that, so that a journal that vanished or lost its end is
-    /// not taken for a new one. [`Report::Opened`] follows.
+    /// Raises the journal watermark to `sequence`, a journal file that is now durable. [`Report::Opened`] follows once
+    /// the watermark has been written.
     pub fn journal_opened(&mut self, sequence: u64) {
-        self.opened_now = self.opened_now.max(sequence);
+        self.watermark = self.watermark.max(sequence);
     }
 
-    /// The feature level in force, as far as this broker knows.
+    /// Returns the highest feature level that this broker knows to be active.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
-    /// A higher feature level is in force. The record of the charter keeps that, so that an older version does not take the disk for its own.
+    /// Raises the active feature level. The level is stored with the bootstrap record, so that an older release refuses
+    /// to open this data directory.
     pub fn raise_level(&mut self, level: FeatureLevel) {
         self.level = self.level.max(level);
     }
 
-    fn owes_word(&self) -> bool {
-        let owes = self.opened_now > self.opened || self.level > self.level_written;
-        owes && self.idle() && self.membership_charter().is_some()
+    fn needs_update(&self) -> bool {
+        let owes = self.watermark > self.watermark_written || self.level > self.level_written;
+        owes && self.idle() && self.member_record().is_some()
     }
 
-    /// How far it is.
+    /// Returns this broker's progress towards membership.
     pub fn membership(&self) -> Membership {
         match &self.record {
-            _ if !self.open => Membership::Starting,
+            _ if !self.loaded => Membership::Starting,
             Some(Record::Pledge(_)) | None => Membership::Forming,
             Some(Record::Charter(_, Role::Observer)) => Membership::Observer,
             Some(Record::Charter(_, Role::Member(_))) => Membership::Member,
         }
     }
 
-    /// The cluster it knows of; zero is none.
+    /// Returns the cluster id, or [`ClusterId::ZERO`] if it is not known yet.
     pub fn cluster(&self) -> ClusterId {
         match &self.record {
-            Some(Record::Charter(charter, _)) => charter.cluster,
+            Some(Record::Charter(bootstrap, _)) => bootstrap.cluster,
             Some(Record::Pledge(_)) | None => ClusterId::ZERO,
         }
     }
 
-    /// The applicants that asked this member.
+    /// Returns the brokers that have sent a join request to this member.
     pub fn applicants(&self) -> &BTreeMap<NodeId, Applicant> {
         &self.applicants
     }
 
-    /// The applicants that asked since this was called last: if one is admitted, it is to be told. With each, the disk it asks
-    /// for, and the life in which a member asks for another replica id.
-    pub fn asked(&mut self) -> Vec<(NodeId, DirectoryId, u64)> {
-        let asked = std::iter::from_fn(|| self.asked.pop_first());
-        let applicant = |node| self.applicants.get(&node).map(|one| (node, one.directory, one.renews));
-        asked.filter_map(applicant).collect()
+    /// Takes the join requests received since the last call, as (node, data directory, [`Applicant::renews`]). Call
+    /// [`Formation::send_admitted`] for each one that the controller has admitted.
+    pub fn take_join_requests(&mut self) -> Vec<(NodeId, DirectoryId, u64)> {
+        let join_requests = std::iter::from_fn(|| self.join_requests.pop_first());
+        let applicant =
+            |node| self.applicants.get(&node).map(|applicant| (node, applicant.directory, applicant.renews));
+        join_requests.filter_map(applicant).collect()
     }
 
-    /// This member cannot be the replica of the controller that it was: it asks for another id. `boot` counts its lives.
-    /// [`Report::Chartered`] says which it is.
+    /// Starts requesting a new replica id in the controller's Raft group, because this member can no longer use its old
+    /// one. `boot` is the boot counter. [`Report::Chartered`] delivers the new id.
     pub fn renew(&mut self, boot: u64) {
-        assert!(self.membership_charter().is_some() && boot > 0, "who is no replica yet asks to be admitted");
+        assert!(self.member_record().is_some() && boot > 0, "who is no replica yet asks to be admitted");
         self.renews = boot;
     }
 
-    /// What it waits for, to be read behind "waiting for".
+    /// Describes what the broker is waiting for, as a phrase that follows "waiting for". Empty if formation is
+    /// complete.
     pub fn waits_for(&self) -> String {
         let setup = &self.setup;
         match self.membership() {
@@ -583,15 +612,24 @@ impl Formation {
                 "admission: this broker's disk is empty, and the cluster was formed without it (`tidelog cluster admit`)"
                     .to_owned()
             }
-            Membership::Forming if !self.differing.is_empty() => self.other_lists(),
-            Membership::Forming if self.is_founder() => {
-                let missing = self.others().find(|node| !self.is_pledged(*node));
+            Membership::Forming if !self.mismatched.is_empty() => self.describe_peer_mismatch(),
+            Membership::Forming if self.is_bootstrap_node() => {
+                let missing = self.other_voters().find(|node| !self.has_voted(*node));
                 missing.map_or("the disk".to_owned(), |node| format!("broker {node} to form the cluster"))
             }
             Membership::Forming if setup.voters.contains(&setup.node) => {
-                format!("broker {} to form the cluster", self.founding_node())
+                format!("broker {} to form the cluster", self.bootstrap_node())
             }
-            Membership::Forming => format!("{} to form the cluster", self.show(&setup.voters)),
+            Membership::Forming => format!("{} to form the cluster", self.describe_voters(&setup.voters)),
         }
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl Formation {
+    #[doc(hidden)]
+    #[deprecated(note = "use `take_join_requests`")]
+    pub fn asked(&mut self) -> Vec<(NodeId, DirectoryId, u64)> {
+        self.take_join_requests()
     }
 }

@@ -1,6 +1,8 @@
-//! The protocol that forms a cluster: which messages a broker sends, and which of them the receiver believes.
+//! Message handling and timers of the formation protocol, which the parent module describes.
 
-use super::{Applicant, Charter, Formation, Heard, Message, Pledge, Record, Report, Role, Seat, Task};
+use super::{
+    Applicant, BootstrapRecord, BootstrapVote, Formation, InitialVoter, Message, PeerHello, Record, Report, Role, Task,
+};
 use crate::coverage;
 use crate::id::{ClusterId, DirectoryId, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
@@ -9,92 +11,90 @@ use crate::mutants::Mutant;
 use crate::rng::{Rng, mix};
 use crate::time::{Duration, Instant};
 
-/// Names the stream that cluster ids come from.
+/// The random stream from which cluster ids are drawn.
 const CLUSTER_STREAM: u64 = 0x666f_726d;
 
 impl Formation {
-    pub(super) fn founding_node(&self) -> NodeId {
+    pub(super) fn bootstrap_node(&self) -> NodeId {
         *self.setup.voters.first().expect("a list has at least this node")
     }
 
-    pub(super) fn is_founder(&self) -> bool {
-        self.founding_node() == self.setup.node
+    pub(super) fn is_bootstrap_node(&self) -> bool {
+        self.bootstrap_node() == self.setup.node
     }
 
-    /// The other listed voters.
-    pub(super) fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(super) fn other_voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.setup.voters.iter().copied().filter(|node| *node != self.setup.node)
     }
 
-    pub(super) fn is_pledged(&self, node: NodeId) -> bool {
-        self.heard.get(&node).is_some_and(|heard| heard.pledge == Some(self.setup.directory))
+    pub(super) fn has_voted(&self, node: NodeId) -> bool {
+        self.votes.get(&node).is_some_and(|peer| peer.vote == Some(self.setup.directory))
     }
 
-    /// Time has passed. Nothing is done before the disk was read.
+    /// Resends messages and starts pending writes that are due. Does nothing until the formation files have been read.
     pub fn tick(&mut self, now: Instant) {
-        if self.asks() && now >= self.next_say {
-            let first = self.next_say == Instant::default();
-            self.next_say = now + self.setup.every;
+        if self.is_waiting() && now >= self.next_send {
+            let first = self.next_send == Instant::default();
+            self.next_send = now + self.setup.every;
             if first && self.setup.mutants.planted(Mutant::FormsLate) {
-                self.next_say = now + Duration::from_secs(6);
+                self.next_send = now + Duration::from_secs(6);
                 return;
             }
-            self.found();
-            self.tell_all();
+            self.try_bootstrap();
+            self.broadcast();
         }
-        // Not at once again where the disk had no room for it.
-        if self.owes_word()
-            && now >= self.next_word
+        // Rate-limited, so that a write that failed on a full disk is not retried in a tight loop.
+        if self.needs_update()
+            && now >= self.next_update
             && let Some(record) = self.record.clone()
         {
-            self.next_word = now + self.setup.every;
+            self.next_update = now + self.setup.every;
             self.task = self.to_write(record);
         }
     }
 
-    /// When it next wants to be woken, if it does.
+    /// Returns the time at which [`Formation::tick`] is next due, if any.
     pub fn next_wake(&self) -> Option<Instant> {
-        let waits = self.asks() && !matches!(self.task, Task::Stopped);
-        if self.owes_word() { Some(self.next_word) } else { waits.then_some(self.next_say) }
+        let waiting = self.is_waiting() && !matches!(self.task, Task::Stopped);
+        if self.needs_update() { Some(self.next_update) } else { waiting.then_some(self.next_send) }
     }
 
-    /// Whether it repeats, again and again, what it waits for.
-    fn asks(&self) -> bool {
-        self.open && (self.membership_charter().is_none() || self.renews > 0)
+    /// Whether this broker periodically sends `Hello` or `Join` messages.
+    fn is_waiting(&self) -> bool {
+        self.loaded && (self.member_record().is_none() || self.renews > 0)
     }
 
-    /// Another broker said something. `newest` is the newest feature level that it knows.
+    /// Handles a message from another broker. `newest` is the highest feature level that the sender supports.
     pub fn receive(&mut self, from: NodeId, newest: FeatureLevel, message: Message) {
-        if !self.open || matches!(self.task, Task::Stopped) || from == self.setup.node {
+        if !self.loaded || matches!(self.task, Task::Stopped) || from == self.setup.node {
             return;
         }
         match message {
-            Message::Hello { directory, voters, pledge, nonce, echo } => {
-                let heard = Heard { directory, pledge, newest };
-                self.hello(from, voters, heard, (nonce, echo));
+            Message::Hello { directory, voters, pledge: vote, nonce, echo } => {
+                let peer = PeerHello { directory, vote, newest };
+                self.on_hello(from, voters, peer, (nonce, echo));
             }
-            Message::Formed { directory, charter } => self.formed(from, directory, charter),
+            Message::Formed { directory, charter: bootstrap } => self.on_formed(from, directory, bootstrap),
             Message::Join { directory, cluster, host, port, renews } => {
-                self.join(from, cluster, Applicant { directory, host, port, renews });
+                self.on_join(from, cluster, Applicant { directory, host, port, renews });
             }
             Message::Admitted { directory: _, cluster, admitted, replica, renews } => {
-                self.admitted((cluster, admitted, renews), replica);
+                self.on_admitted((cluster, admitted, renews), replica);
             }
         }
     }
 
-    fn hello(&mut self, from: NodeId, voters: Vec<NodeId>, heard: Heard, (nonce, echo): (u64, u64)) {
-        if self.membership_charter().is_some() {
-            return self.pass_on(from);
+    fn on_hello(&mut self, from: NodeId, voters: Vec<NodeId>, peer: PeerHello, (nonce, echo): (u64, u64)) {
+        if self.member_record().is_some() {
+            return self.send_bootstrap_record(from);
         }
         if matches!(self.record, Some(Record::Charter(..))) {
             return;
         }
-        if !self.same_list(from, voters) {
-            // A broker that is not in our list gets no other hello from us: without this one it would not learn of the
-            // difference.
+        if !self.check_voter_list(from, voters) {
+            // The periodic `Hello` goes only to our own voters. Respond, so that the sender also detects the mismatch.
             if !self.setup.voters.contains(&from) {
-                self.say_hello(from);
+                self.send_hello(from);
             }
             return;
         }
@@ -103,120 +103,123 @@ impl Formation {
         }
         self.echoes.insert(from, nonce);
         let fresh = echo == self.nonce();
-        let believed = fresh || self.setup.mutants.planted(Mutant::StalePledge);
-        if self.is_founder() {
-            if believed && heard.pledge == Some(self.setup.directory) {
-                self.heard.insert(from, heard);
-                self.found();
+        let accepted = fresh || self.setup.mutants.planted(Mutant::StalePledge);
+        if self.is_bootstrap_node() {
+            if accepted && peer.vote == Some(self.setup.directory) {
+                self.votes.insert(from, peer);
+                self.try_bootstrap();
             } else {
                 if fresh {
-                    self.heard.remove(&from);
+                    self.votes.remove(&from);
                 }
-                self.say_hello(from);
+                self.send_hello(from);
             }
-        } else if from == self.founding_node() && self.setup.voters.contains(&self.setup.node) {
-            self.pledge(from, heard.directory, fresh);
+        } else if from == self.bootstrap_node() && self.setup.voters.contains(&self.setup.node) {
+            self.cast_vote(from, peer.directory, fresh);
         }
     }
 
-    /// The founder says that its disk is empty. This broker answers once its pledge is durable.
-    fn pledge(&mut self, from: NodeId, founder: DirectoryId, fresh: bool) {
+    /// Handles a `Hello` from the bootstrap node. A new vote is persisted first, and sent once it is durable.
+    fn cast_vote(&mut self, from: NodeId, founder: DirectoryId, fresh: bool) {
         let before = match &self.record {
-            Some(Record::Pledge(pledge)) => Some(pledge.founder),
+            Some(Record::Pledge(vote)) => Some(vote.founder),
             Some(Record::Charter(..)) | None => None,
         };
         if before == Some(founder) || (before.is_some() && !fresh) {
-            return self.say_hello(from);
+            return self.send_hello(from);
         }
         if before.is_some() {
             self.reports.push(Report::Sometimes(coverage::PLEDGED_AGAIN));
         }
-        self.write(Record::Pledge(Pledge { founder }));
+        self.write(Record::Pledge(BootstrapVote { founder }));
     }
 
-    /// Another number for each life and each record.
+    /// Changes with every incarnation and every record written.
     fn nonce(&self) -> u64 {
-        mix(self.setup.seed ^ self.written.rotate_left(32)) | 1
+        mix(self.setup.seed ^ self.write_count.rotate_left(32)) | 1
     }
 
-    /// Writes the charter, if every other listed voter is pledged to this disk.
-    pub(super) fn found(&mut self) {
-        let unformed = !matches!(self.record, Some(Record::Charter(..)));
-        let all = self.others().all(|node| self.is_pledged(node));
-        if !(self.idle() && unformed && self.is_founder() && all) {
+    /// On the bootstrap node, writes the bootstrap record once every other voter has voted for this data directory.
+    pub(super) fn try_bootstrap(&mut self) {
+        let not_formed = !matches!(self.record, Some(Record::Charter(..)));
+        let all = self.other_voters().all(|node| self.has_voted(node));
+        if !(self.idle() && not_formed && self.is_bootstrap_node() && all) {
             return;
         }
         let setup = &self.setup;
-        let directory = |node: NodeId| match self.heard.get(&node) {
-            Some(heard) if node != setup.node => heard.directory,
+        let directory = |node: NodeId| match self.votes.get(&node) {
+            Some(peer) if node != setup.node => peer.directory,
             _ => setup.directory,
         };
-        let seat = |(node, replica): (&NodeId, u64)| Seat {
+        let voter = |(node, replica): (&NodeId, u64)| InitialVoter {
             node: *node,
             directory: directory(*node),
             replica: ReplicaId(replica),
         };
-        let members: Vec<Seat> = setup.voters.iter().zip(1..).map(seat).collect();
-        let level = self.others().filter_map(|node| self.heard.get(&node)).map(|heard| heard.newest);
+        let members: Vec<InitialVoter> = setup.voters.iter().zip(1..).map(voter).collect();
+        let level = self.other_voters().filter_map(|node| self.votes.get(&node)).map(|peer| peer.newest);
         let level = level.fold(setup.newest, FeatureLevel::min);
-        let charter = Charter { cluster: self.mint(), founder: setup.directory, members, level };
-        let own = charter.members.iter().find(|seat| seat.node == setup.node).expect("the founder is a voter").replica;
-        self.write(Record::Charter(charter, Role::Member(own)));
+        let bootstrap = BootstrapRecord { cluster: self.new_cluster_id(), founder: setup.directory, members, level };
+        let own =
+            bootstrap.members.iter().find(|voter| voter.node == setup.node).expect("the founder is a voter").replica;
+        self.write(Record::Charter(bootstrap, Role::Member(own)));
     }
 
-    /// As unique as the directory, and another one for each attempt.
-    fn mint(&self) -> ClusterId {
+    /// Derives a cluster id from the directory id and the seed, so that it is unique and differs between incarnations.
+    fn new_cluster_id(&self) -> ClusterId {
         let mut rng = Rng::stream(self.setup.seed, &[CLUSTER_STREAM]);
         let mut id = self.setup.directory.0;
         id.iter_mut().for_each(|byte| *byte ^= rng.next_u64() as u8);
         if id == [0; 16] { ClusterId([1; 16]) } else { ClusterId(id) }
     }
 
-    /// A member says of which cluster it is.
-    fn formed(&mut self, from: NodeId, directory: DirectoryId, charter: Charter) {
-        if let Some(own) = self.membership_charter() {
-            let (own, other) = (own.cluster, charter.cluster);
+    /// Handles a bootstrap record sent by a member.
+    fn on_formed(&mut self, from: NodeId, directory: DirectoryId, bootstrap: BootstrapRecord) {
+        if let Some(own) = self.member_record() {
+            let (own, other) = (own.cluster, bootstrap.cluster);
             if own != other {
-                self.complain(from, |from| format!("broker {from} is of cluster {other}, this one of {own}"));
+                self.warn_once(from, |from| format!("broker {from} is of cluster {other}, this one of {own}"));
             }
             return;
         }
-        if !self.same_list(from, charter.voters().collect()) || !self.idle() {
+        if !self.check_voter_list(from, bootstrap.voters().collect()) || !self.idle() {
             return;
         }
         let any_disk = self.setup.mutants.planted(Mutant::WipedKeepsIdentity);
-        let own = |seat: &&Seat| seat.node == self.setup.node && (any_disk || seat.directory == self.setup.directory);
-        let role = charter.members.iter().find(own).map_or(Role::Observer, |seat| Role::Member(seat.replica));
+        let own = |voter: &&InitialVoter| {
+            voter.node == self.setup.node && (any_disk || voter.directory == self.setup.directory)
+        };
+        let role = bootstrap.members.iter().find(own).map_or(Role::Observer, |voter| Role::Member(voter.replica));
         match role {
             Role::Member(_) => {
-                // A charter from the founder itself counts only if this disk is pledged to the founder's disk: it may be a late
-                // message of a wiped disk, and perhaps no other broker took that charter. A charter that is passed on was taken:
-                // only members pass it on, those that founded the cluster and those that were admitted since.
-                let passed_on = charter.founder != directory;
-                let pledged = matches!(&self.record, Some(Record::Pledge(own)) if own.founder == charter.founder);
-                if !passed_on && !pledged {
+                // A record that comes directly from its author is accepted only if we voted for the author's directory.
+                // Otherwise it may be a delayed message from a wiped directory, which no other broker ever accepted. A
+                // relayed record is safe: only members relay, so at least one other broker has accepted it.
+                let relayed = bootstrap.founder != directory;
+                let voted = matches!(&self.record, Some(Record::Pledge(own)) if own.founder == bootstrap.founder);
+                if !relayed && !voted {
                     return;
                 }
-                if passed_on {
+                if relayed {
                     self.reports.push(Report::Sometimes(coverage::CHARTER_PASSED_ON));
                 }
             }
             Role::Observer => {
-                if self.cluster() == charter.cluster {
+                if self.cluster() == bootstrap.cluster {
                     return;
                 }
                 self.reports.push(Report::Sometimes(coverage::BECAME_OBSERVER));
             }
         }
-        self.write(Record::Charter(charter, role));
+        self.write(Record::Charter(bootstrap, role));
     }
 
-    fn join(&mut self, from: NodeId, cluster: ClusterId, applicant: Applicant) {
-        let Some(charter) = self.membership_charter() else { return };
-        if charter.cluster != cluster {
-            return self.pass_on(from);
+    fn on_join(&mut self, from: NodeId, cluster: ClusterId, applicant: Applicant) {
+        let Some(bootstrap) = self.member_record() else { return };
+        if bootstrap.cluster != cluster {
+            return self.send_bootstrap_record(from);
         }
-        self.asked.insert(from);
+        self.join_requests.insert(from);
         let known = self.applicants.get(&from) == Some(&applicant);
         if known || (self.applicants.len() >= UNCONFIRMED_BROKERS_MAX && !self.applicants.contains_key(&from)) {
             return;
@@ -229,59 +232,59 @@ impl Formation {
         self.applicants.insert(from, applicant);
     }
 
-    /// This broker's disk is admitted: from now on it is a member, under a replica id that no other disk ever had. Or it was a
-    /// member, and gets a replica id that no replica had before this life of the broker asked for one.
-    fn admitted(&mut self, answered: (ClusterId, DirectoryId, u64), replica: ReplicaId) {
-        let Some(Record::Charter(charter, role)) = &self.record else { return };
-        let founding = charter.members.iter().any(|seat| seat.replica == replica);
-        let waits = *role == Role::Observer || self.renews > 0;
-        if waits && answered == (charter.cluster, self.setup.directory, self.renews) && !founding && self.idle() {
-            let charter = charter.clone();
+    /// Accepts the replica id granted in response to this broker's join request. No other directory has used that id.
+    /// For a renewal, the boot counter must match: an earlier incarnation may have used an id granted to it.
+    fn on_admitted(&mut self, grant: (ClusterId, DirectoryId, u64), replica: ReplicaId) {
+        let Some(Record::Charter(bootstrap, role)) = &self.record else { return };
+        let is_initial_id = bootstrap.members.iter().any(|voter| voter.replica == replica);
+        let waiting = *role == Role::Observer || self.renews > 0;
+        if waiting && grant == (bootstrap.cluster, self.setup.directory, self.renews) && !is_initial_id && self.idle() {
+            let bootstrap = bootstrap.clone();
             self.reports.push(Report::Sometimes(match self.renews {
                 0 => coverage::ADMITTED,
                 _ => coverage::CONTROLLER_RENEWED,
             }));
-            self.write(Record::Charter(charter, Role::Member(replica)));
+            self.write(Record::Charter(bootstrap, Role::Member(replica)));
         }
     }
 
-    /// Tells an applicant that it is admitted.
-    pub fn welcome(&mut self, node: NodeId, admitted: DirectoryId, renews: u64, replica: ReplicaId) {
-        if let Some(charter) = self.membership_charter() {
-            let (directory, cluster) = (self.setup.directory, charter.cluster);
+    /// Notifies an applicant that it has been admitted. Does nothing unless this broker is a member.
+    pub fn send_admitted(&mut self, node: NodeId, admitted: DirectoryId, renews: u64, replica: ReplicaId) {
+        if let Some(bootstrap) = self.member_record() {
+            let (directory, cluster) = (self.setup.directory, bootstrap.cluster);
             self.sends.push((node, Message::Admitted { directory, cluster, admitted, replica, renews }));
         }
     }
 
-    fn pass_on(&mut self, to: NodeId) {
-        if let Some(charter) = self.membership_charter() {
-            let message = Message::Formed { directory: self.setup.directory, charter: charter.clone() };
+    fn send_bootstrap_record(&mut self, to: NodeId) {
+        if let Some(bootstrap) = self.member_record() {
+            let message = Message::Formed { directory: self.setup.directory, charter: bootstrap.clone() };
             self.sends.push((to, message));
         }
     }
 
-    /// A record became durable: the brokers that wait for it are told at once.
-    pub(super) fn tell(&mut self) {
+    /// Notifies the brokers that wait for the record that just became durable, ahead of the next periodic send.
+    pub(super) fn announce_record(&mut self) {
         match &self.record {
-            Some(Record::Pledge(_)) => self.say_hello(self.founding_node()),
-            Some(Record::Charter(_, Role::Member(_))) if self.is_founder() => {
-                let others: Vec<NodeId> = self.others().collect();
-                others.into_iter().for_each(|node| self.pass_on(node));
+            Some(Record::Pledge(_)) => self.send_hello(self.bootstrap_node()),
+            Some(Record::Charter(_, Role::Member(_))) if self.is_bootstrap_node() => {
+                let others: Vec<NodeId> = self.other_voters().collect();
+                others.into_iter().for_each(|node| self.send_bootstrap_record(node));
             }
-            Some(Record::Charter(_, Role::Observer)) => self.tell_all(),
+            Some(Record::Charter(_, Role::Observer)) => self.broadcast(),
             Some(Record::Charter(_, Role::Member(_))) | None => {}
         }
     }
 
-    /// Tells all other listed voters that this broker waits.
-    fn tell_all(&mut self) {
-        let others: Vec<NodeId> = self.others().collect();
+    /// Sends `Hello` or `Join`, depending on the current record, to all other voters.
+    fn broadcast(&mut self) {
+        let others: Vec<NodeId> = self.other_voters().collect();
         match &self.record {
-            Some(Record::Charter(charter, role)) if *role == Role::Observer || self.renews > 0 => {
+            Some(Record::Charter(bootstrap, role)) if *role == Role::Observer || self.renews > 0 => {
                 let Self { setup, sends, renews, .. } = self;
                 let join = Message::Join {
                     directory: setup.directory,
-                    cluster: charter.cluster,
+                    cluster: bootstrap.cluster,
                     host: setup.host.clone(),
                     port: setup.port,
                     renews: *renews,
@@ -289,19 +292,19 @@ impl Formation {
                 sends.extend(others.into_iter().map(|node| (node, join.clone())));
             }
             Some(Record::Charter(..)) => {}
-            Some(Record::Pledge(_)) | None => others.into_iter().for_each(|node| self.say_hello(node)),
+            Some(Record::Pledge(_)) | None => others.into_iter().for_each(|node| self.send_hello(node)),
         }
     }
 
-    fn say_hello(&mut self, to: NodeId) {
-        let pledge = match &self.record {
-            Some(Record::Pledge(pledge)) => Some(pledge.founder),
+    fn send_hello(&mut self, to: NodeId) {
+        let vote = match &self.record {
+            Some(Record::Pledge(vote)) => Some(vote.founder),
             Some(Record::Charter(..)) | None => None,
         };
         let hello = Message::Hello {
             directory: self.setup.directory,
             voters: self.setup.voters.clone(),
-            pledge,
+            pledge: vote,
             nonce: self.nonce(),
             echo: self.echoes.get(&to).copied().unwrap_or(0),
         };
@@ -309,32 +312,41 @@ impl Formation {
     }
 
     fn write(&mut self, record: Record) {
-        assert!(self.asks(), "a member's record changes only when it asked");
+        assert!(self.is_waiting(), "a member's record changes only when it asked");
         if self.idle() {
             self.task = self.to_write(record);
         }
     }
 
-    /// Whether a broker was told of the same list; each other list of it is noted once.
-    fn same_list(&mut self, from: NodeId, voters: Vec<NodeId>) -> bool {
+    /// Returns whether `from` has the same voter list as this broker. Logs a mismatch once per change of that list.
+    fn check_voter_list(&mut self, from: NodeId, voters: Vec<NodeId>) -> bool {
         let any = self.setup.mutants.planted(Mutant::AnyListHeard);
         if voters == self.setup.voters || any {
-            self.differing.remove(&from);
+            self.mismatched.remove(&from);
             return true;
         }
-        self.heard.remove(&from);
-        let room = self.differing.len() < UNCONFIRMED_BROKERS_MAX || self.differing.contains_key(&from);
-        if room && self.differing.insert(from, voters.clone()).as_ref() != Some(&voters) {
-            let what = self.other_lists();
-            self.note(format!("waiting for {what}"));
+        self.votes.remove(&from);
+        let has_capacity = self.mismatched.len() < UNCONFIRMED_BROKERS_MAX || self.mismatched.contains_key(&from);
+        if has_capacity && self.mismatched.insert(from, voters.clone()).as_ref() != Some(&voters) {
+            let text = self.describe_peer_mismatch();
+            self.note(format!("waiting for {text}"));
         }
         false
     }
 
-    /// Notes something about a broker, once.
-    fn complain(&mut self, about: NodeId, what: impl FnOnce(NodeId) -> String) {
-        if self.complained.len() < UNCONFIRMED_BROKERS_MAX && self.complained.insert(about) {
-            self.note(what(about));
+    /// Logs at most one message per broker.
+    fn warn_once(&mut self, node: NodeId, text: impl FnOnce(NodeId) -> String) {
+        if self.warned.len() < UNCONFIRMED_BROKERS_MAX && self.warned.insert(node) {
+            self.note(text(node));
         }
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl Formation {
+    #[doc(hidden)]
+    #[deprecated(note = "use `send_admitted`")]
+    pub fn welcome(&mut self, node: NodeId, admitted: DirectoryId, renews: u64, replica: ReplicaId) {
+        self.send_admitted(node, admitted, renews, replica);
     }
 }

@@ -1,8 +1,8 @@
-//! What a broker durably knows of its cluster: before the cluster is formed a pledge (its promise to the founder), afterwards a
-//! charter (the cluster id and the first voters). Tiny files, one record each.
+//! The on-disk format of formation files. Each file holds one record: a bootstrap vote before the cluster is formed,
+//! and the bootstrap record afterwards.
 //!
-//! A file is a head (magic, version, length, CRC-32C) and a prost message, padded with zeros. Promises that what decodes is
-//! a record that a broker may have written, and that a torn file is told from a newer version's. Knows no disk.
+//! A file is a header (magic, CRC-32C, version, length) and a protobuf message, padded with zeros. Decoding validates
+//! the record, and distinguishes a torn write from a file that a newer release wrote.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message as _;
@@ -11,93 +11,99 @@ use crate::id::{ClusterId, DirectoryId, NodeId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::limits::VOTERS_MAX;
 
-/// The version of formation files without a number: they are as old as their files. Those of 2 are numbered, and written by turns over the
-/// older of two files; those of 3 say the feature level.
+/// Format version 1 has no sequence number, so the newest file is current. Version 2 adds the number, so that two files
+/// can be overwritten alternately. Version 3 adds the feature level.
 const UNNUMBERED_VERSION: u32 = 1;
-/// The longest formation file that is looked at, in bytes.
+/// Maximum number of bytes read from a formation file.
 pub const RECORD_BYTES_MAX: u64 = 64 * 1024;
 
 const MAGIC: &[u8; 8] = b"tideform";
-const HEAD_BYTES: usize = 20;
-/// Files are padded to a multiple of this: the smallest sector.
+const HEADER_BYTES: usize = 20;
+/// Records are padded to a multiple of the smallest sector size.
 const PADDING_BYTES: usize = 512;
 
-/// The birth certificate of a cluster: written once, by its founder, never changed.
+/// The identity and initial membership of a cluster. The bootstrap node writes it once, and it never changes.
 ///
-/// - the members' brokers are the listed voters, ascending, each with another directory and another replica id
-/// - the founder's directory is a member's
+/// Invariants:
+/// - `members` are the configured voters in ascending node order, with distinct directories and replica ids.
+/// - `founder` is the directory of one of the members.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Charter {
-    /// The cluster.
+pub struct BootstrapRecord {
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// The disk of the broker that wrote it.
+    /// The data directory of the bootstrap node, which wrote this record.
     pub founder: DirectoryId,
-    /// The first voters of the controller group, ascending.
-    pub members: Vec<Seat>,
-    /// The feature level the cluster was founded at: the newest that all founders knew.
+    /// The initial voters of the controller's Raft group, in ascending node order.
+    pub members: Vec<InitialVoter>,
+    /// The initial feature level: the highest that all initial voters supported.
     pub level: FeatureLevel,
 }
 
-/// A first voter of the controller group.
+/// An initial voter of the controller's Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Seat {
+pub struct InitialVoter {
     /// The broker.
     pub node: NodeId,
-    /// Its formatted disk: another disk of the same broker is not this member.
+    /// The broker's data directory. The same broker with another directory is not this voter.
     pub directory: DirectoryId,
-    /// Its replica id in the controller group.
+    /// Its replica id in the controller's Raft group.
     pub replica: ReplicaId,
 }
 
-impl Charter {
-    /// The listed voters the cluster was formed of, ascending.
+impl BootstrapRecord {
+    /// Returns the node ids of the initial voters, in ascending order.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members.iter().map(|seat| seat.node)
+        self.members.iter().map(|voter| voter.node)
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let ascending = self.members.windows(2).all(|pair| pair[0].node < pair[1].node);
-        let distinct = self.members.iter().enumerate().all(|(at, seat)| {
+        let distinct = self.members.iter().enumerate().all(|(at, voter)| {
             let before = &self.members[..at];
-            before.iter().all(|other| other.directory != seat.directory && other.replica != seat.replica)
+            before.iter().all(|other| other.directory != voter.directory && other.replica != voter.replica)
         });
-        let named = self.members.iter().all(|seat| seat.node.0 > 0 && seat.replica.0 > 0);
-        let founded = self.members.iter().any(|seat| seat.directory == self.founder);
-        self.cluster != ClusterId::ZERO && self.members.len() <= VOTERS_MAX && ascending && distinct && named && founded
+        let nonzero_ids = self.members.iter().all(|voter| voter.node.0 > 0 && voter.replica.0 > 0);
+        let has_author = self.members.iter().any(|voter| voter.directory == self.founder);
+        self.cluster != ClusterId::ZERO
+            && self.members.len() <= VOTERS_MAX
+            && ascending
+            && distinct
+            && nonzero_ids
+            && has_author
     }
 }
 
-/// A listed voter's word to one founder: "if you write a charter with me in it, I am in".
+/// A voter's commitment to join the cluster that one particular data directory of the bootstrap node creates.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Pledge {
-    /// The disk of the founder.
+pub struct BootstrapVote {
+    /// The data directory of the bootstrap node.
     pub founder: DirectoryId,
 }
 
-/// What a broker's disk is in its cluster.
+/// The role of a data directory in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// A voter of the controller group, with this replica id.
+    /// It has this replica id in the controller's Raft group.
     Member(ReplicaId),
-    /// Nothing: it asks to be admitted.
+    /// It has no replicas and is waiting to be admitted.
     Observer,
 }
 
-/// One record.
+/// A broker's durable formation state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Record {
-    /// There is no cluster yet, as far as this broker knows.
-    Pledge(Pledge),
-    /// There is one.
-    Charter(Charter, Role),
+    /// The broker has cast a bootstrap vote, and knows of no cluster yet.
+    Pledge(BootstrapVote),
+    /// The cluster exists, and the broker has this role in it.
+    Charter(BootstrapRecord, Role),
 }
 
-/// Why bytes are no record.
+/// The reason why a formation file could not be decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NoRecord {
-    /// A write that never came to its end: as if the file were not there.
+    /// The file is empty, torn or otherwise invalid, and is treated as absent.
     Torn,
-    /// A newer version wrote it.
+    /// The file has this unsupported format version.
     Version(u32),
 }
 
@@ -105,20 +111,20 @@ pub(super) mod wire {
     use bytes::Bytes;
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Charter {
+    pub(crate) struct BootstrapRecord {
         #[prost(bytes = "bytes", tag = "1")]
         pub(crate) cluster: Bytes,
         #[prost(bytes = "bytes", tag = "2")]
         pub(crate) founder: Bytes,
         #[prost(message, repeated, tag = "3")]
-        pub(crate) members: Vec<Seat>,
-        /// Zero in those of versions that knew no levels.
+        pub(crate) members: Vec<InitialVoter>,
+        /// Zero if written by a release without feature levels.
         #[prost(uint32, tag = "4")]
         pub(crate) level: u32,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(crate) struct Seat {
+    pub(crate) struct InitialVoter {
         #[prost(uint32, tag = "1")]
         pub(crate) node: u32,
         #[prost(bytes = "bytes", tag = "2")]
@@ -128,29 +134,29 @@ pub(super) mod wire {
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
-    pub(super) struct Pledge {
+    pub(super) struct BootstrapVote {
         #[prost(bytes = "bytes", tag = "1")]
         pub(super) founder: Bytes,
     }
 
-    /// A pledge or a charter; `replica` zero is an observer's.
+    /// Holds either a vote or a bootstrap record. `replica` is zero for an observer.
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct Record {
         #[prost(bytes = "bytes", tag = "1")]
         pub(super) directory: Bytes,
         #[prost(message, optional, tag = "2")]
-        pub(super) pledge: Option<Pledge>,
+        pub(super) vote: Option<BootstrapVote>,
         #[prost(message, optional, tag = "3")]
-        pub(super) charter: Option<Charter>,
+        pub(super) bootstrap: Option<BootstrapRecord>,
         #[prost(uint64, tag = "4")]
         pub(super) replica: u64,
-        /// The sequence of a journal file that is durable; zero before there is one.
+        /// The journal watermark, or zero.
         #[prost(uint64, tag = "5")]
         pub(super) opened: u64,
-        /// The highest of a directory counts; zero in records of older builds, of which the last file counts.
+        /// The record with the highest number is current. Zero in format version 1.
         #[prost(uint64, tag = "6")]
         pub(super) number: u64,
-        /// The feature level in force; zero in those of versions that knew no levels.
+        /// The active feature level. Zero if written by a release without feature levels.
         #[prost(uint32, tag = "7")]
         pub(super) level: u32,
     }
@@ -160,79 +166,80 @@ pub(super) fn uuid(bytes: &[u8]) -> Option<[u8; 16]> {
     bytes.try_into().ok()
 }
 
-fn copied(id: &[u8; 16]) -> Bytes {
+fn id_bytes(id: &[u8; 16]) -> Bytes {
     Bytes::copy_from_slice(id)
 }
 
-impl From<&Charter> for wire::Charter {
-    fn from(charter: &Charter) -> Self {
-        let seat = |seat: &Seat| wire::Seat {
-            node: seat.node.0,
-            directory: copied(&seat.directory.0),
-            replica: seat.replica.0,
+impl From<&BootstrapRecord> for wire::BootstrapRecord {
+    fn from(bootstrap: &BootstrapRecord) -> Self {
+        let voter = |voter: &InitialVoter| wire::InitialVoter {
+            node: voter.node.0,
+            directory: id_bytes(&voter.directory.0),
+            replica: voter.replica.0,
         };
         Self {
-            cluster: copied(&charter.cluster.0),
-            founder: copied(&charter.founder.0),
-            members: charter.members.iter().map(seat).collect(),
-            level: charter.level.0,
+            cluster: id_bytes(&bootstrap.cluster.0),
+            founder: id_bytes(&bootstrap.founder.0),
+            members: bootstrap.members.iter().map(voter).collect(),
+            level: bootstrap.level.0,
         }
     }
 }
 
-impl wire::Charter {
-    /// The charter, if it is one.
-    pub(super) fn parse(&self) -> Option<Charter> {
-        let seat = |seat: &wire::Seat| {
-            Some(Seat {
-                node: NodeId(seat.node),
-                directory: DirectoryId(uuid(&seat.directory)?),
-                replica: ReplicaId(seat.replica),
+impl wire::BootstrapRecord {
+    /// Validates the decoded record. Returns `None` if it is malformed.
+    pub(super) fn parse(&self) -> Option<BootstrapRecord> {
+        let voter = |voter: &wire::InitialVoter| {
+            Some(InitialVoter {
+                node: NodeId(voter.node),
+                directory: DirectoryId(uuid(&voter.directory)?),
+                replica: ReplicaId(voter.replica),
             })
         };
-        let charter = Charter {
+        let bootstrap = BootstrapRecord {
             cluster: ClusterId(uuid(&self.cluster)?),
             founder: DirectoryId(uuid(&self.founder)?),
-            members: self.members.iter().map(seat).collect::<Option<_>>()?,
+            members: self.members.iter().map(voter).collect::<Option<_>>()?,
             level: FeatureLevel(self.level),
         };
-        charter.is_sound().then_some(charter)
+        bootstrap.is_valid().then_some(bootstrap)
     }
 }
 
-/// What a formation file holds.
+/// The contents of a formation file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
-    /// The disk it was written for.
+    /// The data directory that the file was written for.
     pub directory: DirectoryId,
     /// The record.
     pub record: Record,
-    /// How far the journal beside it was opened: the sequence of a file of it that is durable, zero before there is one. A
-    /// journal that ends earlier has lost something.
+    /// The journal watermark: the sequence number of a durable journal file, or zero if there is none yet. A journal
+    /// that ends before this file has lost data.
     pub opened: u64,
-    /// Of the files of a directory the one with the highest number counts; zero in those of older builds.
+    /// The record's sequence number. The file with the highest number is current. Zero in format version 1.
     pub number: u64,
-    /// The feature level that was in force, as far as the broker knew: an older version refuses the disk.
+    /// The highest feature level that the broker knew to be active. A release that does not support it refuses to open
+    /// the data directory.
     pub level: FeatureLevel,
 }
 
 impl Written {
-    /// The beginning of the file that holds this; what follows means nothing. [`Written::decode`] is its inverse.
+    /// Encodes the bytes to write at the start of the file. [`Written::decode`] ignores anything after them.
     pub fn encode(&self) -> Bytes {
         let Self { directory, record, opened, number, level } = self;
         let mut wire = wire::Record {
-            directory: copied(&directory.0),
+            directory: id_bytes(&directory.0),
             opened: *opened,
             number: *number,
             level: level.0,
             ..wire::Record::default()
         };
         match record {
-            Record::Pledge(Pledge { founder }) => {
-                wire.pledge = Some(wire::Pledge { founder: copied(&founder.0) });
+            Record::Pledge(BootstrapVote { founder }) => {
+                wire.vote = Some(wire::BootstrapVote { founder: id_bytes(&founder.0) });
             }
-            Record::Charter(charter, role) => {
-                wire.charter = Some(charter.into());
+            Record::Charter(bootstrap, role) => {
+                wire.bootstrap = Some(bootstrap.into());
                 wire.replica = match role {
                     Role::Member(replica) => replica.0,
                     Role::Observer => 0,
@@ -244,7 +251,7 @@ impl Written {
         covered.put_u32(if *number > 0 { level.formats().formation } else { UNNUMBERED_VERSION });
         covered.put_u32(u32::try_from(body.len()).expect("a record is small"));
         covered.put_slice(&body);
-        let mut file = BytesMut::with_capacity(HEAD_BYTES + body.len() + PADDING_BYTES);
+        let mut file = BytesMut::with_capacity(HEADER_BYTES + body.len() + PADDING_BYTES);
         file.put_slice(MAGIC);
         file.put_u32(crc32c::crc32c(&covered));
         file.put_slice(&covered);
@@ -253,20 +260,20 @@ impl Written {
         file.freeze()
     }
 
-    /// What a file holds, for a version that knows feature levels up to `newest`.
+    /// Decodes a formation file, accepting the formats of feature levels up to `newest`.
     ///
     /// # Errors
-    /// If it holds nothing, or a newer version wrote it.
+    /// Fails if the file holds no valid record or has an unsupported format version.
     pub fn decode(file: &[u8], newest: FeatureLevel) -> Result<Self, NoRecord> {
-        let word = |at: usize| -> Result<u32, NoRecord> {
+        let read_u32 = |at: usize| -> Result<u32, NoRecord> {
             let bytes = file.get(at..at + 4).ok_or(NoRecord::Torn)?;
             Ok(u32::from_be_bytes(bytes.try_into().expect("four bytes")))
         };
         if file.get(..8) != Some(MAGIC) {
             return Err(NoRecord::Torn);
         }
-        let (crc, version, length) = (word(8)?, word(12)?, word(16)? as usize);
-        let end = HEAD_BYTES.checked_add(length).ok_or(NoRecord::Torn)?;
+        let (crc, version, length) = (read_u32(8)?, read_u32(12)?, read_u32(16)? as usize);
+        let end = HEADER_BYTES.checked_add(length).ok_or(NoRecord::Torn)?;
         let covered = file.get(12..end).ok_or(NoRecord::Torn)?;
         if crc32c::crc32c(covered) != crc {
             return Err(NoRecord::Torn);
@@ -274,20 +281,20 @@ impl Written {
         if !(UNNUMBERED_VERSION..=newest.formats().formation).contains(&version) {
             return Err(NoRecord::Version(version));
         }
-        Self::parse(&file[HEAD_BYTES..end]).ok_or(NoRecord::Torn)
+        Self::parse(&file[HEADER_BYTES..end]).ok_or(NoRecord::Torn)
     }
 
     fn parse(body: &[u8]) -> Option<Self> {
         let record = wire::Record::decode(body).ok()?;
         let directory = DirectoryId(uuid(&record.directory)?);
-        let parsed = match (record.pledge, record.charter) {
-            (Some(pledge), None) => Record::Pledge(Pledge { founder: DirectoryId(uuid(&pledge.founder)?) }),
-            (None, Some(charter)) => {
+        let parsed = match (record.vote, record.bootstrap) {
+            (Some(vote), None) => Record::Pledge(BootstrapVote { founder: DirectoryId(uuid(&vote.founder)?) }),
+            (None, Some(bootstrap)) => {
                 let role = match record.replica {
                     0 => Role::Observer,
                     replica => Role::Member(ReplicaId(replica)),
                 };
-                Record::Charter(charter.parse()?, role)
+                Record::Charter(bootstrap.parse()?, role)
             }
             (Some(_), Some(_)) | (None, None) => return None,
         };
@@ -301,31 +308,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_charter_that_breaks_a_rule_is_none() {
-        let seat = |at: u32| {
+    fn invalid_bootstrap_records_are_rejected() {
+        let voter = |at: u32| {
             let (node, replica) = (NodeId(at), ReplicaId(at.into()));
-            Seat { node, directory: DirectoryId(u128::from(at).to_be_bytes()), replica }
+            InitialVoter { node, directory: DirectoryId(u128::from(at).to_be_bytes()), replica }
         };
-        let of = |members: Vec<Seat>| Charter {
+        let of = |members: Vec<InitialVoter>| BootstrapRecord {
             cluster: ClusterId([7; 16]),
-            founder: seat(1).directory,
+            founder: voter(1).directory,
             members,
             level: FeatureLevel::NEWEST,
         };
-        let parses = |charter: &Charter| wire::Charter::from(charter).parse().as_ref() == Some(charter);
-        let most = VOTERS_MAX as u32;
-        assert!(parses(&of(vec![seat(1)])) && parses(&of((1..=most).map(seat).collect())));
+        let parses =
+            |bootstrap: &BootstrapRecord| wire::BootstrapRecord::from(bootstrap).parse().as_ref() == Some(bootstrap);
+        let max = VOTERS_MAX as u32;
+        assert!(parses(&of(vec![voter(1)])) && parses(&of((1..=max).map(voter).collect())));
         let broken = [
-            Charter { cluster: ClusterId::ZERO, ..of(vec![seat(1)]) },
-            Charter { founder: seat(2).directory, ..of(vec![seat(1)]) },
-            of((1..=most + 1).map(seat).collect()),
-            of(vec![seat(2), seat(1)]),
-            of(vec![seat(1), Seat { node: NodeId(2), ..seat(1) }]),
-            of(vec![seat(1), Seat { directory: seat(1).directory, ..seat(2) }]),
-            of(vec![seat(1), Seat { replica: ReplicaId(1), ..seat(2) }]),
-            of(vec![seat(1), Seat { replica: ReplicaId(0), ..seat(2) }]),
-            of(vec![Seat { node: NodeId(0), ..seat(1) }]),
+            BootstrapRecord { cluster: ClusterId::ZERO, ..of(vec![voter(1)]) },
+            BootstrapRecord { founder: voter(2).directory, ..of(vec![voter(1)]) },
+            of((1..=max + 1).map(voter).collect()),
+            of(vec![voter(2), voter(1)]),
+            of(vec![voter(1), InitialVoter { node: NodeId(2), ..voter(1) }]),
+            of(vec![voter(1), InitialVoter { directory: voter(1).directory, ..voter(2) }]),
+            of(vec![voter(1), InitialVoter { replica: ReplicaId(1), ..voter(2) }]),
+            of(vec![voter(1), InitialVoter { replica: ReplicaId(0), ..voter(2) }]),
+            of(vec![InitialVoter { node: NodeId(0), ..voter(1) }]),
         ];
-        broken.iter().for_each(|charter| assert!(!parses(charter), "{charter:?}"));
+        broken.iter().for_each(|bootstrap| assert!(!parses(bootstrap), "{bootstrap:?}"));
     }
 }

@@ -1,9 +1,9 @@
-//! The base that opens every journal file: everything about every live group except the entries themselves.
+//! The base record, which starts every journal file and holds the state of all Raft groups except their entries.
 //!
-//! A base makes older files matter only for entries: it repeats hard state, mark and append counter of each group, and says
-//! exactly which entries are live (index, append number) and in which file they stand. It lists the files still in use with
-//! their exact ends, so that what stands behind the end of one (the remains of a torn block) is never read again: the cut
-//! that a recovery made is recorded here. Does not know how it is stored.
+//! For each group, the base record repeats the hard state, checkpoint record and append number, and lists the live
+//! entries with the file that holds them. Recovery therefore needs older files only for entry payloads. The base record
+//! also lists those files with their exact end offsets. This makes the truncation of a torn block permanent: bytes past
+//! the recorded end are never read again.
 
 use bytes::Bytes;
 
@@ -11,52 +11,49 @@ use super::cursor::{Cursor, length};
 use super::{Cut, HardState, Mark};
 use crate::id::{FileId, Index, ReplicaId, Term};
 
-/// A closed file that is still in use: its entries are needed.
+/// A journal file that is in use, and the extent of its valid contents.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct UsedFile {
-    /// Its sequence in this use.
+    /// The sequence number of this use of the file.
     pub(super) sequence: u64,
-    /// The file.
     pub(super) file: FileId,
     /// The incarnation that wrote it.
     pub(super) boot: u64,
-    /// The first byte of its first block.
+    /// The offset of the first block.
     pub(super) start: u64,
-    /// The byte behind its last believed frame; what follows means nothing.
+    /// The offset just past the last valid frame. Later bytes are ignored.
     pub(super) end: u64,
-    /// The number of its first block.
     pub(super) first_block: u64,
-    /// The number of its last block.
     pub(super) last_block: u64,
-    /// Damaged blocks, first and last, that have been reported and led to suspensions.
+    /// Inclusive ranges of damaged blocks that were already reported, and whose groups were suspended.
     pub(super) damaged: Vec<(u64, u64)>,
 }
 
-/// What a base says of the whole journal.
+/// The journal-wide part of a base record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Base {
-    /// The highest append number any group ever had: a group that is made again starts behind it.
-    pub(super) high: u64,
-    /// Groups that are not known here are suspended.
+    /// The highest append number of any group so far. A new or recreated group starts above it.
+    pub(super) max_append: u64,
+    /// Whether groups that the base record does not list are suspended too.
     pub(super) all_suspended: bool,
-    /// The cut that the recovery before this base made.
+    /// The torn block that the preceding recovery truncated, if any.
     pub(super) cut: Option<Cut>,
-    /// The files in use, ascending by sequence.
+    /// The older files in use, by ascending sequence number.
     pub(super) files: Vec<UsedFile>,
 }
 
-/// Neighbouring live entries that came with one append and stand in one file.
+/// Consecutive live entries that belong to one append and are stored in one file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Run {
     pub(super) first: Index,
     pub(super) last: Index,
-    /// The append number they came with.
+    /// The append number with which the entries were first written.
     pub(super) append: u64,
-    /// The sequence of the file where they stand.
+    /// The sequence number of the file that holds them.
     pub(super) sequence: u64,
 }
 
-/// What a base says of one group.
+/// The per-group part of a base record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct BaseGroup {
     pub(super) hard: HardState,
@@ -75,7 +72,7 @@ impl Base {
         let flags = if self.all_suspended { ALL_SUSPENDED } else { 0 } | if self.cut.is_some() { HAS_CUT } else { 0 };
         meta.extend_from_slice(&flags.to_le_bytes());
         meta.extend_from_slice(&(self.files.len() as u32).to_le_bytes());
-        let mut numbers = vec![self.high];
+        let mut numbers = vec![self.max_append];
         if let Some(cut) = &self.cut {
             numbers.extend([cut.sequence, cut.block, cut.at]);
         }
@@ -96,7 +93,7 @@ impl Base {
     pub(super) fn get(cursor: &mut Cursor<'_>) -> Option<Self> {
         let flags = cursor.u32()?;
         let count = cursor.count(60)?;
-        let high = cursor.u64()?;
+        let max_append = cursor.u64()?;
         let cut = if flags & HAS_CUT == 0 {
             None
         } else {
@@ -112,7 +109,7 @@ impl Base {
             let damaged = (0..ranges).map(|_| Some((cursor.u64()?, cursor.u64()?))).collect::<Option<_>>()?;
             files.push(UsedFile { sequence, file, boot, start, end, first_block, last_block, damaged });
         }
-        Some(Self { high, all_suspended: flags & ALL_SUSPENDED != 0, cut, files })
+        Some(Self { max_append, all_suspended: flags & ALL_SUSPENDED != 0, cut, files })
     }
 }
 

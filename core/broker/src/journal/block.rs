@@ -1,9 +1,13 @@
-//! A block: what one durable write makes safe.
+//! Encoding and decoding of blocks and file headers. A block is the unit of one durable write.
 //!
-//! Layout: header (magic u32, CRC-32C u32, frame count u32, zero u32, file sequence u64, boot u64, block number u64, length
-//! u64), the directory of its groups, its frames, zeros, and the directory again, so that a block ends at a sector's end.
-//! A file begins with one sector of its own: magic, format version, CRC-32C, and whose file it is. Promises to read any
-//! bytes without panic, and to find what is valid among damage. Does not judge what damage means: recovery does.
+//! A block consists of a header (magic u32, CRC-32C u32, frame count u32, zero u32, file sequence u64, boot u64, block
+//! number u64, length u64), the block directory, the frames, zero padding, and a second copy of the directory that ends
+//! on a sector boundary. The directory lists the Raft groups that have frames in the block. It is stored twice so that
+//! recovery can usually determine which groups a damaged block affects.
+//!
+//! The first sector of each file holds the file header: magic, format version, CRC-32C, and the identity of the file.
+//!
+//! The decoders never panic on arbitrary input, and [`scan`] finds the valid structures within a damaged region.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +21,10 @@ use crate::id::{FileId, RaftGroupId};
 const BLOCK_MAGIC: u32 = u32::from_le_bytes(*b"tlBK");
 const BLOCK_HEADER_BYTES: u64 = 48;
 const FILE_MAGIC: &[u8; 8] = b"tidelogJ";
-/// Bytes of a file header; the rest of its sector is zero.
+/// Size of a file header. The rest of its sector is zero.
 pub(super) const FILE_HEADER_BYTES: u64 = 512;
 
-/// What the first sector of a file says.
+/// The contents of a file's first sector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct FileHeader {
     pub(super) cluster: [u8; 16],
@@ -30,18 +34,17 @@ pub(super) struct FileHeader {
     pub(super) boot: u64,
     pub(super) first_block: u64,
     pub(super) sector_bytes: u32,
-    /// How long the file was made; zero in files of older builds, which did not say.
+    /// The allocated length of the file. Zero if written by a release that did not record it.
     pub(super) len: u64,
 }
 
-/// What stands in the place of a file header.
+/// The result of parsing a file header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum HeaderFound {
-    /// Nothing valid: zeros, a torn write, or damage.
+    /// No valid header: zeros, a torn write, or corruption.
     None,
-    /// A valid header of another version.
+    /// A valid header with a different format version.
     Version(u32),
-    /// A valid header.
     Header(FileHeader),
 }
 
@@ -59,7 +62,8 @@ impl FileHeader {
         }
     }
 
-    /// Writes the header and fills its sector. Every version keeps magic, version and CRC where they are.
+    /// Writes the header, padded to a full sector. Magic, version and CRC must keep their offsets in every format
+    /// version.
     pub(super) fn put(&self, gather: &mut Gather) {
         let mut covered = Vec::with_capacity(FILE_HEADER_BYTES as usize);
         covered.extend_from_slice(&self.cluster);
@@ -107,12 +111,12 @@ impl FileHeader {
 }
 
 fn directory_of(drafts: &[Draft]) -> Draft {
-    let named: BTreeSet<RaftGroupId> =
+    let groups: BTreeSet<RaftGroupId> =
         drafts.iter().filter(|draft| draft.names_group()).map(|draft| draft.group).collect();
-    Draft::new(RaftGroupId(0), 0, &Body::Directory(named.into_iter().collect()))
+    Draft::new(RaftGroupId(0), 0, &Body::Directory(groups.into_iter().collect()))
 }
 
-/// A block ready to be written: all but its stamp.
+/// An encoded block that lacks only its stamp.
 pub(super) struct BlockDraft {
     directory: Draft,
     frames: Vec<Draft>,
@@ -120,19 +124,18 @@ pub(super) struct BlockDraft {
 }
 
 impl BlockDraft {
-    /// Prepares a block of these frames.
     pub(super) fn new(frames: Vec<Draft>, sector_bytes: u32) -> Self {
         let directory = directory_of(&frames);
         let bytes = block_bytes(directory.bytes(), frames.iter().map(Draft::bytes).sum(), sector_bytes);
         Self { directory, frames, bytes }
     }
 
-    /// How many bytes it takes.
+    /// The size of the block on disk.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Writes the block to the end of `gather`, which stands at a sector's start.
+    /// Appends the block to `gather`, which must end on a sector boundary.
     pub(super) fn put(&self, gather: &mut Gather, salt: Salt, stamp: Stamp) {
         let end = gather.len() + self.bytes;
         let frames = u32::try_from(self.frames.len()).expect("frames of a block fit a u32");
@@ -152,12 +155,12 @@ impl BlockDraft {
     }
 }
 
-/// The length of a block with a directory and frames of these lengths.
+/// The size of a block, given the size of its directory and the total size of its frames.
 fn block_bytes(directory: u64, frames: u64, sector_bytes: u32) -> u64 {
     round_up(BLOCK_HEADER_BYTES + 2 * directory + frames, u64::from(sector_bytes))
 }
 
-/// A bound of the length of a block with frames of `frames` bytes that name up to `groups` groups.
+/// An upper bound on the size of a block with `frames` bytes of frames for at most `groups` groups.
 pub(super) fn block_bytes_bound(frames: u64, groups: u64, sector_bytes: u32) -> u64 {
     block_bytes(FRAME_HEADER_BYTES + 8 * groups, frames, sector_bytes)
 }
@@ -179,23 +182,24 @@ fn parse_header(bytes: &Bytes, at: usize, salt: Salt) -> Option<BlockHeader> {
     Some(BlockHeader { stamp, frames: four(8), bytes: eight(40) })
 }
 
-/// How long the block at `at` claims to be, if its header is good; else the length of a header.
+/// Returns the length recorded in the block header at `at`, or the size of a header if that header is invalid.
 pub(super) fn claimed_bytes(bytes: &Bytes, at: usize, salt: Salt, stamp: Stamp) -> u64 {
     let header = parse_header(bytes, at, salt).filter(|header| header.stamp == stamp);
     header.map_or(BLOCK_HEADER_BYTES, |header| header.bytes)
 }
 
-/// What was read in the place of a block.
+/// The result of reading a block, which may be incomplete.
 pub(super) struct BlockRead {
-    /// The frames before the first bad one; the directory is not among them.
+    /// The frames before the first invalid one, excluding the directory.
     pub(super) frames: Vec<Frame>,
-    /// The byte behind the last good frame; the start of the block if not even its directory is good.
+    /// The offset just past the last valid frame, or the start of the block if its header or first directory is
+    /// invalid.
     pub(super) good_end: usize,
-    /// The byte behind the block, if all of it is good.
+    /// The offset just past the block, if the whole block is valid.
     pub(super) end: Option<usize>,
 }
 
-/// Reads the block that should stand at `at`: of this file sequence and boot, with this number.
+/// Reads the block at `at`. Only a header and frames that carry `stamp` are valid.
 pub(super) fn read(bytes: &Bytes, at: usize, salt: Salt, stamp: Stamp) -> BlockRead {
     let mut block = BlockRead { frames: Vec::new(), good_end: at, end: None };
     let Some(header) = parse_header(bytes, at, salt).filter(|header| header.stamp == stamp) else {
@@ -203,43 +207,43 @@ pub(super) fn read(bytes: &Bytes, at: usize, salt: Salt, stamp: Stamp) -> BlockR
     };
     let good = |at: usize| frame::parse(bytes, at, salt).filter(|(frame, _)| frame.stamp == stamp);
     let start = at + BLOCK_HEADER_BYTES as usize;
-    let Some((front, mut place)) = good(start) else {
+    let Some((front, mut pos)) = good(start) else {
         return block;
     };
     if !matches!(front.body, Body::Directory(_)) {
         return block;
     }
-    let directory_bytes = place - start;
-    block.good_end = place;
+    let directory_bytes = pos - start;
+    block.good_end = pos;
     for _ in 0..header.frames {
-        let Some((frame, end)) = good(place) else { return block };
+        let Some((frame, end)) = good(pos) else { return block };
         block.frames.push(frame);
-        place = end;
+        pos = end;
         block.good_end = end;
     }
     let end = usize::try_from(header.bytes).ok().and_then(|len| at.checked_add(len));
     let Some((end, back)) = end.and_then(|end| Some((end, end.checked_sub(directory_bytes)?))) else {
         return block;
     };
-    if back >= place && good(back).is_some_and(|(frame, _)| frame == front) {
+    if back >= pos && good(back).is_some_and(|(frame, _)| frame == front) {
         block.end = Some(end);
     }
     block
 }
 
-/// Something valid that was found among damage.
+/// A valid block header or frame found by [`scan`].
 pub(super) struct Found {
     pub(super) at: usize,
     pub(super) stamp: Stamp,
-    /// It is a block header.
+    /// Whether it is a block header.
     pub(super) header: bool,
-    /// It is a directory, of these groups.
+    /// The listed groups, if it is a block directory.
     pub(super) directory: Option<Vec<RaftGroupId>>,
     /// The append number of a frame.
     pub(super) append: u64,
 }
 
-/// Finds every valid header and frame from `from` on, of one file sequence or of any.
+/// Finds every valid block header and frame at or after `from`, optionally restricted to one file sequence number.
 pub(super) fn scan(bytes: &Bytes, from: usize, salt: Salt, sequence: Option<u64>) -> Vec<Found> {
     let mut found = Vec::new();
     let mut at = from.next_multiple_of(FRAME_ALIGN as usize);
@@ -257,7 +261,7 @@ pub(super) fn scan(bytes: &Bytes, from: usize, salt: Salt, sequence: Option<u64>
         } else if magic == FRAME_MAGIC
             && let Some((frame, end)) = frame::parse(bytes, at, salt)
         {
-            // What a valid frame carries is a payload, whatever it looks like.
+            // Skip the payload, which may contain bytes that resemble a frame.
             next = end;
             if wanted(&frame.stamp) {
                 let Frame { stamp, append, body, .. } = frame;

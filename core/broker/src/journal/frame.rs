@@ -1,10 +1,11 @@
-//! A frame: the smallest thing the journal writes, and the smallest it believes.
+//! Encoding and decoding of frames. A frame is one journal record, and is either valid as a whole or ignored.
 //!
-//! Layout, little-endian, 8-byte aligned: magic u32, CRC-32C u32, payload length u32, kind u8, flags u8, zero u16, file
-//! sequence u64, boot u64, block number u64, group u64, append number u64; then the payload, then zeros to alignment. The
-//! CRC covers everything behind it, payload included, and starts from the identity of the directory, so that neither a
-//! recycled file's old content nor another directory's file ever validates. Does not know which block or file it is in
-//! beyond what its stamp says, nor whether it may be trusted: recovery judges.
+//! Frames are little-endian and 8-byte aligned: magic u32, CRC-32C u32, payload length u32, kind u8, flags u8, zero
+//! u16, file sequence u64, boot u64, block number u64, group u64, append number u64, then the payload and zero padding.
+//!
+//! The CRC covers the rest of the header and the payload. It is seeded with the cluster and data directory ids, so a
+//! frame from another data directory never validates. Stale frames in a recycled file are recognized by their
+//! [`Stamp`].
 
 use bytes::{BufMut, Bytes};
 
@@ -15,66 +16,66 @@ use super::{Entry, HardState, Identity, Mark};
 use crate::id::{Index, RaftGroupId, Term};
 
 pub(super) const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"tlFR");
-/// Bytes before the payload.
+/// Size of the frame header.
 pub(super) const FRAME_HEADER_BYTES: u64 = 56;
-/// Frames begin at multiples of this.
+/// Frames start at multiples of this offset.
 pub(super) const FRAME_ALIGN: u64 = 8;
-/// Bytes that describe one entry, before its context and data.
+/// Size of the fixed part of an entry, excluding its context and data.
 pub(super) const ENTRY_HEADER_BYTES: u64 = 28;
 
-/// What the CRCs of one directory start from.
+/// The CRC seed of one data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Salt(pub(super) u32);
 
 impl Salt {
-    /// The salt of a directory.
     pub(super) fn of(identity: &Identity) -> Self {
         Self(crc32c::crc32c_append(crc32c::crc32c(&identity.cluster.0), &identity.directory.0))
     }
 }
 
-/// Where and when a frame or block was written.
+/// Identifies the write that produced a frame or block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Stamp {
-    /// The file's sequence: never the same for two uses of one file.
+    /// The file's sequence number. A recycled file gets a new one.
     pub(super) sequence: u64,
-    /// The incarnation.
+    /// The boot counter of the incarnation that wrote it.
     pub(super) boot: u64,
-    /// The block's number, over all files.
+    /// The block number, which increases across files.
     pub(super) block: u64,
 }
 
-/// What a frame says.
+/// The contents of a frame.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Body {
-    /// The groups of a block; at both of its ends.
+    /// The Raft groups that have frames in the block. Stored at both ends of the block.
     Directory(Vec<RaftGroupId>),
-    /// Opens a file.
+    /// The journal-wide part of a base record.
     Base(Base),
-    /// One group, in the base of a file.
+    /// One group's part of a base record.
     Group(BaseGroup),
-    /// A fresh append.
+    /// New entries, optionally with a truncation before them and a new hard state.
     Append { truncate_from: Option<Index>, hard: Option<HardState>, entries: Vec<Entry> },
-    /// A hard state alone.
+    /// A new hard state.
     Hard(HardState),
-    /// A checkpoint mark.
+    /// A checkpoint record.
     Mark(Mark),
-    /// A mark of what was copied: nothing else of the group is left.
+    /// The checkpoint record of an installed snapshot. Discards all entries of the group.
     Install(Mark),
-    /// Entries written again, under their first append number. Never truncates.
+    /// Relocated entries, with their original append number. Never truncates the log.
     Rewrite(Vec<Entry>),
-    /// The group is gone.
+    /// Removes the group.
     Forget,
-    /// The suspension of unknown groups is over: these are suspended, and no others.
+    /// Ends the suspension of unknown groups, and suspends the listed ones instead.
     LiftSuspension(Vec<RaftGroupId>),
 }
 
-/// A frame that was read.
+/// A decoded frame.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Frame {
     pub(super) stamp: Stamp,
     pub(super) group: RaftGroupId,
-    /// Ascends by one with each fresh frame of a group; a carried frame has that of its entries.
+    /// The append number. It increases by one with each new frame of a group; relocated entries keep their original
+    /// one.
     pub(super) append: u64,
     pub(super) body: Body,
 }
@@ -82,7 +83,7 @@ pub(super) struct Frame {
 const HAS_TRUNCATION: u8 = 1;
 const HAS_HARD: u8 = 2;
 
-/// A frame about to be written: everything but its stamp.
+/// An encoded frame that lacks only its stamp.
 pub(super) struct Draft {
     kind: u8,
     flags: u8,
@@ -133,7 +134,6 @@ fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {
 }
 
 impl Draft {
-    /// Prepares a frame.
     pub(super) fn new(group: RaftGroupId, append: u64, body: &Body) -> Self {
         let (mut flags, mut meta, mut payload) = (0, Vec::with_capacity(FRAME_HEADER_BYTES as usize), Vec::new());
         let kind = match body {
@@ -186,7 +186,7 @@ impl Draft {
         Self { kind, flags, group, append, meta, payload }
     }
 
-    /// Whether it is about its group: base, directory and absolution are about no single one.
+    /// Whether the frame belongs to a group. `Directory`, `Base` and `LiftSuspension` frames do not.
     pub(super) fn names_group(&self) -> bool {
         !matches!(self.kind, 1 | 2 | 9)
     }
@@ -195,12 +195,12 @@ impl Draft {
         self.meta.len() + self.payload.iter().map(Bytes::len).sum::<usize>()
     }
 
-    /// How many bytes the frame takes, alignment included.
+    /// The size of the frame on disk, including padding.
     pub(super) fn bytes(&self) -> u64 {
         round_up(FRAME_HEADER_BYTES + self.payload_bytes() as u64, FRAME_ALIGN)
     }
 
-    /// Writes the frame to the end of `gather`, which stands at an aligned place.
+    /// Appends the frame to `gather`, which must end at an aligned offset.
     pub(super) fn put(&self, gather: &mut Gather, salt: Salt, stamp: Stamp) {
         let end = gather.len() + self.bytes();
         let mut covered = [0; FRAME_HEADER_BYTES as usize - 8];
@@ -225,7 +225,7 @@ fn number(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-/// Reads the frame at `at`, if a valid one stands there: gives it and the place behind it.
+/// Decodes the frame at `at`, and returns it with the offset just past it. Returns `None` if it is invalid.
 pub(super) fn parse(bytes: &Bytes, at: usize, salt: Salt) -> Option<(Frame, usize)> {
     let header = bytes.get(at..at.checked_add(FRAME_HEADER_BYTES as usize)?)?;
     if header[..4] != FRAME_MAGIC.to_le_bytes() {

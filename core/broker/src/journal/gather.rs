@@ -1,13 +1,13 @@
-//! A gather list: the bytes of one write, in order, with large payloads shared and small pieces merged.
+//! A gather list for one vectored write.
 //!
-//! Promises that payloads of [`SHARED_BYTES_MIN`] and more are never copied. Does not know what the bytes mean.
+//! Small pieces are merged. Payloads of at least [`SHARED_BYTES_MIN`] bytes are shared and never copied.
 
 use bytes::Bytes;
 
-/// Smaller payloads are copied: a slice of its own costs more than they weigh.
+/// Smaller payloads are copied, which is cheaper than a separate slice.
 const SHARED_BYTES_MIN: usize = 1024;
 
-/// Bytes gathered for one write.
+/// The bytes of one write.
 #[derive(Default)]
 pub(super) struct Gather {
     slices: Vec<Bytes>,
@@ -16,23 +16,22 @@ pub(super) struct Gather {
 }
 
 impl Gather {
-    /// With room for a small block.
+    /// Creates an empty list with capacity for a small block.
     pub(super) fn new() -> Self {
         Self { tail: Vec::with_capacity(SHARED_BYTES_MIN), ..Self::default() }
     }
 
-    /// How many bytes are gathered.
     pub(super) fn len(&self) -> u64 {
         self.len
     }
 
-    /// Copies small bytes to the end.
+    /// Appends a copy of `bytes`.
     pub(super) fn put(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
         self.len += bytes.len() as u64;
     }
 
-    /// Puts a payload at the end, shared if it is large.
+    /// Appends a payload, without copying it if it is large.
     pub(super) fn share(&mut self, bytes: &Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
             return self.put(bytes);
@@ -44,14 +43,13 @@ impl Gather {
         self.len += bytes.len() as u64;
     }
 
-    /// Fills with zeros up to `len`.
+    /// Pads with zeros to a total length of `len`.
     pub(super) fn fill_to(&mut self, len: u64) {
         assert!(len >= self.len, "filling backwards");
         self.tail.resize(self.tail.len() + (len - self.len) as usize, 0);
         self.len = len;
     }
 
-    /// The slices, in order.
     pub(super) fn finish(mut self) -> Vec<Bytes> {
         if !self.tail.is_empty() {
             self.slices.push(self.tail.into());
@@ -60,7 +58,6 @@ impl Gather {
     }
 }
 
-/// `len` rounded up to a multiple of `unit`.
 pub(super) fn round_up(len: u64, unit: u64) -> u64 {
     len.div_ceil(unit) * unit
 }

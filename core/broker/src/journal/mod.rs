@@ -1,20 +1,44 @@
-//! The journal: the one append-only write-ahead log of a broker, shared by all of its Raft groups.
+//! The journal: a broker's write-ahead log, shared by all of its Raft groups.
 //!
-//! A **block** is what one durable write makes safe. Exactly one is in flight; what arrives meanwhile gathers for the next:
-//! group commit without a timer. Since one block is in flight, anything valid of block n+1 proves that n was synced: damage
-//! in the last block is a torn write and is cut, damage before it is corruption and suspends the groups it hit.
+//! The journal persists each group's log entries, hard state and latest checkpoint record. Sharing one log lets a
+//! single sync serve every group. Only one write is in flight at a time, and everything appended in the meantime goes
+//! into the next, which gives group commit without a timer.
 //!
-//! Promises:
-//! - What was appended with ticket `t` survives any crash once [`Journal::durable`] is at least `t`.
-//! - What recovery gives of a group is a state the group passed through: never invented, never silently shortened.
-//! - A file is reused only when a later base (the state of all groups that opens each file) is synced and no group needs its
-//!   entries.
-//! - It reads and acknowledges nothing that is not durable, and writes only into allocated space.
+//! [`Journal`] performs no I/O, and treats entries as opaque. Each append returns a [`Ticket`]. The owner runs the disk
+//! commands from [`Journal::commands`], passes their results to [`Journal::done`], and decides when to checkpoint.
 //!
-//! Does not know Kafka, the rules of Raft, or when to checkpoint: it knows groups, append numbers, entries, hard states and
-//! marks. It asks for disk commands and is told when they are done.
+//! # Terms
 //!
-//! Not here yet: surplus recycled files are never removed.
+//! - A **frame** is one checksummed record, such as one append to one group. Each group numbers its frames with an
+//!   **append number**, which distinguishes an entry from an earlier, truncated entry at the same index.
+//! - A **block** is the sector-aligned batch of frames in one durable write. Its **directory** lists the groups in it.
+//! - A **checkpoint record** ([`Mark`]) states that a group's state machine is durable up to an index. Entries above
+//!   that index that have not been truncated are **live**; recovery needs no others.
+//! - A **base record** starts each file. It summarizes the state of all groups, and lists the older files that still
+//!   hold live entries.
+//! - A **suspended** group has lost journal data to corruption. Its replica may have forgotten a vote or an
+//!   acknowledged entry, so it must not take part in Raft again.
+//!
+//! # Files
+//!
+//! The journal writes to one preallocated file, and rotates to another when it is full. Each use of a file has a new
+//! sequence number. An old file is recycled once it has no live entries. To get there, the owner either checkpoints the
+//! groups that pin the file, or relocates their entries to the current file with [`Journal::rewrite`].
+//!
+//! # Recovery
+//!
+//! Recovery replays the newest file from its base record, and then loads the live entries from older files. Because
+//! only one block is in flight, any valid part of block n+1 proves that block n was synced. Damage in the last block is
+//! thus treated as a torn write and truncated. Damage in an earlier block is corruption: it suspends the groups in that
+//! block's directory, or all groups if the directory is lost too.
+//!
+//! # Guarantees
+//!
+//! - An append with ticket `t` survives any crash once [`Journal::durable`] is at least `t`.
+//! - Recovery returns each group in a state that it actually had, or suspends it. It never invents entries, and never
+//!   silently drops ones that are known to have been synced.
+//! - A file is reused only when a later base record is synced and no group needs the file's entries.
+//! - The journal recovers and acknowledges only durable data, and writes only into allocated space.
 
 mod base;
 mod block;
@@ -36,105 +60,106 @@ use crate::mutants::Mutants;
 use recovery::{Recovery, Step};
 use writer::Writer;
 
-/// The version of the format this build writes, and the newest it reads.
+/// The journal format version that this release writes and reads.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// One entry of a group's Raft log. All but index and term is opaque here.
+/// One entry of a Raft log. The journal interprets only the index and the term.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its place in the log.
+    /// The entry's log index.
     pub index: Index,
-    /// The term that proposed it.
+    /// The term in which the entry was proposed.
     pub term: Term,
-    /// What it is; the journal does not care.
+    /// The entry type, opaque to the journal.
     pub kind: u8,
-    /// What the proposer said about it.
+    /// Metadata supplied by the proposer.
     pub context: Bytes,
     /// The payload, shared and never copied.
     pub data: Bytes,
 }
 
-/// What a Raft group must not forget about its term. Zeros before the first.
+/// The persistent Raft state of one replica. All fields are initially zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HardState {
     /// The latest term seen.
     pub term: Term,
-    /// The replica that got the vote in it; zero if none did.
+    /// The replica voted for in that term, or zero.
     pub vote: ReplicaId,
-    /// What is known to be committed.
+    /// The highest index known to be committed.
     pub commit: Index,
 }
 
-/// A checkpoint mark: replaces the group's previous mark as a whole, or not at all. It lets go of the entries it covers: the
-/// journal is for recovery, and recovery needs only what no checkpoint has.
+/// A checkpoint record. It atomically replaces the group's previous one, and releases the entries that it covers, since
+/// recovery no longer needs them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mark {
-    /// What the checkpoint covers. Never goes back.
+    /// The last index that the checkpoint covers. It never decreases.
     pub applied: Index,
-    /// The term of the entry there.
+    /// The term of the entry at `applied`.
     pub applied_term: Term,
-    /// Manifest, conf state and the like; opaque.
+    /// Opaque checkpoint metadata, such as the manifest and the Raft configuration.
     pub body: Bytes,
 }
 
-/// Sizes. Sectors may change between boots; a file keeps those it was written with.
+/// Size limits of the journal. The sector size may change between restarts; each file keeps the one it was written
+/// with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// The length of a file once many are filled; a larger block makes a larger file.
+    /// The file size under sustained load. A block that does not fit gets a larger file.
     pub file_bytes: u64,
-    /// The length of the first file of a life; each that is filled doubles it, up to `file_bytes`.
+    /// The size of the first file after a start. It doubles with each file, up to `file_bytes`.
     pub file_bytes_first: u64,
-    /// What all files may take while little is written ([`Journal::look`]).
+    /// The target total size of all files while the journal is quiet; see [`Journal::sample_write_rate`].
     pub rest_bytes: u64,
-    /// Near this many files [`Journal::pressure`] holds. More are made rather than wedging marks that would release some:
-    /// the disk has the last word.
+    /// [`Journal::pressure`] becomes true as the number of needed files approaches this limit. The limit is soft:
+    /// enforcing it could block the checkpoint records that would release files.
     pub files_max: u32,
-    /// Above this many files in use [`Journal::groups_pinning_oldest`] names groups.
+    /// When more files than this are needed, [`Journal::groups_pinning_oldest`] returns the groups that pin the excess.
     pub files_target: u32,
-    /// What the disk writes as one: at least 512, a power of two.
+    /// The disk's atomic write unit: a power of two, at least 512.
     pub sector_bytes: u32,
-    /// What is gathered into one block; one larger frame makes a block of its own.
+    /// The maximum size of the frames batched into one block. A single larger frame gets a block of its own.
     pub block_bytes_max: u64,
 }
 
-/// Whose journal it is. The boot counter must be higher than in any earlier life.
+/// Identifies the owner of a journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The formatted directory.
+    /// The data directory.
     pub directory: DirectoryId,
-    /// This incarnation.
+    /// The boot counter. It must be higher than that of every earlier incarnation.
     pub boot: u64,
 }
 
-/// Ordered: what was appended with a ticket is durable once [`Journal::durable`] is at least that ticket.
+/// The sequence number of an append. The append is durable once [`Journal::durable`] is at least its ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Ticket(pub u64);
 
-/// Where recovery cut the remains of a torn block off.
+/// The position at which recovery truncated a torn block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cut {
-    /// The sequence of the file.
+    /// The file's sequence number.
     pub sequence: u64,
     /// The number of the torn block.
     pub block: u64,
-    /// The first byte that is not believed.
+    /// The offset of the first discarded byte.
     pub at: u64,
 }
 
-/// Synced bytes that are not what was written, or not there.
+/// Synced journal data that is corrupt or missing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The sequence of the file.
+    /// The file's sequence number, or zero if live entries are missing and no particular file is identified.
     pub sequence: u64,
-    /// Where the first damaged block begins.
+    /// The offset of the first damaged block.
     pub at: u64,
-    /// The first damaged block; zero where a whole file is missing, or its beginning.
+    /// The first damaged block, or zero if the whole file or its start is lost.
     pub first_block: u64,
     /// The last damaged block.
     pub last_block: u64,
-    /// The groups that the surviving directories name; `None` if some block lost both of its directories.
+    /// The affected groups, or `None` if they are unknown, for example because a block lost both of its directories.
     pub groups: Option<BTreeSet<RaftGroupId>>,
 }
 
@@ -149,49 +174,51 @@ impl std::fmt::Display for Damage {
     }
 }
 
-/// What recovery found of one group.
+/// The recovered state of one Raft group.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecoveredGroup {
     /// The last hard state.
     pub hard: HardState,
-    /// The last mark.
+    /// The last checkpoint record.
     pub mark: Option<Mark>,
-    /// Contiguous, from behind what the mark covers, as the last truncations and appends left them.
+    /// The live entries: contiguous, and starting right after the checkpoint.
     pub entries: Vec<Entry>,
 }
 
-/// What recovery found. Durable when reported, and so is what it says of cuts and suspensions.
+/// The result of recovery. Everything in it, including truncations and suspensions, is durable when it is reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovered {
-    /// The groups that are whole.
+    /// The intact groups.
     pub groups: BTreeMap<RaftGroupId, RecoveredGroup>,
-    /// Groups that damage hit, now or in an earlier life, and that were not forgotten since: no vote, no acknowledgement.
+    /// Groups that this or an earlier recovery suspended, and that have not been forgotten since. Their replicas must
+    /// not vote or acknowledge entries.
     pub suspended: BTreeSet<RaftGroupId>,
-    /// Damage whose groups are unknown: every group that is not in `groups` is suspended, until [`Journal::lift_suspension`].
+    /// Whether damage affected unknown groups. If so, every group missing from `groups` is suspended until
+    /// [`Journal::lift_suspension`] is called.
     pub all_suspended: bool,
-    /// The remains of a torn block that this recovery cut off.
+    /// The torn block that this recovery truncated, if any.
     pub cut: Option<Cut>,
 }
 
-/// What a finished disk command led to.
+/// An outcome of a completed disk command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Done {
     /// Everything up to this ticket is durable.
     Durable(Ticket),
-    /// The journal is open.
+    /// Recovery has finished, and the journal accepts appends.
     Recovered(Box<Recovered>),
-    /// Recovery found damage; for the operator. What it means for the groups is said by [`Done::Recovered`].
+    /// Recovery found damage, which should be logged. [`Done::Recovered`] reports the resulting suspensions.
     Corrupt(Damage),
-    /// The files belong to another cluster or data directory. The journal does nothing more.
+    /// The files belong to another cluster or data directory. The journal has stopped.
     Foreign(String),
-    /// A newer version wrote the files. The journal does nothing more.
+    /// The files have an unsupported format version. The journal has stopped.
     Newer(String),
-    /// A write, sync or read failed: the content of the disk is unknown. The journal does nothing more; the host halts.
+    /// A write, sync or read failed, so the contents of the disk are unknown. The journal has stopped, and the host
+    /// must halt.
     Failed(String),
-    /// The disk has no room for another file. Tried again when something more is appended, or after
-    /// [`Journal::retry`].
+    /// The disk has no space for another file. The allocation is retried after the next append or [`Journal::retry`].
     Full {
-        /// How many bytes it was asked for.
+        /// The size of the failed allocation, in bytes.
         needed: u64,
     },
 }
@@ -206,7 +233,8 @@ pub struct Journal {
 #[derive(Debug)]
 enum State {
     Recovering(Box<Recovery>),
-    /// The first base, which makes the recovery itself durable, may be on its way: then `recovered` waits for it.
+    /// `recovered` is held back until the first base record is durable, because that record persists the result of
+    /// recovery.
     Open {
         writer: Box<Writer>,
         recovered: Option<Box<Recovered>>,
@@ -215,9 +243,9 @@ enum State {
 }
 
 impl Journal {
-    /// Begins recovery from the journal files of a listing (ids and lengths), or a new journal if there are none.
+    /// Starts recovery from the journal files, given as ids and lengths. Creates a new journal if there are none.
     ///
-    /// [`Done::Recovered`] ends it. Until then nothing may be appended.
+    /// Nothing may be appended before [`Done::Recovered`] is reported.
     pub fn open(settings: Settings, identity: Identity, files: Vec<(FileId, u64)>) -> Self {
         let sector = settings.sector_bytes;
         assert!(sector >= 512 && sector.is_power_of_two(), "sectors are 512 bytes or more");
@@ -225,15 +253,15 @@ impl Journal {
         Self { state, mutants: Mutants::default() }
     }
 
-    /// Says, before anything else happens, that the file of this sequence was durable once ([`Journal::opened`]): if nothing as
-    /// new is there, the end of the journal has vanished.
+    /// Sets the journal watermark: a value of [`Journal::opened`] from an earlier incarnation. If recovery finds no
+    /// file at least that new, it reports the end of the journal as lost. Call this right after [`Journal::open`].
     pub fn expect(&mut self, sequence: u64) {
         if let State::Recovering(recovery) = &mut self.state {
             recovery.expected = sequence;
         }
     }
 
-    /// Plants a bug, before anything else happens.
+    /// Enables planted bugs. Call this right after [`Journal::open`].
     pub(crate) fn plant(&mut self, mutants: Mutants) {
         self.mutants = mutants;
         if let State::Recovering(recovery) = &mut self.state {
@@ -241,19 +269,19 @@ impl Journal {
         }
     }
 
-    fn gather(&mut self, gather: impl FnOnce(&mut Writer) -> Ticket) -> Ticket {
+    fn enqueue(&mut self, op: impl FnOnce(&mut Writer) -> Ticket) -> Ticket {
         match &mut self.state {
-            State::Open { writer, recovered: None } => gather(writer),
+            State::Open { writer, recovered: None } => op(writer),
             State::Open { recovered: Some(_), .. } | State::Recovering(_) => {
                 panic!("the journal has not recovered yet")
             }
-            // The host halts after this step; nothing of it will ever be durable.
+            // The host halts after this step, so return a ticket that never becomes durable.
             State::Stopped => Ticket(u64::MAX),
         }
     }
 
-    /// A fresh append, one frame: all of it survives a crash, or nothing. Truncation happens by the explicit field alone,
-    /// before the entries are added; these follow the last index that is left.
+    /// Atomically truncates the group's log from `truncate_from`, appends `entries`, and stores `hard`. Truncation is
+    /// never implicit: the entries must directly follow the last remaining index.
     pub fn append(
         &mut self,
         group: RaftGroupId,
@@ -261,44 +289,45 @@ impl Journal {
         truncate_from: Option<Index>,
         hard: Option<HardState>,
     ) -> Ticket {
-        self.gather(|writer| writer.append(group, entries, truncate_from, hard))
+        self.enqueue(|writer| writer.append(group, entries, truncate_from, hard))
     }
 
-    /// A new hard state. `lazily` (only the commit changed): it rides along with the next block and never starts a write.
+    /// Stores a new hard state. Set `lazily` if only the commit index changed: the update then goes into the next
+    /// block, but does not trigger a write.
     pub fn hard_state(&mut self, group: RaftGroupId, hard: HardState, lazily: bool) -> Ticket {
-        self.gather(|writer| writer.hard_state(group, hard, lazily))
+        self.enqueue(|writer| writer.hard_state(group, hard, lazily))
     }
 
-    /// A new checkpoint mark.
+    /// Stores a new checkpoint record.
     pub fn mark(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
-        self.gather(|writer| writer.mark(group, mark))
+        self.enqueue(|writer| writer.mark(group, mark))
     }
 
-    /// A mark of what was copied from elsewhere: it lets go of every entry of the group, also of those behind what it covers,
-    /// for they follow something else. One frame: the group is what it was, or what the mark says.
+    /// Stores the checkpoint record of an installed snapshot, and atomically discards all entries of the group. Entries
+    /// above the snapshot index go too, because they belong to a divergent log.
     pub fn install(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
-        self.gather(|writer| writer.install(group, mark))
+        self.enqueue(|writer| writer.install(group, mark))
     }
 
-    /// Writes entries again that are still needed, so that old files can be released. They keep their append number and
-    /// never truncate; those no longer live are left out.
+    /// Relocates live entries to the current file, so that older files can be released. The entries keep their append
+    /// numbers, and the log is not truncated. Entries that are no longer live are skipped.
     pub fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
-        self.gather(|writer| writer.rewrite(group, entries))
+        self.enqueue(|writer| writer.rewrite(group, entries))
     }
 
-    /// The group is gone for good, or its suspended remains are given up. It may be made again, as a new replica.
+    /// Removes all state of a group, including a suspension. The group may be created again as a new replica.
     pub fn forget(&mut self, group: RaftGroupId) -> Ticket {
-        self.gather(|writer| writer.forget(group))
+        self.enqueue(|writer| writer.forget(group))
     }
 
-    /// Ends [`Recovered::all_suspended`]: the owner knows which groups it had. These stay suspended, the others have been dealt
-    /// with.
+    /// Clears [`Recovered::all_suspended`], once the owner has determined which groups it had. The groups in
+    /// `suspended` remain suspended.
     pub fn lift_suspension(&mut self, suspended: Vec<RaftGroupId>) -> Ticket {
-        self.gather(|writer| writer.lift_suspension(suspended))
+        self.enqueue(|writer| writer.lift_suspension(suspended))
     }
 
-    /// What to ask of the disk. Called at the end of each step: if no block is in flight and something must be written,
-    /// everything gathered is sealed into one block. Each command is answered once by [`Journal::done`] with its tag.
+    /// Appends the disk commands to run. Call this at the end of each step: if no block is in flight, it batches the
+    /// queued appends into the next one. Pass each result to [`Journal::done`] exactly once, with the command's tag.
     pub fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         match &mut self.state {
             State::Recovering(recovery) => recovery.commands(out),
@@ -307,7 +336,7 @@ impl Journal {
         }
     }
 
-    /// A command came to its end.
+    /// Handles the result of a disk command.
     pub fn done(&mut self, tag: u64, result: DiskResult) -> Vec<Done> {
         let mut out = Vec::new();
         match &mut self.state {
@@ -340,86 +369,93 @@ impl Journal {
         }
     }
 
-    /// The sequence of the newest file of this life that is durable; zero before there is one.
+    /// Returns the sequence number of the newest durable file that this incarnation opened, or zero if there is none.
     pub fn opened(&self) -> u64 {
         self.open_writer().and_then(Writer::opened).unwrap_or(0)
     }
 
-    /// Whether there is a file to write to, durable or not: a start that has one needs no more room.
+    /// Returns whether the journal has a current file, durable or not. From then on, startup needs no more disk space.
     pub fn has_begun(&self) -> bool {
         self.open_writer().is_some_and(Writer::has_begun)
     }
 
-    /// Everything up to this ticket is durable.
+    /// Returns the ticket up to which all appends are durable.
     pub fn durable(&self) -> Ticket {
         self.open_writer().map_or(Ticket(0), Writer::durable)
     }
 
-    /// Nothing is in flight or waiting, and damage in the last block would pass for a torn write: time to [`Journal::seal`].
+    /// Returns whether the journal is idle and should be sealed with [`Journal::seal`]. Until then, corruption of the
+    /// last block would be mistaken for a torn write.
     pub fn is_idle_unsealed(&self) -> bool {
         self.open_writer().is_some_and(Writer::is_idle_unsealed)
     }
 
-    /// Lets an allocation that met a full disk ([`Done::Full`]) be tried again: called now and then.
+    /// Allows an allocation that failed with [`Done::Full`] to be retried. Call this periodically.
     pub fn retry(&mut self) {
         if let State::Open { writer, .. } = &mut self.state {
             writer.retry();
         }
     }
 
-    /// Looks how much was written since it was called last: while that is little, the journal gives back what is above its
-    /// rest, and keeps one file ready to turn to. To be called now and then.
-    pub fn look(&mut self) {
+    /// Samples the bytes written since the last call. Call this periodically.
+    ///
+    /// Below [`Settings::file_bytes_first`] the journal counts as quiet. It then shrinks towards
+    /// [`Settings::rest_bytes`], keeping only its spares and, when a rotation is near, the next file.
+    pub fn sample_write_rate(&mut self) {
         if let State::Open { writer, .. } = &mut self.state {
-            writer.look();
+            writer.sample_write_rate();
         }
     }
 
-    /// Whether little was written when that was looked at last.
+    /// Returns whether the journal was quiet at the last [`Journal::sample_write_rate`], and has written little since.
     pub fn is_quiet(&self) -> bool {
         self.open_writer().is_some_and(Writer::is_quiet)
     }
 
-    /// Asks for an empty block, which proves that the one before it was synced.
+    /// Requests an empty block, which proves to a later recovery that the preceding block was synced.
     pub fn seal(&mut self) {
         if let State::Open { writer, .. } = &mut self.state {
             writer.seal();
         }
     }
 
-    /// Groups whose entries keep the oldest files in use while more are in use than the target, or take more than they may while
-    /// little is written: to be checkpointed or carried. Suspended groups are not among them: they are to be forgotten.
+    /// Returns the groups whose entries pin the oldest files, if the journal exceeds [`Settings::files_target`] or,
+    /// while quiet, [`Settings::rest_bytes`]. The owner should checkpoint these groups or relocate their entries.
+    /// Suspended groups have no live entries and are never returned.
     pub fn groups_pinning_oldest(&self) -> Vec<RaftGroupId> {
         self.open_writer().map_or_else(Vec::new, Writer::groups_pinning_oldest)
     }
 
-    /// How many files hold what some group needs, the one being written included.
+    /// Returns the number of files that hold live entries, always counting the current file.
     pub fn files_needed(&self) -> u64 {
         self.open_writer().map_or(0, |writer| writer.needed() as u64)
     }
 
-    /// The disk had no room for another file, and still has none as far as is known: only what has to be is to be appended.
+    /// Returns whether an allocation failed and the journal is still short of space. The owner should then append only
+    /// essential records.
     pub fn is_full(&self) -> bool {
         self.open_writer().is_some_and(Writer::is_full)
     }
 
-    /// How many bytes the disk refused last.
+    /// Returns the size of the last allocation that failed, in bytes.
     pub fn refused(&self) -> u64 {
         self.open_writer().map_or(0, Writer::refused)
     }
 
-    /// Whether entries of so many bytes that can be had again may be appended: always, unless the disk is full.
-    pub fn takes(&self, bytes: u64) -> bool {
-        self.open_writer().is_none_or(|writer| writer.takes(bytes))
+    /// Returns whether there is space for `bytes` of non-essential entries, which their sender can retry. Always true
+    /// unless the disk is full.
+    pub fn can_accept(&self, bytes: u64) -> bool {
+        self.open_writer().is_none_or(|writer| writer.can_accept(bytes))
     }
 
-    /// Capacity is nearly exhausted: new produces are refused until marks have released some.
+    /// Returns whether the journal is close to its capacity. The owner should hold back produce requests until
+    /// checkpoints have released files.
     pub fn pressure(&self) -> bool {
         self.open_writer().is_some_and(Writer::pressure)
     }
 
-    /// For checks: whether something is to be written, and nothing is under way that would lead to it, not even the wait for a disk that is full.
-    /// Never after [`Journal::commands`].
+    /// Returns whether a write is due although no disk command is in progress and the disk is not full. Used by
+    /// invariant checks: it must be false after [`Journal::commands`].
     pub fn is_stalled(&self) -> bool {
         self.open_writer().is_some_and(Writer::is_stalled)
     }
@@ -433,17 +469,33 @@ impl Journal {
 }
 
 impl Journal {
-    /// Asserts what holds after [`Journal::commands`]. `owns` says whether the owner knows of a group, given whether it is suspended.
+    /// Asserts the invariants that hold after [`Journal::commands`]. `owns(group, suspended)` returns whether the owner
+    /// tracks that group.
     pub(crate) fn check_settled(&self, owns: impl Fn(RaftGroupId, bool) -> bool) {
         if let Some(writer) = self.open_writer() {
             writer.check_settled(owns);
         }
     }
 
-    /// Asserts that it was told of this hard state of a group, and of entries up to `last`.
+    /// Asserts that the journal has this hard state and last index for the group, unless it has queued appends.
     pub(crate) fn check_group(&self, group: RaftGroupId, hard: HardState, last: Index) {
         if let Some(writer) = self.open_writer() {
             writer.check_group(group, hard, last);
         }
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl Journal {
+    #[doc(hidden)]
+    #[deprecated(note = "use `sample_write_rate`")]
+    pub fn look(&mut self) {
+        self.sample_write_rate();
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `can_accept`")]
+    pub fn takes(&self, bytes: u64) -> bool {
+        self.can_accept(bytes)
     }
 }

@@ -1,7 +1,7 @@
-//! What the journal knows of its groups: which entries are live, where they stand, hard state and mark.
+//! The group table: each Raft group's hard state and checkpoint record, and the location of its live entries.
 //!
-//! The writer changes the table as it seals a frame, and recovery as it reads one: the same functions, so that both always
-//! agree. Promises that runs of a group are contiguous and lie above its mark. Does not know blocks or disks.
+//! The writer updates the table when it encodes a frame, and recovery when it reads one. Both use the same methods, so
+//! they always arrive at the same state.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,33 +9,33 @@ use super::base::{BaseGroup, Run};
 use super::{HardState, Mark};
 use crate::id::{Index, RaftGroupId};
 
-/// One group.
+/// The journal's state for one Raft group.
 ///
-/// - Runs are contiguous and ascending.
-/// - All of them lie above what the mark covers.
+/// Its runs are contiguous and ascending, and start right after the checkpoint.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Group {
+pub(super) struct GroupState {
     pub(super) hard: HardState,
     pub(super) mark: Option<Mark>,
-    /// The number of its last fresh frame.
+    /// The append number of the group's latest frame, not counting relocations.
     pub(super) append: u64,
-    /// Damage hit it: what is known may be less than what was acknowledged.
+    /// Whether the group may have lost acknowledged data to corruption.
     pub(super) suspended: bool,
     runs: VecDeque<Run>,
 }
 
-/// All groups, and which files their runs are in.
+/// The state of all groups, and an index of the files that hold their live entries.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Table {
-    groups: BTreeMap<RaftGroupId, Group>,
-    /// The highest append number ever given.
-    pub(super) high: u64,
-    /// Groups that are not here are suspended.
+    groups: BTreeMap<RaftGroupId, GroupState>,
+    /// The highest append number assigned so far.
+    pub(super) max_append: u64,
+    /// Whether groups that are missing from the table are suspended too.
     pub(super) all_suspended: bool,
     live: LiveRuns,
 }
 
-/// How many live runs each group has in each file: who keeps a file in use is asked at every step.
+/// The number of live runs per file and group. Maintained incrementally, because every step queries which groups pin a
+/// file.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 struct LiveRuns {
     by_file: BTreeMap<u64, BTreeMap<RaftGroupId, u64>>,
@@ -62,21 +62,21 @@ impl LiveRuns {
     }
 }
 
-/// Why a frame does not follow from what came before it.
+/// The reason why a frame is inconsistent with the preceding ones.
 pub(super) type Inconsistency = &'static str;
 
-impl Group {
-    /// Its live entries, ascending.
+impl GroupState {
+    /// The runs of live entries, in index order.
     pub(super) fn runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs.iter()
     }
 
-    /// The index behind which its entries begin.
+    /// The last index covered by the checkpoint, or zero.
     fn covered(&self) -> Index {
         self.mark.as_ref().map_or(Index(0), |mark| mark.applied)
     }
 
-    /// The last index it holds, in entries or mark.
+    /// The index of the last entry, or the checkpoint index if there are no entries.
     fn last(&self) -> Index {
         self.runs.back().map_or(self.covered(), |run| run.last)
     }
@@ -87,7 +87,7 @@ impl Group {
         self.runs.get(at).filter(|run| run.first <= index).copied()
     }
 
-    /// What a base says of it.
+    /// The group's part of a base record.
     pub(super) fn base(&self) -> BaseGroup {
         BaseGroup {
             hard: self.hard,
@@ -99,56 +99,55 @@ impl Group {
 }
 
 impl Table {
-    /// All groups, ascending.
-    pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (RaftGroupId, &Group)> {
+    /// All groups, in id order.
+    pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (RaftGroupId, &GroupState)> {
         self.groups.iter().map(|(id, group)| (*id, group))
     }
 
-    /// One group.
-    pub(super) fn get(&self, id: RaftGroupId) -> Option<&Group> {
+    pub(super) fn get(&self, id: RaftGroupId) -> Option<&GroupState> {
         self.groups.get(&id)
     }
 
-    /// The files that hold live entries, ascending.
+    /// The sequence numbers of the files that hold live entries, in ascending order.
     pub(super) fn sequences(&self) -> impl ExactSizeIterator<Item = u64> {
         self.live.by_file.keys().copied()
     }
 
-    /// How many runs there are.
+    /// The total number of runs.
     pub(super) fn runs(&self) -> u64 {
         self.live.all
     }
 
-    /// Whether some group needs entries of this file.
+    /// Whether the file holds live entries.
     pub(super) fn needs(&self, sequence: u64) -> bool {
         self.live.by_file.contains_key(&sequence)
     }
 
-    /// The groups that need entries of this file, ascending.
+    /// The groups with live entries in the file, in id order.
     pub(super) fn groups_in(&self, sequence: u64) -> impl Iterator<Item = RaftGroupId> {
         self.live.by_file.get(&sequence).into_iter().flat_map(|groups| groups.keys().copied())
     }
 
-    /// The number of the group's next fresh frame.
+    /// The append number for the group's next frame.
     pub(super) fn next_append(&self, id: RaftGroupId) -> u64 {
-        self.groups.get(&id).map_or(self.high, |group| group.append) + 1
+        self.groups.get(&id).map_or(self.max_append, |group| group.append) + 1
     }
 
-    /// Admits a fresh frame: its number follows the group's last one.
-    fn fresh(&mut self, id: RaftGroupId, append: u64) -> Result<&mut Group, Inconsistency> {
+    /// Checks that `append` is the group's next append number, and records it. Creates the group if necessary.
+    fn accept_frame(&mut self, id: RaftGroupId, append: u64) -> Result<&mut GroupState, Inconsistency> {
         match self.groups.get(&id) {
-            // A number may be skipped where a group begins: numbers of groups lost to damage are not seen again.
-            None if append <= self.high => return Err("append number of a new group was used before"),
+            // A new group may skip numbers, because recovery does not see the frames that were lost to damage.
+            None if append <= self.max_append => return Err("append number of a new group was used before"),
             Some(group) if group.append.checked_add(1) != Some(append) => return Err("append number out of order"),
             None | Some(_) => {}
         }
-        self.high = self.high.max(append);
+        self.max_append = self.max_append.max(append);
         let group = self.groups.entry(id).or_default();
         group.append = append;
         Ok(group)
     }
 
-    /// A fresh append of the entries `range` (first and last), standing in file `sequence`.
+    /// Applies an append of the entries in the inclusive `range`, stored in file `sequence`.
     pub(super) fn append(
         &mut self,
         id: RaftGroupId,
@@ -158,7 +157,7 @@ impl Table {
         range: Option<(Index, Index)>,
         sequence: u64,
     ) -> Result<(), Inconsistency> {
-        self.fresh(id, append)?;
+        self.accept_frame(id, append)?;
         if let Some(from) = truncate_from {
             self.truncate(id, from);
         }
@@ -191,15 +190,14 @@ impl Table {
         }
     }
 
-    /// A new hard state.
     pub(super) fn hard(&mut self, id: RaftGroupId, append: u64, hard: HardState) -> Result<(), Inconsistency> {
-        self.fresh(id, append)?.hard = hard;
+        self.accept_frame(id, append)?.hard = hard;
         Ok(())
     }
 
-    /// A new mark: lets go of the entries it covers.
+    /// Applies a checkpoint record, and releases the entries that it covers.
     pub(super) fn mark(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
-        self.fresh(id, append)?;
+        self.accept_frame(id, append)?;
         let group = self.groups.get_mut(&id).expect("made by fresh");
         if mark.applied < group.covered() {
             return Err("a mark covers less than its predecessor");
@@ -220,7 +218,7 @@ impl Table {
         Ok(())
     }
 
-    /// A mark that no entry of the group outlives.
+    /// Applies the checkpoint record of an installed snapshot, and discards all entries of the group.
     pub(super) fn install(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
         let covered = mark.applied;
         self.mark(id, append, mark)?;
@@ -228,7 +226,7 @@ impl Table {
         Ok(())
     }
 
-    /// Entries written again: those that are still live with this append number now stand in file `sequence`.
+    /// Relocates the entries in `first..=last` that are live with append number `append` to file `sequence`.
     pub(super) fn rewrite(&mut self, id: RaftGroupId, append: u64, first: Index, last: Index, sequence: u64) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let begin = group.runs.partition_point(|run| run.last < first);
@@ -248,7 +246,7 @@ impl Table {
                 parts.push(part);
             }
         }
-        // A start writes many runs again, nearly all of them whole: no other run moves for that.
+        // Startup relocates many runs and rarely splits one. Replace them in place to avoid shifting the other runs.
         let split = parts.split_off(end - begin);
         group.runs.range_mut(begin..end).zip(parts).for_each(|(run, part)| *run = part);
         for (at, part) in (end..).zip(split) {
@@ -258,27 +256,27 @@ impl Table {
 
     /// Removes everything about a group, its suspension included.
     pub(super) fn forget(&mut self, id: RaftGroupId, append: u64) {
-        self.high = self.high.max(append);
+        self.max_append = self.max_append.max(append);
         if let Some(group) = self.groups.remove(&id) {
             group.runs.iter().for_each(|run| self.live.remove(id, run.sequence));
         }
     }
 
-    /// Notes that damage hit a group, known or not. The rest of its entries is not needed any more.
+    /// Suspends a group, creating it if necessary, and releases its entries.
     pub(super) fn suspend(&mut self, id: RaftGroupId) {
         let group = self.groups.entry(id).or_default();
         group.suspended = true;
         group.runs.drain(..).for_each(|run| self.live.remove(id, run.sequence));
     }
 
-    /// Notes that damage hit all groups, known or not.
+    /// Suspends all groups, including unknown ones.
     pub(super) fn suspend_all(&mut self) {
         self.all_suspended = true;
         let groups: Vec<RaftGroupId> = self.groups.keys().copied().collect();
         groups.into_iter().for_each(|group| self.suspend(group));
     }
 
-    /// Takes a group from a base.
+    /// Adds a group from a base record.
     pub(super) fn restore(&mut self, id: RaftGroupId, append: u64, base: BaseGroup) -> Result<(), Inconsistency> {
         let mut last = base.mark.as_ref().map_or(Index(0), |mark| mark.applied);
         for run in &base.runs {
@@ -291,17 +289,16 @@ impl Table {
             return Err("a base names a group twice");
         }
         base.runs.iter().for_each(|run| self.live.add(id, run.sequence));
-        self.high = self.high.max(append);
+        self.max_append = self.max_append.max(append);
         let BaseGroup { hard, mark, suspended, runs } = base;
-        self.groups.insert(id, Group { hard, mark, append, suspended, runs: runs.into() });
+        self.groups.insert(id, GroupState { hard, mark, append, suspended, runs: runs.into() });
         Ok(())
     }
 
-    /// Asserts the invariants of the type.
     pub(super) fn check(&self) {
         let mut live = LiveRuns::default();
         for (id, group) in &self.groups {
-            assert!(group.append <= self.high, "group {id}: append number above the highest");
+            assert!(group.append <= self.max_append, "group {id}: append number above the highest");
             let mut last = group.covered();
             for run in &group.runs {
                 live.add(*id, run.sequence);
@@ -326,12 +323,13 @@ mod tests {
         Mark { applied: Index(applied), applied_term: Term(1), body: bytes::Bytes::new() }
     }
 
-    /// Entries in file 1.
+    /// Appends entries to file 1.
     fn append(table: &mut Table, id: RaftGroupId, append: u64, (first, last): (u64, u64)) -> Result<(), Inconsistency> {
         table.append(id, append, None, None, Some((Index(first), Index(last))), 1)
     }
 
-    /// A group with a mark at 2, and entries 3 to 4 and 5 to 6 of its frames 1 and 2.
+    /// A table in which group `A` has a checkpoint at 2, entries 3 and 4 from append 1, and entries 5 and 6 from append
+    /// 2.
     fn table() -> Table {
         let mut table = Table::default();
         let all = [append(&mut table, A, 1, (1, 4)), append(&mut table, A, 2, (5, 6)), table.mark(A, 3, mark(2))];
@@ -340,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_follows_from_those_before_it() {
+    fn frames_out_of_sequence_are_rejected() {
         assert_eq!(append(&mut table(), A, 4, (7, 7)), Ok(()));
         assert_eq!(append(&mut table(), B, 9, (1, 1)), Ok(()));
         assert_eq!(table().mark(A, 4, mark(2)), Ok(()));
@@ -351,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_are_written_again_move_only_if_they_are_of_that_frame() {
+    fn rewrite_relocates_only_entries_with_the_same_append_number() {
         let mut table = table();
         table.rewrite(A, 1, Index(4), Index(6), 2);
         table.check();
@@ -360,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_base_names_each_group_once_and_leaves_no_gap() {
+    fn restore_rejects_duplicate_groups_and_gaps() {
         let restore = |id, runs: &[(u64, u64)]| {
             let run =
                 |(first, last): &(u64, u64)| Run { first: Index(*first), last: Index(*last), append: 4, sequence: 1 };

@@ -1,9 +1,9 @@
-//! Configuration changes of a Raft group: the next one on the way to the members it shall have, and its bytes.
+//! Configuration changes: computes the next step from a Raft group's configuration towards its target membership, and
+//! encodes that step as a log entry.
 //!
-//! In the steps of joint consensus (Ongaro's dissertation, 4.2.2 and 4.3): a new replica is a learner first; learners that have
-//! caught up are promoted by a joint change, and each takes the place of the replica its node had before. A slow learner delays
-//! only its own promotion. Promises that no step leaves fewer voters than there are or shall be, whichever is less. Does not
-//! know why the members change.
+//! The steps follow Ongaro's dissertation, sections 4.2.2 and 4.3. A new replica joins as a learner. Once it has caught
+//! up, a joint change promotes it and removes the replica that it replaces on the same node. A slow learner delays only
+//! its own promotion. No step leaves fewer voters than the smaller of the current and the target voter count.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,10 +14,10 @@ use crate::halt::decode_exact;
 use crate::id::{Index, NodeId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
-/// Where a replica is, its id, and whether it votes.
+/// A member of a Raft group: its node, its replica id, and whether it is a voter.
 pub type Member = (NodeId, ReplicaId, bool);
 
-/// One change; an empty one leaves a joint configuration.
+/// One configuration change. An empty change leaves the joint configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Change {
     /// Replicas that become voters.
@@ -26,13 +26,13 @@ pub struct Change {
     pub learning: Vec<ReplicaId>,
     /// Replicas that leave the group.
     pub removed: Vec<ReplicaId>,
-    /// The nodes of the replicas named above that were not in the group before.
+    /// The nodes of the replicas that this change adds to the group.
     pub nodes: Vec<(NodeId, ReplicaId)>,
-    /// How far into the controller's log the leader had read when it proposed this.
+    /// The controller log index that the leader's target membership was based on.
     pub asked: Index,
 }
 
-/// As raft-rs writes it (its `eraftpb.proto`), since raft-rs reads it too.
+/// Mirrors `ConfChangeV2` in `eraftpb.proto`, because raft-rs also decodes these entries.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Wire {
     #[prost(int32, tag = "1")]
@@ -51,7 +51,7 @@ struct WireSingle {
     replica: u64,
 }
 
-/// What the context of a change says: the nodes of replicas, and how far its leader had read the controller's log.
+/// The change's `context` field, which holds [`Change::nodes`] and [`Change::asked`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct WireContext {
     #[prost(uint32, repeated, tag = "1")]
@@ -67,8 +67,10 @@ const REMOVE: i32 = 1;
 const LEARN: i32 = 2;
 
 impl Change {
-    /// The next change on the way from `conf` to `target`, for a leader; none if there is nothing to do, or a learner has to
-    /// catch up first. `asked` is how far the leader has read the controller's log, which says what the target is.
+    /// Returns the next change that leader `own` should propose to move `conf` towards `target`. Returns `None` if no
+    /// change is needed or none is possible yet, for example because a learner is still catching up.
+    ///
+    /// `asked` is the controller log index that `target` is based on.
     pub fn towards(
         conf: &Conf,
         (target, asked): (&[Member], Index),
@@ -78,48 +80,49 @@ impl Change {
         if !conf.outgoing.is_empty() {
             return Some(Self::default());
         }
-        // An earlier leader had read further: this leader's change would undo that leader's.
+        // An earlier leader acted on newer metadata. Do not undo its change.
         if asked < conf.asked {
             return None;
         }
-        // A group keeps its leader until it has handed over, and is never left without voters.
+        // A leader must transfer leadership before it is removed or demoted, and a group must keep at least one voter.
         if target.iter().all(|member| !member.2) || !target.iter().any(|member| member.1 == own && member.2) {
             return None;
         }
-        let shall = |replica: &ReplicaId| target.iter().find(|member| member.1 == *replica);
+        let target_of = |replica: &ReplicaId| target.iter().find(|member| member.1 == *replica);
         // Remove learners that are not in the target first: failed admissions would accumulate.
-        let idle: Vec<_> = conf.learners.iter().copied().filter(|id| shall(id).is_none()).collect();
-        if !idle.is_empty() {
-            return Some(Self { removed: idle, asked, ..Self::default() });
+        let obsolete: Vec<_> = conf.learners.iter().copied().filter(|id| target_of(id).is_none()).collect();
+        if !obsolete.is_empty() {
+            return Some(Self { removed: obsolete, asked, ..Self::default() });
         }
         if let Some(new) = target.iter().find(|member| !conf.contains(member.1)) {
             return Some(Self { learning: vec![new.1], nodes: vec![(new.0, new.1)], asked, ..Self::default() });
         }
-        let awaited: Vec<_> = conf.learners.iter().copied().filter(|id| shall(id).is_some_and(|to| to.2)).collect();
+        let awaited: Vec<_> = conf.learners.iter().copied().filter(|id| target_of(id).is_some_and(|to| to.2)).collect();
         let promoted: Vec<_> = awaited.iter().copied().filter(|id| caught_up(*id)).collect();
-        // A replaced voter is removed when the next voter of its node is promoted; any other, once no learner has to catch up
-        // any more.
+        // A voter that is being replaced is removed when its successor on the same node is promoted. Other voters are
+        // removed only when no promotion is pending.
         let complete = promoted.len() == awaited.len();
         let replaced = |id: &ReplicaId| {
-            let place = conf.nodes.iter().find(|(_, replica)| replica == id).map(|(node, _)| *node);
-            let next = target.iter().find(|member| Some(member.0) == place && member.2);
+            let node = conf.nodes.iter().find(|(_, replica)| replica == id).map(|(node, _)| *node);
+            let next = target.iter().find(|member| Some(member.0) == node && member.2);
             next.is_some_and(|next| conf.voters.contains(&next.1) || promoted.contains(&next.1))
         };
         let removed =
-            (conf.voters.iter().copied()).filter(|id| shall(id).is_none() && (complete || replaced(id))).collect();
-        let learning = conf.voters.iter().copied().filter(|id| complete && shall(id).is_some_and(|to| !to.2)).collect();
+            (conf.voters.iter().copied()).filter(|id| target_of(id).is_none() && (complete || replaced(id))).collect();
+        let learning =
+            conf.voters.iter().copied().filter(|id| complete && target_of(id).is_some_and(|to| !to.2)).collect();
         let change = Self { promoted, learning, removed, nodes: Vec::new(), asked };
         (change != Self { asked, ..Self::default() }).then_some(change)
     }
 
-    /// Whether the configuration is what it shall be.
-    pub fn is_there(conf: &Conf, target: &[Member]) -> bool {
+    /// Returns whether `conf` matches `target` and is not a joint configuration.
+    pub fn is_complete(conf: &Conf, target: &[Member]) -> bool {
         conf.outgoing.is_empty()
             && conf.nodes.len() == target.len()
             && target.iter().all(|(_, id, votes)| if *votes { &conf.voters } else { &conf.learners }.contains(id))
     }
 
-    /// The change's bytes, as the data of an entry.
+    /// Encodes the change as the data of a log entry.
     pub fn encode(&self) -> Bytes {
         if *self == Self::default() {
             return Bytes::new();
@@ -136,10 +139,10 @@ impl Change {
         Wire { transition: 0, changes, context: context.encode_to_vec().into() }.encode_to_vec().into()
     }
 
-    /// The change in these bytes.
+    /// Decodes a change from the data of a log entry.
     ///
     /// # Errors
-    /// If they are none that a leader of ours writes.
+    /// Fails if the bytes are not a change that a tidelog leader could have proposed.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
         let Wire { transition, changes, context } = decode_exact(bytes).map_err(|_| "it can not be decoded")?;
         let context = decode_exact(context).map_err(|_| "its context can not be decoded")?;
@@ -167,7 +170,6 @@ impl Change {
         Ok(change)
     }
 
-    /// The change as raft-rs takes it.
     pub(super) fn to_raft(&self) -> ConfChangeV2 {
         let single = |kind: ConfChangeType| {
             move |replica: &ReplicaId| {
@@ -187,6 +189,15 @@ impl Change {
     }
 }
 
+// Deprecated names, kept for compatibility.
+impl Change {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_complete`")]
+    pub fn is_there(conf: &Conf, target: &[Member]) -> bool {
+        Self::is_complete(conf, target)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded() {
+    fn change_round_trips() {
         let change = Change {
             promoted: vec![ReplicaId(4)],
             learning: vec![ReplicaId(5)],
@@ -212,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_member_learns_then_votes_then_the_old_one_is_gone() {
+    fn replacement_joins_as_learner_and_then_replaces_the_old_voter() {
         let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(3, 3, true)]);
         let target = [member(1, 1, true), member(2, 2, true), member(3, 4, true)];
         let learn = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| true).expect("a step");
@@ -222,24 +233,24 @@ mod tests {
         assert_eq!(Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| false), None, "it has not caught up");
         let joint = Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| true).expect("a step");
         assert_eq!((joint.promoted, joint.removed), (vec![ReplicaId(4)], vec![ReplicaId(3)]));
-        let there = Conf::of(&target);
-        assert!(Change::is_there(&there, &target) && !Change::is_there(&learning, &target));
-        assert_eq!(Change::towards(&there, (&target, NOW), ReplicaId(1), |_| true), None);
+        let expected = Conf::of(&target);
+        assert!(Change::is_complete(&expected, &target) && !Change::is_complete(&learning, &target));
+        assert_eq!(Change::towards(&expected, (&target, NOW), ReplicaId(1), |_| true), None);
     }
 
-    /// The configuration after a change of one that is not joint, once the joint one is left.
+    /// Applies `change` to a non-joint configuration, and returns the result after leaving the joint configuration.
     fn after(conf: &Conf, change: &Change) -> Conf {
-        let places = |id: &ReplicaId| conf.nodes.iter().chain(&change.nodes).find(|(_, known)| known == id);
+        let address_of = |id: &ReplicaId| conf.nodes.iter().chain(&change.nodes).find(|(_, known)| known == id);
         let all = conf.nodes.iter().chain(&change.nodes).map(|(_, id)| *id).filter(|id| !change.removed.contains(id));
         let votes = |id: &ReplicaId| {
             !change.learning.contains(id) && (conf.voters.contains(id) || change.promoted.contains(id))
         };
-        let members: Vec<Member> = all.map(|id| (places(&id).expect("a place").0, id, votes(&id))).collect();
+        let members: Vec<Member> = all.map(|id| (address_of(&id).expect("a place").0, id, votes(&id))).collect();
         Conf { asked: conf.asked.max(change.asked), ..Conf::of(&members) }
     }
 
     #[test]
-    fn a_dead_newcomer_holds_up_nobody() {
+    fn dead_learner_does_not_block_other_replacements() {
         let old = |node: u32| member(node, node.into(), true);
         for replaced in 0..16u32 {
             for dead in 0..16u32 {
@@ -257,15 +268,15 @@ mod tests {
                     assert!(steps <= 10, "it comes to an end");
                 }
                 for node in 2..=5 {
-                    let there = if is(dead, node) { old(node) } else { new(node) };
-                    assert!(conf.voters.contains(&there.1), "{replaced:b} replaced, {dead:b} dead: {conf:?}");
+                    let expected = if is(dead, node) { old(node) } else { new(node) };
+                    assert!(conf.voters.contains(&expected.1), "{replaced:b} replaced, {dead:b} dead: {conf:?}");
                 }
             }
         }
     }
 
     #[test]
-    fn who_is_not_replaced_stays_until_all_who_shall_vote_do() {
+    fn voter_without_replacement_stays_until_all_learners_are_promoted() {
         let members: Vec<Member> = (1..=3).map(|node| member(node, node.into(), true)).collect();
         let learners = [member(4, 4, false), member(5, 5, false)];
         let before = Conf::of(&[members, learners.to_vec()].concat());
@@ -279,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn admissions_that_came_to_nothing_do_not_add_up() {
+    fn obsolete_learners_are_removed_first() {
         let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(3, 3, true), member(3, 4, false)]);
         let target = [member(1, 1, true), member(2, 2, true), member(3, 5, true)];
         let gone = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| false).expect("a step");
@@ -287,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_wish_does_not_undo_a_newer_one() {
+    fn stale_target_does_not_undo_a_newer_one() {
         let old = [member(1, 1, true), member(2, 2, true), member(3, 3, true)];
         let new = [member(1, 1, true), member(2, 2, true), member(3, 4, true)];
         let mut conf = Conf::of(&old);
@@ -295,7 +306,7 @@ mod tests {
         while let Some(change) = step(&conf, &new, NOW) {
             conf = after(&conf, &change);
         }
-        assert!(Change::is_there(&conf, &new));
+        assert!(Change::is_complete(&conf, &new));
         assert_eq!(step(&conf, &old, Index(NOW.0 - 1)), None);
         assert!(step(&conf, &old, NOW).is_some(), "who reads as far may want something else");
     }
@@ -325,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_stays_while_only_a_learner_is_to_follow_it_and_another_has_to_catch_up() {
+    fn voter_replaced_by_a_non_voter_stays_while_promotions_are_pending() {
         let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(2, 3, true), member(4, 4, false)]);
         let step = |votes| {
             let target = [member(1, 1, true), member(2, 3, votes), member(4, 4, true)];
@@ -336,9 +347,9 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_no_larger_than_a_group() {
-        let most = GROUP_MEMBERS_MAX;
-        for (removed, placed, fits) in [(2 * most, most, true), (2 * most + 1, 0, false), (0, most + 1, false)] {
+    fn oversized_changes_are_rejected() {
+        let max = GROUP_MEMBERS_MAX;
+        for (removed, placed, fits) in [(2 * max, max, true), (2 * max + 1, 0, false), (0, max + 1, false)] {
             let (removed, nodes) = (vec![ReplicaId(1); removed], vec![(NodeId(1), ReplicaId(1)); placed]);
             assert_eq!(Change::decode(Change { removed, nodes, ..Change::default() }.encode()).is_ok(), fits);
         }

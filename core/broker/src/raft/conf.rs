@@ -1,7 +1,8 @@
-//! The configuration of a Raft group. It is kept with each checkpoint, since the entries that changed it may be gone.
+//! The membership configuration of a Raft group. Every checkpoint stores it, because the entries that changed it may
+//! have been released.
 //!
-//! In the words of joint consensus (Ongaro's dissertation, 4.3), as raft-rs has them. Promises that raft-rs accepts every
-//! decoded configuration. Does not know when a configuration changes, or why.
+//! The fields follow raft-rs's model of joint consensus (Ongaro's dissertation, section 4.3). Decoding accepts only
+//! configurations that raft-rs can restore.
 
 use std::collections::BTreeSet;
 
@@ -15,25 +16,27 @@ use crate::halt::decode_exact;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::limits::GROUP_MEMBERS_MAX;
 
-/// The configuration of a group.
+/// The configuration of a Raft group.
 ///
-/// - every replica named anywhere has exactly one place in `nodes`
-/// - no replica is both a voter and a learner; those in `learners_next` vote in the outgoing half
+/// Invariants:
+/// - Every replica in the configuration appears exactly once in `nodes`.
+/// - No replica is both a voter and a learner.
+/// - The replicas in `learners_next` are voters in the outgoing half only.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Conf {
-    /// Where each replica is, ascending by replica.
+    /// The node of each replica, by ascending replica id.
     pub nodes: Vec<(NodeId, ReplicaId)>,
     /// The voters; in a joint configuration the incoming half.
     pub voters: Vec<ReplicaId>,
-    /// The learners: they do not vote.
+    /// The non-voting members.
     pub learners: Vec<ReplicaId>,
     /// The outgoing half of a joint configuration; empty otherwise.
     pub outgoing: Vec<ReplicaId>,
-    /// Voters of the outgoing half that become learners when it is left.
+    /// Outgoing voters that become learners when the group leaves the joint configuration.
     pub learners_next: Vec<ReplicaId>,
     /// Whether a joint configuration is left as soon as it is committed.
     pub auto_leave: bool,
-    /// How far into the controller's log the leaders had read whose changes led here; zero if there was no change.
+    /// The highest controller log index that any applied change was based on, or zero if there has been no change.
     pub asked: Index,
 }
 
@@ -75,25 +78,25 @@ fn sorted(raw: &[u64]) -> Vec<ReplicaId> {
 }
 
 impl Conf {
-    /// The configuration of these members: where each is, which replica it has, whether it votes.
+    /// Builds a non-joint configuration from (node, replica id, is voter) tuples.
     pub fn of(members: &[(NodeId, ReplicaId, bool)]) -> Self {
         let mut nodes: Vec<_> = members.iter().map(|(node, replica, _)| (*node, *replica)).collect();
         nodes.sort_unstable_by_key(|(_, replica)| *replica);
-        let those = |votes: bool| members.iter().filter(move |member| member.2 == votes).map(|member| member.1);
-        Self { nodes, voters: those(true).collect(), learners: those(false).collect(), ..Self::default() }
+        let with_role = |votes: bool| members.iter().filter(move |member| member.2 == votes).map(|member| member.1);
+        Self { nodes, voters: with_role(true).collect(), learners: with_role(false).collect(), ..Self::default() }
     }
 
-    /// Whether no other replica votes.
+    /// Returns whether there is no voter other than `replica`.
     pub fn is_alone(&self, replica: ReplicaId) -> bool {
         self.voters.iter().chain(&self.outgoing).all(|voter| *voter == replica)
     }
 
-    /// Whether this replica is the only member, learners included.
+    /// Returns whether there is no voter other than `replica`, and no learner.
     pub fn is_only(&self, replica: ReplicaId) -> bool {
         self.is_alone(replica) && self.learners.is_empty() && self.learners_next.is_empty()
     }
 
-    /// The configuration's bytes. [`Conf::decode`] is its inverse.
+    /// Encodes the configuration for [`Conf::decode`].
     pub fn encode(&self) -> Bytes {
         let wire = Wire {
             version: VERSION,
@@ -109,10 +112,10 @@ impl Conf {
         wire.encode_to_vec().into()
     }
 
-    /// The configuration in these bytes.
+    /// Decodes and validates a configuration.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the bytes are malformed or violate an invariant.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
         let wire: Wire = decode_exact(bytes).map_err(|_| "the configuration can not be decoded")?;
         if wire.version != VERSION {
@@ -130,10 +133,10 @@ impl Conf {
             auto_leave: wire.auto_leave,
             asked: Index(wire.asked),
         };
-        conf.judge().map(|()| conf)
+        conf.validate().map(|()| conf)
     }
 
-    fn judge(&self) -> Result<(), &'static str> {
+    fn validate(&self) -> Result<(), &'static str> {
         let ascends = self.nodes.is_sorted_by(|a, b| a.1 < b.1) && self.nodes.iter().all(|(_, id)| id.0 != 0);
         if !ascends || self.nodes.len() > GROUP_MEMBERS_MAX {
             return Err("the places of a configuration ascend by replica and are not too many");
@@ -156,15 +159,15 @@ impl Conf {
         if self.auto_leave && outgoing.is_empty() {
             return Err("only a joint configuration is left");
         }
-        let named: BTreeSet<ReplicaId> = voters.union(&learners).chain(&outgoing).copied().collect();
-        if !named.iter().copied().eq(self.nodes.iter().map(|(_, replica)| *replica)) {
+        let members: BTreeSet<ReplicaId> = voters.union(&learners).chain(&outgoing).copied().collect();
+        if !members.iter().copied().eq(self.nodes.iter().map(|(_, replica)| *replica)) {
             return Err("every replica has a place, and no other");
         }
         Ok(())
     }
 
-    /// Reports as an event that the group uses this configuration, from the entry at `index` on.
-    pub(super) fn tell(&self, group: RaftGroupId, index: Index, events: &mut Effects) {
+    /// Emits the event that `group` uses this configuration from `index` on.
+    pub(super) fn emit_configured(&self, group: RaftGroupId, index: Index, events: &mut Effects) {
         let voters = self.nodes.iter().filter(|(_, replica)| self.voters.contains(replica)).copied().collect();
         events.event(Event::Configured { group, index, voters, outgoing: self.outgoing.clone() });
     }
@@ -174,8 +177,8 @@ impl Conf {
         self.nodes.iter().any(|(_, id)| *id == replica)
     }
 
-    /// The configuration that raft-rs has now; `places` gives the node of each replica.
-    pub(super) fn from_raft(state: &ConfState, asked: Index, places: impl Fn(ReplicaId) -> Option<NodeId>) -> Self {
+    /// Converts a raft-rs configuration. `node_of` returns the node of each replica.
+    pub(super) fn from_raft(state: &ConfState, asked: Index, node_of: impl Fn(ReplicaId) -> Option<NodeId>) -> Self {
         let mut conf = Self {
             nodes: Vec::new(),
             voters: sorted(&state.voters),
@@ -185,9 +188,9 @@ impl Conf {
             auto_leave: state.auto_leave,
             asked,
         };
-        let named: BTreeSet<ReplicaId> =
+        let members: BTreeSet<ReplicaId> =
             conf.voters.iter().chain(&conf.learners).chain(&conf.outgoing).copied().collect();
-        conf.nodes = named.into_iter().map(|id| (places(id).unwrap_or(NodeId(0)), id)).collect();
+        conf.nodes = members.into_iter().map(|id| (node_of(id).unwrap_or(NodeId(0)), id)).collect();
         conf
     }
 
@@ -212,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded_and_cuts_are_no_configuration() {
+    fn conf_round_trips_and_truncation_is_detected() {
         let bytes = conf().encode();
         assert_eq!(Conf::decode(bytes.clone()), Ok(conf()));
         for cut in 0..bytes.len() {
@@ -221,19 +224,19 @@ mod tests {
     }
 
     #[test]
-    fn what_the_crate_would_choke_on_is_refused() {
-        let spoil = |spoil: fn(&mut Conf)| {
+    fn configurations_that_raft_rs_cannot_restore_are_rejected() {
+        let corrupt = |corrupt: fn(&mut Conf)| {
             let mut conf = conf();
-            spoil(&mut conf);
+            corrupt(&mut conf);
             assert!(Conf::decode(conf.encode()).is_err(), "{conf:?}");
         };
-        spoil(|conf| conf.voters.clear());
-        spoil(|conf| conf.voters.push(ReplicaId(9)));
-        spoil(|conf| conf.learners.push(ReplicaId(4)));
-        spoil(|conf| conf.learners.push(ReplicaId(5)));
-        spoil(|conf| conf.learners_next.push(ReplicaId(4)));
-        spoil(|conf| conf.auto_leave = true);
-        spoil(|conf| conf.nodes.reverse());
+        corrupt(|conf| conf.voters.clear());
+        corrupt(|conf| conf.voters.push(ReplicaId(9)));
+        corrupt(|conf| conf.learners.push(ReplicaId(4)));
+        corrupt(|conf| conf.learners.push(ReplicaId(5)));
+        corrupt(|conf| conf.learners_next.push(ReplicaId(4)));
+        corrupt(|conf| conf.auto_leave = true);
+        corrupt(|conf| conf.nodes.reverse());
         let mut joint = conf();
         joint.voters = vec![ReplicaId(9)];
         joint.outgoing = vec![ReplicaId(4), ReplicaId(9)];
@@ -244,8 +247,8 @@ mod tests {
     }
 
     #[test]
-    fn the_halves_of_a_joint_configuration_do_not_contradict_each_other() {
-        // Replica 7 learns.
+    fn inconsistent_joint_configurations_are_rejected() {
+        // Replica 7 is a learner.
         let joint = |outgoing: &[u64], next: &[u64]| {
             let conf = Conf { outgoing: ids(outgoing.into()), learners_next: ids(next.into()), ..conf() };
             Conf::decode(conf.encode()).is_ok()
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_so_many_members_at_most() {
+    fn member_count_is_limited() {
         for (count, fits) in [(GROUP_MEMBERS_MAX as u64, true), (GROUP_MEMBERS_MAX as u64 + 1, false)] {
             let members: Vec<_> = (1..=count).map(|id| (NodeId(1), ReplicaId(id), true)).collect();
             assert_eq!(Conf::decode(Conf::of(&members).encode()).is_ok(), fits);

@@ -1,6 +1,6 @@
-//! The fence: translates messages between brokers into those of raft-rs and back, and refuses those that raft-rs must not get.
+//! Converts between tidelog's peer messages and raft-rs messages, and validates incoming ones.
 //!
-//! raft-rs trusts its peers and panics where they lie. Whatever could make it panic is refused here, with a reason.
+//! raft-rs trusts its peers, and panics on some inconsistent messages. Those are rejected here, before they reach it.
 
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -10,45 +10,45 @@ use super::conf::Conf;
 use crate::id::{Index, ReplicaId, Term};
 use crate::peer::{MessageKind, Offer, RaftEntry, RaftMessage};
 
-/// Why a message was not let through.
+/// The reason why a Raft message or snapshot offer was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
-    /// It is for another replica, or from one that is no member.
+    /// It is addressed to another replica, or its sender is not a member.
     Stranger,
-    /// Its term does not fit a Kafka leader epoch.
+    /// Its term is zero, or too large for a Kafka leader epoch.
     Term,
-    /// Its entries or indexes do not hang together.
+    /// Its fields contradict each other or this replica's state.
     Malformed,
-    /// It names entries that this replica cannot have.
+    /// It refers to entries that this replica cannot have.
     BeyondLog,
 }
 
-/// The largest term listened to: terms are leader epochs, which are 31 bits wide.
+/// The highest term accepted from a peer. Terms serve as Kafka leader epochs, which have 31 bits.
 const TERM_MAX: u64 = (i32::MAX / 2) as u64;
-/// The kind of an entry that carries a command or nothing.
+/// The entry kind for commands and empty entries.
 const NORMAL: u8 = 0;
-/// The kind of an entry that changes the configuration.
+/// The entry kind for configuration changes.
 const CHANGE: u8 = 2;
 
-/// A checkpoint that a leader offers, in terms raft-rs can take.
+/// A validated snapshot offer from a leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Offered {
     /// The leader's term.
     pub term: Term,
-    /// What the checkpoint covers.
+    /// The last index that the snapshot covers.
     pub index: Index,
-    /// The term of the entry there.
+    /// The term of the entry at `index`.
     pub index_term: Term,
-    /// The configuration there.
+    /// The configuration at `index`.
     pub conf: Conf,
 }
 
 impl Offered {
-    /// Judges what a leader offers.
+    /// Validates a leader's offer of a snapshot at `index`.
     ///
     /// # Errors
-    /// If raft-rs could not take it.
-    pub fn judge(index: Index, offer: &Offer) -> Result<Self, Refused> {
+    /// Fails if a term or the index is out of range, or if the configuration is invalid.
+    pub fn validate(index: Index, offer: &Offer) -> Result<Self, Refused> {
         let Offer { term, index_term, conf, manifest: _ } = offer;
         if term.0 == 0 || term.0 > TERM_MAX {
             return Err(Refused::Term);
@@ -61,15 +61,15 @@ impl Offered {
     }
 }
 
-/// Translates a message from a member of the group, if raft-rs can take it.
-pub(super) fn inward(
+/// Validates a message from a member of the group, and converts it for raft-rs.
+pub(super) fn inbound(
     message: RaftMessage,
     from: ReplicaId,
     to: ReplicaId,
     last: Index,
     leading: Option<Term>,
 ) -> Result<Message, Refused> {
-    judge_message(&message, last, leading)?;
+    validate_message(&message, last, leading)?;
     let RaftMessage { kind, term, log_term, index, commit, commit_term, reject, reject_hint, context, entries } =
         message;
     let mut raft = Message::default();
@@ -95,15 +95,16 @@ pub(super) fn inward(
     raft.reject_hint = reject_hint.0;
     raft.context = context;
     let entries: Vec<Entry> =
-        entries.into_iter().zip(index.0 + 1..).map(|(entry, at)| entry_inward(entry, Index(at))).collect();
+        entries.into_iter().zip(index.0 + 1..).map(|(entry, at)| inbound_entry(entry, Index(at))).collect();
     raft.entries = entries.into();
     Ok(raft)
 }
 
-/// Refuses a message that raft-rs must not get. `last` is the end of this replica's log, `leading` the term it leads.
-fn judge_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> Result<(), Refused> {
+/// Rejects a message that is unsafe to pass to raft-rs. `last` is this replica's last log index, and `leading` is its
+/// term if it is the leader.
+fn validate_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> Result<(), Refused> {
     let &RaftMessage { kind, term, index, commit, reject, reject_hint, .. } = message;
-    // Far below the end, so that campaigns that follow still fit.
+    // The limit is half of the epoch range, which leaves headroom for later elections.
     if term.0 == 0 || term.0 > TERM_MAX {
         return Err(Refused::Term);
     }
@@ -115,7 +116,7 @@ fn judge_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> R
     }
     let context_fits = match kind {
         MessageKind::Heartbeat | MessageKind::HeartbeatResponse => true,
-        // A vote asked for by the leader itself is not held up by its lease.
+        // A vote request that results from a leadership transfer is marked, so that it bypasses the leader lease.
         MessageKind::Vote => message.context.is_empty() || message.context == CAMPAIGN_TRANSFER,
         MessageKind::Append
         | MessageKind::AppendResponse
@@ -128,8 +129,8 @@ fn judge_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> R
         return Err(Refused::Malformed);
     }
     match kind {
-        MessageKind::Append => judge_append(message, leading)?,
-        // A heartbeat commits only what this replica told the leader it holds.
+        MessageKind::Append => validate_append(message, leading)?,
+        // A heartbeat's commit index never exceeds the index that this replica has acknowledged.
         MessageKind::Heartbeat if commit > last || leading == Some(term) => return Err(Refused::BeyondLog),
         MessageKind::AppendResponse if !reject && leading == Some(term) && index > last => {
             return Err(Refused::BeyondLog);
@@ -147,14 +148,14 @@ fn judge_message(message: &RaftMessage, last: Index, leading: Option<Term>) -> R
     Ok(())
 }
 
-/// Refuses entries that do not hang together, and those of another leader of this replica's own term.
-fn judge_append(message: &RaftMessage, leading: Option<Term>) -> Result<(), Refused> {
+/// Rejects an append whose entries are inconsistent, or that implies a second leader in this replica's term.
+fn validate_append(message: &RaftMessage, leading: Option<Term>) -> Result<(), Refused> {
     let &RaftMessage { term, log_term, index, .. } = message;
-    // A leader is the only one of its term, and never hears its own entries.
+    // A term has only one leader, and a leader sends no appends to itself.
     if leading == Some(term) {
         return Err(Refused::Malformed);
     }
-    // Only the place before the first entry has no term; raft-rs takes one beyond its log for such a place.
+    // Only index 0 has term 0. raft-rs also returns term 0 for an index beyond its log, so that would count as a match.
     if (index.0 == 0) != (log_term.0 == 0) {
         return Err(Refused::Malformed);
     }
@@ -176,7 +177,7 @@ fn judge_append(message: &RaftMessage, leading: Option<Term>) -> Result<(), Refu
     Ok(())
 }
 
-fn entry_inward(entry: RaftEntry, index: Index) -> Entry {
+fn inbound_entry(entry: RaftEntry, index: Index) -> Entry {
     let mut raft = Entry::default();
     raft.index = index.0;
     raft.term = entry.term.0;
@@ -186,7 +187,7 @@ fn entry_inward(entry: RaftEntry, index: Index) -> Entry {
     raft
 }
 
-/// The type of an entry of a kind that was judged.
+/// Converts a validated entry kind to the raft-rs entry type.
 pub(super) fn entry_type(kind: u8) -> EntryType {
     if kind == CHANGE { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal }
 }
@@ -205,8 +206,8 @@ pub(super) fn entry_kind(kind: EntryType) -> u8 {
     }
 }
 
-/// Translates what raft-rs wants sent; `None` for what brokers do not say to each other (yet).
-pub(super) fn outward(mut message: Message) -> Option<(ReplicaId, RaftMessage)> {
+/// Converts a raft-rs message for sending. Returns `None` for message types that brokers do not exchange.
+pub(super) fn outbound(mut message: Message) -> Option<(ReplicaId, RaftMessage)> {
     let kind = match message.get_msg_type() {
         MessageType::MsgAppend => MessageKind::Append,
         MessageType::MsgAppendResponse => MessageKind::AppendResponse,
@@ -253,6 +254,15 @@ pub(super) fn outward(mut message: Message) -> Option<(ReplicaId, RaftMessage)> 
     ))
 }
 
+// Deprecated names, kept for compatibility.
+impl Offered {
+    #[doc(hidden)]
+    #[deprecated(note = "use `validate`")]
+    pub fn judge(index: Index, offer: &Offer) -> Result<Self, Refused> {
+        Self::validate(index, offer)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -260,24 +270,24 @@ mod tests {
     use super::*;
     use crate::id::NodeId;
 
-    const FAR: u64 = u64::MAX / 2;
+    const INDEX_MAX: u64 = u64::MAX / 2;
 
     #[test]
-    fn an_offer_is_of_an_entry_that_a_leader_of_its_term_can_have() {
+    fn offers_with_an_impossible_term_or_index_are_rejected() {
         let conf = Conf::of(&[(NodeId(1), ReplicaId(1), true)]).encode();
         let refusal = |term, index, index_term, conf: &Bytes| {
             let offer =
                 Offer { term: Term(term), index_term: Term(index_term), conf: conf.clone(), manifest: Bytes::new() };
-            Offered::judge(Index(index), &offer).err()
+            Offered::validate(Index(index), &offer).err()
         };
         let (term, malformed) = (Some(Refused::Term), Some(Refused::Malformed));
         for (offer, expected) in [
             ((1, 1, 1), None),
-            ((TERM_MAX, FAR, 1), None),
+            ((TERM_MAX, INDEX_MAX, 1), None),
             ((0, 1, 1), term),
             ((TERM_MAX + 1, 1, 1), term),
             ((1, 0, 1), malformed),
-            ((1, FAR + 1, 1), malformed),
+            ((1, INDEX_MAX + 1, 1), malformed),
             ((1, 1, 0), malformed),
             ((1, 1, 2), malformed),
         ] {
@@ -286,21 +296,21 @@ mod tests {
         assert_eq!(refusal(1, 1, 1, &Bytes::new()), malformed);
     }
 
-    /// What a follower with ten entries says to a message of term 3 that was changed so.
+    /// Validates a term 3 message, modified by `change`, on a follower with ten entries.
     fn refusal(kind: MessageKind, change: impl FnOnce(&mut RaftMessage)) -> Option<Refused> {
         let mut message = RaftMessage { kind, term: Term(3), ..RaftMessage::default() };
         change(&mut message);
-        judge_message(&message, Index(10), None).err()
+        validate_message(&message, Index(10), None).err()
     }
 
     #[test]
-    fn numbers_leave_room_to_count_on() {
+    fn out_of_range_terms_and_indexes_are_rejected() {
         for (term, expected) in
             [(0, Some(Refused::Term)), (1, None), (TERM_MAX, None), (TERM_MAX + 1, Some(Refused::Term))]
         {
             assert_eq!(refusal(MessageKind::Vote, |it| it.term = Term(term)), expected, "{term}");
         }
-        for (index, expected) in [(Index(FAR), None), (Index(FAR + 1), Some(Refused::Malformed))] {
+        for (index, expected) in [(Index(INDEX_MAX), None), (Index(INDEX_MAX + 1), Some(Refused::Malformed))] {
             assert_eq!(refusal(MessageKind::Vote, |it| it.index = index), expected);
             assert_eq!(refusal(MessageKind::Vote, |it| it.commit = index), expected);
             assert_eq!(refusal(MessageKind::Vote, |it| it.reject_hint = index), expected);
@@ -310,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_carries_only_what_its_kind_does() {
+    fn fields_that_do_not_belong_to_the_message_kind_are_rejected() {
         let malformed = Some(Refused::Malformed);
         assert_eq!(refusal(MessageKind::Vote, |it| it.entries = vec![RaftEntry::default()]), malformed);
         assert_eq!(refusal(MessageKind::Vote, |it| it.context = Bytes::from_static(CAMPAIGN_TRANSFER)), None);
@@ -322,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_hang_together() {
+    fn inconsistent_entries_are_rejected() {
         let append = |(index, log_term), entries: &[(u64, u8, &'static [u8])]| {
             let entry = |&(term, kind, data): &(u64, u8, &'static [u8])| RaftEntry {
                 term: Term(term),
@@ -336,7 +346,7 @@ mod tests {
             })
         };
         assert_eq!(append((0, 0), &[(1, NORMAL, b"?"), (1, CHANGE, b""), (3, NORMAL, b"")]), None);
-        for (refusal, what) in [
+        for (refusal, case) in [
             (append((0, 1), &[]), "a term before the first entry"),
             (append((1, 0), &[]), "an entry without a term"),
             (append((0, 0), &[(0, NORMAL, b"")]), "a first entry without one"),
@@ -346,7 +356,7 @@ mod tests {
             (append((5, 1), &[(1, 1, b"")]), "an unknown kind"),
             (append((5, 1), &[(1, CHANGE, b"?")]), "a change that is none"),
         ] {
-            assert_eq!(refusal, Some(Refused::Malformed), "{what}");
+            assert_eq!(refusal, Some(Refused::Malformed), "{case}");
         }
     }
 }

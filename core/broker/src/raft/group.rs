@@ -1,8 +1,6 @@
-//! One replica of one Raft group: its start, its ticks, its role, and [`RaftGroup::pump`], which passes all input through raft-rs
-//! in one order.
+//! One replica of a Raft group: startup, ticks, role changes, and the raft-rs `Ready` loop in [`RaftGroup::pump`].
 //!
-//! Proposals and reads, durability, members, messages, and snapshots have a module each below. Promises are bullets on
-//! [`RaftGroup`]. Does not know what an entry says, or what time it is.
+//! The submodules add proposals and reads, persistence, membership, message handling, snapshots and catch-up tracking.
 
 mod asked;
 mod check;
@@ -34,19 +32,20 @@ use crate::rng::mix;
 
 pub(super) use self::disk::entry_digest;
 
-/// One replica of a group.
+/// One replica of a Raft group.
 ///
-/// - a message leaves only when the hard state of the term it was written in is durable
-/// - a sole voter with a write outstanding does not campaign
-/// - a proposal is answered as its own only at its own index in its own term
-/// - while a snapshot is being installed nothing of the group moves, and nothing is said for it
+/// Invariants:
+/// - A message is sent only after the hard state of its term is durable.
+/// - A sole voter does not campaign while it has a write in flight.
+/// - A proposal is reported as committed only if the entry at its index has the term in which it was proposed.
+/// - While a snapshot is being installed, the replica ignores ticks and messages, and its state does not advance.
 pub struct RaftGroup {
     setup: Setup,
     raw: RawNode<Window>,
     campaigns: u64,
-    /// Its leader asked it to take over.
-    invited: bool,
-    level: CatchUp,
+    /// Whether a leader has sent `TimeoutNow` to transfer leadership to this replica.
+    is_transferee: bool,
+    catch_up: CatchUp,
     role: Role,
     role_term: Term,
     writes: VecDeque<Write>,
@@ -61,18 +60,19 @@ pub struct RaftGroup {
     applied: Index,
     persisted: Index,
     conf: Conf,
-    /// The entry it comes from.
+    /// The index at which `conf` took effect.
     conf_index: Index,
-    /// The node of each replica that this one may hear from or send to: members, and those it was told of.
-    places: BTreeMap<ReplicaId, NodeId>,
-    /// Of those, the unconfirmed ones: only their own messages said where they are. One for each node, and nodes are members of
-    /// the cluster.
+    /// The node of each replica that this one may exchange messages with: the members, and other replicas learned of.
+    addresses: BTreeMap<ReplicaId, NodeId>,
+    /// The addresses known only from the replica's own messages. Limited to one per node, so that the size of the
+    /// cluster bounds the map.
     unconfirmed: BTreeMap<NodeId, ReplicaId>,
-    /// A snapshot's mark is on its way to the disk.
+    /// Whether the checkpoint record of a received snapshot is being written.
     frozen: bool,
-    /// Its state machine has lost its state: it votes and holds entries, and never campaigns.
+    /// Whether the state machine has lost its state. The replica still votes and stores entries, but campaigns only as
+    /// a last resort.
     campaign_disabled: bool,
-    /// For how many ticks it would have campaigned if campaigning were not disabled.
+    /// The number of ticks since the election timeout expired while campaigning was disabled.
     leaderless: u32,
 }
 
@@ -90,15 +90,16 @@ impl std::fmt::Debug for RaftGroup {
     }
 }
 
-/// The most append messages on their way to one member.
+/// The maximum number of append messages in flight to one member.
 const MESSAGES_INFLIGHT_MAX: usize = 64;
-/// The most bytes of entries a leader appends beyond what is committed.
+/// The maximum size of a leader's uncommitted entries.
 const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The most bytes of committed entries given out at once.
+/// The maximum size of the committed entries in one `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 impl RaftGroup {
-    /// A replica at the start of a life. `recovered.applied` is what its state machine has applied already.
+    /// Creates a replica from its recovered state. The state machine must already have applied the entries up to
+    /// `recovered.applied`.
     pub fn new(setup: Setup, recovered: Recovered) -> Self {
         let (last, commit) = (recovered.last(), recovered.commit());
         assert!(recovered.applied <= last && recovered.applied >= recovered.base.0, "what is applied is in the log");
@@ -108,15 +109,15 @@ impl RaftGroup {
         hard.commit = commit.0;
         let recovered_conf = recovered.conf.is_some();
         let conf = recovered.conf.unwrap_or_else(|| Conf::of(&setup.members));
-        let founding = setup.members.iter().map(|member| (member.1, member.0));
-        let places = founding.chain(conf.nodes.iter().map(|(node, replica)| (*replica, *node))).collect();
+        let initial = setup.members.iter().map(|member| (member.1, member.0));
+        let addresses = initial.chain(conf.nodes.iter().map(|(node, replica)| (*replica, *node))).collect();
         let changes: Vec<Entry> = (recovered.entries.iter())
             .filter(|entry| entry.index <= recovered.applied && fence::entry_type(entry.kind) != EntryType::EntryNormal)
             .map(|entry| entry_from_journal(entry.clone()))
             .collect();
         let entries: Vec<Entry> = recovered.entries.into_iter().map(entry_from_journal).collect();
         let mut window = Window::new(hard, conf.to_raft(), recovered.base, entries);
-        // A life begins with what its last checkpoint covers.
+        // The recovered log starts at the last checkpoint, which can be offered as a snapshot right away.
         if recovered.base.0 > Index(0) {
             window.set_checkpoint(recovered.base.0, recovered.base.1, conf.to_raft());
         }
@@ -127,7 +128,7 @@ impl RaftGroup {
             min_election_tick: setup.election_ticks_min as usize,
             max_election_tick: setup.election_ticks_max as usize,
             applied: recovered.applied.0,
-            // raft-rs takes no more than what may be uncommitted.
+            // raft-rs rejects a message size limit above the uncommitted size limit.
             max_size_per_msg: setup.append_bytes.min(UNCOMMITTED_BYTES_MAX),
             max_inflight_msgs: MESSAGES_INFLIGHT_MAX,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
@@ -143,7 +144,7 @@ impl RaftGroup {
             setup,
             raw,
             campaigns: 0,
-            invited: false,
+            is_transferee: false,
             role: Role::Following,
             writes: VecDeque::new(),
             hard_ticket: None,
@@ -158,17 +159,18 @@ impl RaftGroup {
             persisted: last,
             conf,
             conf_index: if recovered_conf { recovered.base.0 } else { Index(0) },
-            places,
+            addresses,
             unconfirmed: BTreeMap::new(),
             frozen: false,
             campaign_disabled: false,
             leaderless: 0,
-            level: CatchUp::default(),
+            catch_up: CatchUp::default(),
         };
-        // The state machine applied them before there was a group to be changed.
-        let forgets = group.setup.mutants.planted(Mutant::ChangesNotReplayed);
-        for change in changes.into_iter().filter(|_| !forgets) {
-            group.reform(&change);
+        // Replay the configuration changes that the state machine applied during recovery. raft-rs will not deliver
+        // them again.
+        let skip_replay = group.setup.mutants.planted(Mutant::ChangesNotReplayed);
+        for change in changes.into_iter().filter(|_| !skip_replay) {
+            group.apply_conf_change(&change);
         }
         group.set_timeout();
         group
@@ -184,67 +186,69 @@ impl RaftGroup {
         self.setup.group
     }
 
-    /// Its term.
+    /// The current term.
     pub fn term(&self) -> Term {
         Term(self.raw.raft.term)
     }
 
-    /// The leader it knows of in its term, itself included.
+    /// Returns the leader of the current term, if known. It may be this replica.
     pub fn leader(&self) -> Option<(NodeId, ReplicaId)> {
         let leader = ReplicaId(self.raw.raft.leader_id);
-        self.places.get(&leader).map(|node| (*node, leader))
+        self.addresses.get(&leader).map(|node| (*node, leader))
     }
 
-    /// Whether it leads and has applied its own term's first entry.
+    /// Returns whether this replica is the leader and has applied the first entry of its term. Only then does it accept
+    /// proposals and reads.
     pub fn serving(&self) -> bool {
         matches!(self.role, Role::Leading { serving: true, .. })
     }
 
-    /// In which term it serves, if it does. A message of a newer term may have come already, in which another replica may lead.
+    /// Returns the term in which this replica is [serving](Self::serving), if it is. [`RaftGroup::term`] may already be
+    /// higher if a message from a newer term has arrived since the last pump.
     pub fn serves_in(&self) -> Option<Term> {
         self.serving().then_some(self.role_term)
     }
 
-    /// Whether it leads.
+    /// Returns whether this replica was the leader as of the last pump.
     pub fn leading(&self) -> bool {
         matches!(self.role, Role::Leading { .. })
     }
 
-    /// Whether raft-rs has it lead: before the next pump already, when [`RaftGroup::leading`] knows of it.
+    /// Whether raft-rs is in the leader state now. [`RaftGroup::leading`] follows at the next pump.
     fn is_elected(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// What it knows to be committed.
+    /// The commit index.
     pub fn commit(&self) -> Index {
         Index(self.raw.raft.raft_log.committed)
     }
 
-    /// What is applied.
+    /// The index of the last applied entry.
     pub fn applied_index(&self) -> Index {
         self.applied
     }
 
-    /// The end of its log.
+    /// The index of the last log entry.
     pub fn last(&self) -> Index {
         Index(self.raw.raft.raft_log.last_index())
     }
 
-    /// raft-rs redraws its election timeout from a thread's random numbers in many places: whatever it drew is replaced
-    /// after every call, by a pure function of what is known.
+    /// Overrides the election timeout with a deterministic value. Must follow every call into raft-rs, which redraws
+    /// the timeout from a thread-local RNG in many places.
     fn set_timeout(&mut self) {
         let ticks = self.timeout();
         self.raw.raft.set_randomized_election_timeout(ticks);
     }
 
-    /// After so many ticks without a leader it campaigns.
+    /// The election timeout in ticks: a pure function of the seed, group, replica, term and campaign count.
     fn timeout(&self) -> usize {
         let Setup { group, replica, seed, election_ticks_min, election_ticks_max, .. } = self.setup;
         let draw = [group.0, replica.0, self.raw.raft.term, self.campaigns]
             .iter()
-            .fold(mix(seed), |state, word| mix(state.rotate_left(17) ^ mix(word.wrapping_add(0x51_7c_c1_b7))));
+            .fold(mix(seed), |state, input| mix(state.rotate_left(17) ^ mix(input.wrapping_add(0x51_7c_c1_b7))));
         let span = u64::from(election_ticks_max - election_ticks_min);
-        // A replica that does not campaign lets the lease of a leader run out first.
+        // With campaigning disabled, use the longest timeout, so that the leader's lease expires first.
         let ticks = if self.campaign_disabled {
             u64::from(election_ticks_max) - 1
         } else {
@@ -253,45 +257,50 @@ impl RaftGroup {
         ticks as usize
     }
 
-    /// Whether nothing is under way: all of its log is committed, applied and durable, and what was asked is answered.
+    /// Returns whether no work is pending: the whole log is durable, committed and applied, all proposals and reads
+    /// have completed, and no snapshot is being installed or waiting for a checkpoint.
     pub fn is_settled(&self) -> bool {
         let done = self.applied == self.last() && !self.waits_for_disk() && self.open_tokens().next().is_none();
         done && !self.frozen && !self.lacks_checkpoint()
     }
 
-    /// Whether a tick changes nothing: it leads, has no other member, and nothing under way.
+    /// Returns whether ticks can be skipped because this replica is the leader, the only member, and has no pending
+    /// work.
     pub fn is_at_rest(&self) -> bool {
         self.conf().is_only(self.replica()) && self.serving() && self.is_settled()
     }
 
-    /// Whether it leads, and every other member is known to hold and to have committed all of its log: no heartbeat has anything to say.
+    /// Returns whether this leader may stop sending heartbeats: it has no pending work, and every other member is known
+    /// to have stored and committed its whole log.
     pub fn may_quiesce(&self) -> bool {
         let (own, last) = (self.setup.replica.0, self.last().0);
-        let level = |(id, member): (&u64, &Progress)| {
+        let up_to_date = |(id, member): (&u64, &Progress)| {
             let has_all = member.matched == last && member.committed_index == last;
             *id == own || has_all
         };
-        let stays = self.conf.outgoing.is_empty() && !self.hands_over() && !self.raw.raft.has_pending_conf();
+        let stable =
+            self.conf.outgoing.is_empty() && !self.is_transferring_leadership() && !self.raw.raft.has_pending_conf();
         if self.setup.mutants.planted(Mutant::QuiescentUncommitted) {
-            return self.serving() && stays;
+            return self.serving() && stable;
         }
-        self.serving() && stays && self.is_settled() && self.raw.raft.prs().iter().all(level)
+        self.serving() && stable && self.is_settled() && self.raw.raft.prs().iter().all(up_to_date)
     }
 
-    /// Whether every other member was heard from since the last check of the quorum.
-    pub fn hears_all(&self) -> bool {
+    /// Returns whether every other member has responded since the last quorum check.
+    pub fn all_members_active(&self) -> bool {
         let own = self.setup.replica.0;
         self.raw.raft.prs().iter().all(|(id, member)| *id == own || member.recent_active)
     }
 
-    /// The leader is heard by other means than a message of its own: time begins anew.
-    pub fn heard_leader(&mut self, node: NodeId) {
+    /// Resets the election timer if `node` hosts the current leader. Call this when the leader is known to be alive by
+    /// some means other than a Raft message.
+    pub fn reset_election_timer(&mut self, node: NodeId) {
         if !self.leading() && self.leader().is_some_and(|(leader, _)| leader == node) {
             self.raw.raft.election_elapsed = 0;
         }
     }
 
-    /// One tick of time.
+    /// Advances the replica's timers by one tick.
     pub fn tick(&mut self) {
         self.raw.mut_store().tick();
         if self.frozen {
@@ -306,18 +315,19 @@ impl RaftGroup {
         }
         if !self.leading() {
             if self.sole_voter() {
-                // raft-rs asserts that a sole voter that wins has nothing unpersisted, and no other replica could win.
+                // A sole voter need not wait for the election timeout. It must wait for its writes, because raft-rs
+                // asserts that a sole voter has no unpersisted entries when it wins.
                 if self.writes.is_empty() && self.raw.raft.state == StateRole::Follower {
                     self.campaigns += 1;
-                    // The only error is an unpromotable replica, and a voter is promotable.
+                    // Fails only for a replica that is not a voter.
                     let _ = self.raw.campaign();
                     self.set_timeout();
                 }
                 return;
             }
-            if self.begins_group() {
+            if self.should_campaign_at_creation() {
                 self.campaigns += 1;
-                // The only error is an unpromotable replica, and a voter is promotable.
+                // Fails only for a replica that is not a voter.
                 let _ = self.raw.campaign();
                 self.set_timeout();
             }
@@ -329,16 +339,17 @@ impl RaftGroup {
         self.set_timeout();
     }
 
-    /// Whether this is the first member of a group in which nothing happened yet: it campaigns at once, and so leads from the start, where
-    /// clients would wait for an election, and leadership would have to be handed to it later. The others have a tick to begin.
-    fn begins_group(&self) -> bool {
+    /// Whether this is the first member of a brand-new group, on its second tick. It campaigns without waiting for the
+    /// election timeout, which spares clients the delay and avoids a later transfer to the preferred leader. The first
+    /// tick gives the other replicas time to start.
+    fn should_campaign_at_creation(&self) -> bool {
         let raft = &self.raw.raft;
         let first = self.setup.members.first().is_some_and(|first| first.1 == self.setup.replica);
         first && raft.term == 0 && self.campaigns == 0 && raft.election_elapsed == 1 && self.last() == Index(0)
     }
 
-    /// A tick of a replica that campaigns only if there is no leader for long: perhaps no other replica has all that is
-    /// committed.
+    /// Ticks a replica whose campaigning is disabled. It still campaigns after a long time without a leader, because it
+    /// may be the only replica that has all committed entries.
     fn tick_without_campaign(&mut self) {
         if self.raw.raft.election_elapsed + 1 < self.raw.raft.randomized_election_timeout() {
             self.leaderless = 0;
@@ -351,56 +362,59 @@ impl RaftGroup {
         {
             self.leaderless = 0;
             self.campaigns += 1;
-            // The only error is an unpromotable replica: one that is no voter.
+            // Fails only for a replica that is not a voter.
             let _ = self.raw.campaign();
             self.set_timeout();
         }
     }
 
-    /// Disables campaigning but as a last resort, or enables it again: a replica that cannot apply leads only to hand over.
+    /// Disables or re-enables campaigning, for a replica that cannot apply entries. Such a replica campaigns only as a
+    /// last resort, and should transfer leadership if it wins.
     pub fn disable_campaigns(&mut self, campaign_disabled: bool) {
         assert!(!campaign_disabled || !self.leading(), "who leads has a state");
         self.campaign_disabled = campaign_disabled;
         self.set_timeout();
     }
 
-    /// The broker `node` is most likely down. If it is the leader known here, there is none from now on: others get this
-    /// replica's vote at once, and it campaigns after the random part of its election timeout. Whether it was.
+    /// Handles a hint that broker `node` is down, and returns whether it hosted the current leader. If so, this replica
+    /// forgets the leader, grants votes immediately, and campaigns after only the random part of its election timeout.
     pub fn lost(&mut self, node: NodeId) -> bool {
         if self.leading() || self.leader().is_none_or(|(leader, _)| leader != node) {
             return false;
         }
         let raft = &mut self.raw.raft;
-        // Followers with a leader that was heard of lately refuse their votes. If it lives, it says so with its next heartbeat.
+        // A follower rejects vote requests while its leader's lease lasts, so end the lease. If the leader is alive,
+        // its next heartbeat restores it.
         raft.leader_id = raft::INVALID_ID;
         raft.election_elapsed = raft.election_elapsed.max(self.setup.election_ticks_min as usize);
         true
     }
 
-    /// Whether it heard of no leader for so long that it campaigns.
+    /// Returns whether this replica is a candidate or pre-candidate.
     pub fn campaigning(&self) -> bool {
         matches!(self.raw.raft.state, StateRole::PreCandidate | StateRole::Candidate)
     }
 
-    /// A sole voter campaigns at once: no other replica could be leading.
+    /// Ticks the replica if it is the sole voter, so that it elects itself without delay.
     pub fn tick_if_alone(&mut self) {
         if self.sole_voter() {
             self.tick();
         }
     }
 
-    /// Passes everything that came in through raft-rs: to the journal, to the members, to the state machine.
+    /// Processes all pending input. Appends new entries and hard state to `journal`, and adds outgoing messages,
+    /// committed entries and completed reads to `output`.
     pub fn pump(&mut self, journal: &mut Journal, events: &mut Effects, output: &mut Output) {
         if self.frozen {
             return;
         }
-        self.note_role(events, output);
+        self.update_role(events, output);
         self.flush_proposals(output);
         self.flush_reads(output);
-        self.note_role(events, output);
+        self.update_role(events, output);
         while self.raw.has_ready() {
             self.pump_once(journal, events, output);
-            self.note_role(events, output);
+            self.update_role(events, output);
         }
         self.release_reads(output);
     }
@@ -438,22 +452,22 @@ impl RaftGroup {
         }
         let immediate = ready.take_messages();
         let mut after = ready.take_persisted_messages();
-        let changes = self.hand_out_committed(ready.take_committed_entries(), output);
+        let changes = self.emit_committed(ready.take_committed_entries(), output);
         self.raw.advance_append_async(ready);
         for change in changes {
-            self.reform(&change);
-            self.tell(events);
+            self.apply_conf_change(&change);
+            self.emit_configured(events);
         }
         let early = self.sole_voter() && self.setup.mutants.planted(Mutant::SoleVoterSendsEarly);
         if !early && self.hard_ticket.is_some_and(|ticket| ticket > journal.durable()) {
             self.held.extend(immediate);
         } else {
-            self.say(immediate, output);
+            self.send_messages(immediate, output);
         }
         if self.setup.mutants.planted(Mutant::VoteBeforeSync) {
             let (votes, rest) =
                 after.into_iter().partition(|message| message.get_msg_type() == MessageType::MsgRequestVoteResponse);
-            self.say(votes, output);
+            self.send_messages(votes, output);
             after = rest;
         }
         let behind = self.writes.back().map(|write| write.ticket);
@@ -467,7 +481,7 @@ impl RaftGroup {
         }
     }
 
-    /// Appends entries to the log, in memory and in the journal, in place of those that conflict with them.
+    /// Appends entries to the in-memory log and to the journal, truncating any conflicting suffix.
     fn append_entries(
         &mut self,
         entries: &[Entry],
@@ -494,9 +508,9 @@ impl RaftGroup {
         journal.append(self.setup.group, records, truncate, hard)
     }
 
-    /// Hands committed entries to the state machine, each with the token of its proposal if that was made here. Gives those
-    /// that change the configuration.
-    fn hand_out_committed(&mut self, committed: Vec<Entry>, output: &mut Output) -> Vec<Entry> {
+    /// Adds committed entries to `output`, each with its token if it was proposed here. Returns the configuration
+    /// changes among them.
+    fn emit_committed(&mut self, committed: Vec<Entry>, output: &mut Output) -> Vec<Entry> {
         let mut changes = Vec::new();
         for entry in committed {
             let change = entry.get_entry_type() != EntryType::EntryNormal;
@@ -517,7 +531,8 @@ impl RaftGroup {
         changes
     }
 
-    /// The state machine has applied everything up to here.
+    /// Records that the state machine has applied all entries up to `index`, and releases the reads that waited for
+    /// them.
     pub fn applied(&mut self, index: Index, events: &mut Effects, output: &mut Output) {
         assert!(index >= self.applied, "applied never goes back");
         self.applied = index;
@@ -533,7 +548,7 @@ impl RaftGroup {
         self.release_reads(output);
     }
 
-    fn note_role(&mut self, events: &mut Effects, output: &mut Output) {
+    fn update_role(&mut self, events: &mut Effects, output: &mut Output) {
         let term = self.term();
         let leading = self.is_elected();
         if leading == self.leading() && (!leading || term == self.role_term) {
@@ -559,14 +574,14 @@ impl RaftGroup {
         if leading {
             self.role = Role::Leading { first: self.last(), serving: false };
             self.on_elected();
-            if std::mem::take(&mut self.invited) {
+            if std::mem::take(&mut self.is_transferee) {
                 events.event(Event::Sometimes(coverage::HANDED_OVER));
             }
             events.event(Event::Elected { group: self.setup.group, term });
         }
     }
 
-    /// The replica is given up. Gives its open proposals and reads, which it will not answer any more.
+    /// Shuts the replica down. Returns its pending proposals as lost, and its pending reads as unreadable.
     pub fn abandon(self) -> Output {
         let pending = self.pending.into_values().map(|(_, token)| token);
         let rounds = self.rounds.into_values().flatten();
@@ -578,7 +593,7 @@ impl RaftGroup {
         }
     }
 
-    /// Asserts what always holds.
+    /// Asserts the invariants that hold at all times.
     pub fn check(&self) {
         self.raw.store().check();
         let log = &self.raw.raft.raft_log;
@@ -589,5 +604,20 @@ impl RaftGroup {
         if !self.leading() {
             assert!(self.pending.is_empty(), "only a leader has proposals of its own");
         }
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl RaftGroup {
+    #[doc(hidden)]
+    #[deprecated(note = "use `all_members_active`")]
+    pub fn hears_all(&self) -> bool {
+        self.all_members_active()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `reset_election_timer`")]
+    pub fn heard_leader(&mut self, node: NodeId) {
+        self.reset_election_timer(node);
     }
 }

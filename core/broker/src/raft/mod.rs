@@ -1,19 +1,44 @@
-//! One Raft group around raft-rs: its log in memory, what of it is durable, and the fence, which checks and translates messages
-//! between raft-rs and other brokers.
+//! Raft consensus for one replica, built on the raft-rs crate.
 //!
-//! Promises: no message leaves before the hard state of the group's current term is durable; no byte from outside makes raft-rs
-//! panic; elections depend on the boot seed, the replica, the term and the campaign count alone. Does not know what a record
-//! is, where a file lies, or what time it is.
+//! Each partition is replicated by its own Raft group, and so is the controller's metadata log. raft-rs implements
+//! elections, log replication and joint consensus; pre-vote and check-quorum are enabled. [`RaftGroup`] wraps it to add
+//! persistence through the [journal](crate::journal), message validation, and deterministic timeouts. It performs no
+//! I/O, reads no clock, and treats entries as opaque.
 //!
-//! A snapshot of raft-rs stands for files here: its message is held back until a follower has copied and synced them, and
-//! marked them in its journal. Which files, and how they travel, is not known here.
+//! # Driving a replica
 //!
+//! The **owner** is the code that holds a [`RaftGroup`] and its state machine. In each step it does the following:
+//!
+//! 1. It passes in ticks, peer messages, proposals and reads. Each proposal or read carries a [`Token`].
+//! 2. It calls [`RaftGroup::pump`], which appends to the journal and fills an [`Output`].
+//! 3. It sends the output's messages, applies the committed entries, and calls [`RaftGroup::applied`].
+//! 4. When the journal has synced, it calls [`RaftGroup::durable`], which releases the votes and acknowledgements that
+//!    waited for the write. A leader sends entries to its followers in parallel with its own write.
+//!
+//! # Terms
+//!
+//! - A leader is **serving** once it has applied the first entry of its own term. Only then does its state include
+//!   everything that earlier leaders committed (Raft paper, section 8), so it accepts no proposals or reads before
+//!   that.
+//! - The **window** is the part of the log that is in memory: all unapplied entries, and as many applied ones as the
+//!   memory budget allows.
+//! - A **checkpoint** is a durable copy of the state machine, stored as files. It serves as the Raft snapshot.
+//! - An **offer** replaces Raft's InstallSnapshot message. The leader offers its checkpoint to a follower that needs
+//!   entries from before the window. The follower's owner fetches and syncs the files, and writes a checkpoint record
+//!   to the journal. The replica is **frozen** during that write, and raft-rs receives the snapshot only afterwards.
+//!
+//! # Guarantees
+//!
+//! - No message is sent before the hard state of the replica's current term is durable.
+//! - No message from a peer can make raft-rs panic.
+//! - Election timeouts depend only on the boot seed, group, replica, term and campaign count, so simulations are
+//!   reproducible.
 
-// Messages of raft-rs are made by its protobuf code: a default, then fields.
+// The protobuf types of raft-rs are built by assigning fields to a default value.
 #[allow(clippy::field_reassign_with_default)]
 mod change;
 mod conf;
-// Messages of raft-rs are made by its protobuf code: a default, then fields.
+// The protobuf types of raft-rs are built by assigning fields to a default value.
 #[allow(clippy::field_reassign_with_default)]
 mod fence;
 #[allow(clippy::field_reassign_with_default)]
@@ -31,7 +56,7 @@ pub use group::RaftGroup;
 pub use group::RaftGroup as Group;
 pub use terms::{Admission, Committed, Output, Recovered, Role, Setup, Token};
 
-/// The digest of a committed entry's bytes; the same that [`crate::event::Event::Appended`] carries.
+/// Returns the digest of a committed entry, as reported in [`crate::event::Event::Appended`].
 pub(crate) fn digest(entry: &Committed) -> u64 {
     group::entry_digest(&entry.context, &entry.data)
 }

@@ -1,4 +1,4 @@
-//! What a Raft replica is given at its start, its role, and its output.
+//! The input and output types of a Raft replica.
 
 use bytes::Bytes;
 
@@ -11,61 +11,61 @@ use crate::peer::GroupMessage;
 
 use super::conf::Conf;
 
-/// Names a proposal or a read until it is answered; the owner's to choose.
+/// An identifier, chosen by the owner, that matches a proposal or read to its result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Token(pub u128);
 
-/// What a replica is told when it comes to life.
+/// The static configuration of a replica.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The group.
+    /// The Raft group.
     pub group: RaftGroupId,
     /// This replica.
     pub replica: ReplicaId,
-    /// The members the group began with: where each is, which replica it has, whether it votes.
+    /// The group's initial members, as (node, replica id, is voter).
     pub members: Vec<(NodeId, ReplicaId, bool)>,
     /// The seed of this incarnation of the broker.
     pub seed: u64,
-    /// The fewest ticks without a leader before it campaigns.
+    /// The minimum election timeout, in ticks.
     pub election_ticks_min: u32,
-    /// One more than the most.
+    /// The exclusive upper bound of the election timeout, in ticks.
     pub election_ticks_max: u32,
-    /// Ticks between two heartbeats.
+    /// The heartbeat interval, in ticks.
     pub heartbeat_ticks: u32,
-    /// The most bytes of entries in one append message, unless one entry has more.
+    /// The maximum size of the entries in one append message. A single larger entry is still sent.
     pub append_bytes: u64,
     /// Planted bugs.
     pub mutants: Mutants,
 }
 
-/// What came back from the disk.
+/// The state of a replica as recovered from disk.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The hard state.
     pub hard: journal::HardState,
-    /// What the state machine has applied.
+    /// The index of the last entry that the state machine has applied.
     pub applied: Index,
-    /// The entry before the first one held.
+    /// The index and term of the entry just before `entries`.
     pub base: (Index, Term),
-    /// What is held of the log.
+    /// The log entries after `base`.
     pub entries: Vec<journal::Entry>,
-    /// The configuration at `base`; none if that is the first one.
+    /// The configuration at `base`, or `None` for the initial configuration.
     pub conf: Option<Conf>,
 }
 
 impl Recovered {
-    /// The end of the log.
+    /// The index of the last log entry.
     pub fn last(&self) -> Index {
         Index(self.base.0.0 + self.entries.len() as u64)
     }
 
-    /// What is known to be committed, of what is there.
+    /// The highest index in the recovered log that is known to be committed.
     pub fn commit(&self) -> Index {
         self.hard.commit.max(self.applied).min(self.last())
     }
 
-    /// Tells what came back, before any of it is used.
-    pub fn tell(&self, setup: &Setup, events: &mut Effects) {
+    /// Emits an event with the recovered state. Call this before the state is used.
+    pub fn emit_recovered(&self, setup: &Setup, events: &mut Effects) {
         events.event(Event::Recovered {
             group: setup.group,
             replica: setup.replica,
@@ -78,27 +78,27 @@ impl Recovered {
     }
 }
 
-/// What a follower makes of an offer of files.
+/// A follower's decision on a snapshot offer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// The files are to be copied.
+    /// The follower needs the snapshot, and the owner should fetch its files.
     Wanted,
-    /// What they hold is here already, or about to be.
+    /// The follower already has the entries that the snapshot covers, or is installing a snapshot.
     Held,
-    /// Its leader no longer leads.
+    /// The offer is from an earlier term.
     Late,
 }
 
-/// What a replica is in its term.
+/// A replica's role in the current term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// It follows, campaigns or learns.
+    /// Follower, candidate or learner.
     Following,
-    /// It leads.
+    /// Leader.
     Leading {
-        /// Its own term's first entry.
+        /// The index of the first entry of the leader's term.
         first: Index,
-        /// Whether that entry is applied: before, nothing is served.
+        /// Whether that entry has been applied. Until then, the leader accepts no proposals or reads.
         serving: bool,
     },
 }
@@ -106,33 +106,42 @@ pub enum Role {
 /// A committed entry to be applied.
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// Its index.
+    /// The entry's log index.
     pub index: Index,
-    /// Its term.
+    /// The term in which the entry was proposed.
     pub term: Term,
-    /// Whether it changes the configuration, and holds nothing for the state machine.
+    /// Whether the entry is a configuration change, which the state machine skips.
     pub change: bool,
-    /// What its proposer said beside the data; empty for a leader's first entry.
+    /// Metadata supplied by the proposer. Empty for a leader's first entry.
     pub context: Bytes,
-    /// Its data.
+    /// The payload.
     pub data: Bytes,
-    /// The proposal it comes from, if this replica made it in this term.
+    /// The proposal's token, if this replica proposed the entry in its current term.
     pub token: Option<Token>,
 }
 
-/// What a replica wants done after it was pumped.
+/// Work that a replica passes to its owner.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// To be sent.
+    /// Messages to send, each with its destination.
     pub messages: Vec<(NodeId, GroupMessage)>,
-    /// Members that need the files of a checkpoint.
+    /// Members that need a snapshot.
     pub snapshots: Vec<(NodeId, ReplicaId)>,
-    /// To be applied, in order; then [`RaftGroup::applied`](super::RaftGroup::applied) is called.
+    /// Entries to apply in order. Afterwards, call [`RaftGroup::applied`](super::RaftGroup::applied).
     pub committed: Vec<Committed>,
-    /// Proposals whose outcome this replica cannot know any more.
+    /// Proposals whose outcome is unknown. They may still be committed by another leader.
     pub lost: Vec<Token>,
-    /// Reads that may be answered from what is applied now.
+    /// Reads that can now be served from the state machine.
     pub readable: Vec<Token>,
-    /// Reads that this replica cannot answer any more.
+    /// Reads that failed because this replica is not, or no longer, a serving leader.
     pub unreadable: Vec<Token>,
+}
+
+// Deprecated names, kept for compatibility.
+impl Recovered {
+    #[doc(hidden)]
+    #[deprecated(note = "use `emit_recovered`")]
+    pub fn tell(&self, setup: &Setup, events: &mut Effects) {
+        self.emit_recovered(setup, events);
+    }
 }

@@ -1,6 +1,6 @@
-//! The part of a group's log that is in memory: everything not yet applied, and of the rest as much as the budget allows.
+//! The in-memory part of a Raft log: all unapplied entries, and as many applied ones as the memory budget allows.
 //!
-//! What was let go of is only in files: a member that needs it is offered the last checkpoint.
+//! A member that needs an entry that has been released is offered the latest checkpoint instead.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -10,31 +10,32 @@ use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
 use crate::id::{Index, Term};
 
-/// The log in memory, as raft-rs reads it.
+/// The in-memory log, which implements the `Storage` trait of raft-rs.
 ///
-/// - entries are contiguous, the first right after `base`
-/// - terms never go down
+/// Invariants:
+/// - Entries are contiguous, and start right after `base`.
+/// - Terms never decrease.
 #[derive(Debug)]
 pub(super) struct Window {
     hard: HardState,
     conf: ConfState,
-    /// The entry before the first one: only its index and term are left.
+    /// The index and term of the entry just before the first one.
     base: (Index, Term),
     entries: VecDeque<Entry>,
-    /// What the entries take, as counted against the budget.
+    /// The size of the entries, as counted against the memory budget.
     bytes: u64,
-    /// What the last durable checkpoint covers, and the configuration there.
+    /// The index, term and configuration of the latest durable checkpoint.
     checkpoint: Option<(Index, Term, ConfState)>,
-    /// The member that asked for files last.
-    wanted_by: Cell<u64>,
-    /// For so many ticks more a member is known to need files.
-    wanted: Cell<u32>,
+    /// The member that most recently needed a snapshot.
+    snapshot_requester: Cell<u64>,
+    /// The ticks until that snapshot request expires.
+    request_ticks_left: Cell<u32>,
 }
 
-/// What an entry takes beside its bytes.
+/// The memory overhead of one entry, in addition to its context and data.
 const ENTRY_BYTES: u64 = 96;
-/// How many ticks after it asked a member is still thought to need files: several heartbeats.
-const WANTED_TICKS: u32 = 50;
+/// How long a snapshot request stays active. This spans several heartbeats.
+const SNAPSHOT_REQUEST_TICKS: u32 = 50;
 
 fn bytes_of(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len()) as u64 + ENTRY_BYTES
@@ -44,8 +45,16 @@ impl Window {
     pub(super) fn new(hard: HardState, conf: ConfState, base: (Index, Term), entries: Vec<Entry>) -> Self {
         let bytes = entries.iter().map(bytes_of).sum();
         let entries = entries.into();
-        let window =
-            Self { hard, conf, base, entries, bytes, checkpoint: None, wanted_by: Cell::new(0), wanted: Cell::new(0) };
+        let window = Self {
+            hard,
+            conf,
+            base,
+            entries,
+            bytes,
+            checkpoint: None,
+            snapshot_requester: Cell::new(0),
+            request_ticks_left: Cell::new(0),
+        };
         window.check();
         window
     }
@@ -66,13 +75,12 @@ impl Window {
         self.entries.get(usize::try_from(position).ok()?).map(|entry| Term(entry.term))
     }
 
-    /// Entries after `after`, to the end.
     pub(super) fn entries_after(&self, after: Index) -> impl Iterator<Item = &Entry> {
         let skip = after.0.saturating_sub(self.base.0.0);
         self.entries.iter().skip(usize::try_from(skip).unwrap_or(usize::MAX))
     }
 
-    /// Puts entries at the end; what stood at the first one's index or after it is gone.
+    /// Appends entries, replacing any existing ones from the first new index on.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.base.0.0 && first.index <= self.last().0 + 1, "entries join the log");
@@ -84,12 +92,12 @@ impl Window {
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Lets go of entries up to `to`.
+    /// Releases the entries up to and including `to`.
     pub(super) fn release(&mut self, to: Index) {
         self.release_while(to, |_| true);
     }
 
-    /// Lets go of entries up to `to` until what is left takes at most `keep_bytes`.
+    /// Releases entries, at most up to `to`, until the rest take at most `keep_bytes`.
     pub(super) fn trim(&mut self, to: Index, keep_bytes: u64) {
         self.release_while(to, |window| window.bytes > keep_bytes);
     }
@@ -102,53 +110,49 @@ impl Window {
         }
     }
 
-    /// What the entries after `index` take.
     pub(super) fn bytes_after(&self, index: Index) -> u64 {
         self.entries_after(index).map(bytes_of).sum()
     }
 
-    /// What the entries take.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// A change of the configuration was applied.
     pub(super) fn set_conf(&mut self, conf: ConfState) {
         self.conf = conf;
     }
 
-    /// A checkpoint is durable.
     pub(super) fn set_checkpoint(&mut self, index: Index, term: Term, conf: ConfState) {
         self.checkpoint = Some((index, term, conf));
     }
 
-    /// What the last durable checkpoint covers.
+    /// The index of the latest durable checkpoint.
     pub(super) fn checkpoint(&self) -> Option<Index> {
         self.checkpoint.as_ref().map(|checkpoint| checkpoint.0)
     }
 
-    /// A tick of time.
     pub(super) fn tick(&mut self) {
-        self.wanted.set(self.wanted.get().saturating_sub(1));
+        self.request_ticks_left.set(self.request_ticks_left.get().saturating_sub(1));
     }
 
-    /// Whether a member asked for files lately, or came back with them.
-    pub(super) fn is_wanted(&self) -> bool {
-        self.wanted.get() > 0
+    /// Whether a member recently needed a snapshot, or has just installed one.
+    pub(super) fn snapshot_requested(&self) -> bool {
+        self.request_ticks_left.get() > 0
     }
 
-    /// The member that asked, if that was lately.
-    pub(super) fn wanted_by(&self) -> Option<u64> {
-        self.is_wanted().then(|| self.wanted_by.get())
+    /// The member with an active snapshot request, if any.
+    pub(super) fn snapshot_requester(&self) -> Option<u64> {
+        self.snapshot_requested().then(|| self.snapshot_requester.get())
     }
 
-    /// A member has asked for files, or has them now and needs what follows.
-    pub(super) fn want(&self, by: u64) {
-        self.wanted.set(WANTED_TICKS);
-        self.wanted_by.set(by);
+    /// Records that a member needs a snapshot, or has just installed one and needs the entries after it.
+    pub(super) fn request_snapshot(&self, by: u64) {
+        self.request_ticks_left.set(SNAPSHOT_REQUEST_TICKS);
+        self.snapshot_requester.set(by);
     }
 
-    /// The checkpoint that can be offered to this member: what follows it is in memory, and it knows of the member.
+    /// Returns the latest checkpoint if it can be offered to `to`: the entries after it must be in memory, and its
+    /// configuration must include `to`.
     fn offerable(&self, to: u64) -> Option<&(Index, Term, ConfState)> {
         self.checkpoint.as_ref().filter(|(index, _, conf)| {
             let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
@@ -156,12 +160,12 @@ impl Window {
         })
     }
 
-    /// Whether a member waits for a checkpoint that can be offered.
+    /// Whether a member needs a snapshot and no checkpoint can be offered to it.
     pub(super) fn lacks_checkpoint(&self) -> bool {
-        self.is_wanted() && self.offerable(self.wanted_by.get()).is_none()
+        self.snapshot_requested() && self.offerable(self.snapshot_requester.get()).is_none()
     }
 
-    /// Everything up to here was copied as files: nothing else is left.
+    /// Discards all entries, and restarts the log after an installed snapshot.
     pub(super) fn restore(&mut self, index: Index, term: Term, conf: ConfState) {
         self.entries.clear();
         self.bytes = 0;
@@ -227,7 +231,7 @@ impl Storage for Window {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
-        self.want(to);
+        self.request_snapshot(to);
         let Some((index, term, conf)) = self.offerable(to).filter(|checkpoint| checkpoint.0.0 >= request_index) else {
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
@@ -235,7 +239,7 @@ impl Storage for Window {
     }
 }
 
-/// What raft-rs calls a snapshot; the data of ours are files, which it never sees.
+/// Builds a raft-rs snapshot that has only metadata. The data is transferred separately, as files.
 pub(super) fn snapshot(index: Index, term: Term, conf: ConfState) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let metadata = snapshot.mut_metadata();
@@ -246,11 +250,15 @@ pub(super) fn snapshot(index: Index, term: Term, conf: ConfState) -> Snapshot {
 }
 
 impl Window {
-    /// For so many ticks more a member is thought to need files.
-    pub(super) fn check_wanted(&self) -> u32 {
-        let ticks = self.wanted.get();
-        assert!(ticks <= WANTED_TICKS, "a wish for files is forgotten in time");
-        assert_eq!(self.wanted_by().map(|by| by > 0), (ticks > 0).then_some(true), "files are wanted by somebody");
+    /// Checks the snapshot request state, and returns the ticks until the request expires.
+    pub(super) fn check_snapshot_request(&self) -> u32 {
+        let ticks = self.request_ticks_left.get();
+        assert!(ticks <= SNAPSHOT_REQUEST_TICKS, "a wish for files is forgotten in time");
+        assert_eq!(
+            self.snapshot_requester().map(|by| by > 0),
+            (ticks > 0).then_some(true),
+            "files are wanted by somebody"
+        );
         ticks
     }
 }

@@ -363,7 +363,7 @@ impl Replicas {
         let (raft, threshold) = (&replica.raft, config.settings.election_ticks_max);
         let (elapsed, wanted) = raft.check_timers();
         if prior.idle && prior.needs_no_heartbeat {
-            assert!(elapsed == prior.timers.0 || raft.hands_over(), "an idle replica is not ticked");
+            assert!(elapsed == prior.timers.0 || raft.is_transferring_leadership(), "an idle replica is not ticked");
             return;
         }
         let sends_snapshot = raft.leading() || !prior.copies.is_empty();

@@ -31,8 +31,8 @@ impl Replicas {
             let Some(replica) = self.running.get_mut(&group).filter(|replica| replica.raft.leading()) else {
                 continue;
             };
-            if !replica.raft.is_formed(&target) {
-                replica.raft.form(&target, image_index);
+            if !replica.raft.matches_target(&target) {
+                replica.raft.reconfigure(&target, image_index);
                 self.dirty.insert(group);
                 self.reconfiguring.insert(group);
             }

@@ -150,7 +150,7 @@ impl Replica {
         let (checkpoint_index, checkpoint_term) = (machine.applied, machine.applied_term);
         let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
         let mut recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
-        recovered.tell(&setup, out);
+        recovered.emit_recovered(&setup, out);
         // Entries cannot be applied to a state that was lost.
         let commit = if lost.is_some() { checkpoint_index } else { recovered.commit() };
         let mut unknown = None;
@@ -166,7 +166,7 @@ impl Replica {
         let mut raft = RaftGroup::new(setup, recovered);
         raft.disable_campaigns(lost.is_some());
         let window_bytes = raft.window_bytes();
-        raft.tell(out);
+        raft.emit_configured(out);
         Self {
             raft,
             machine,
@@ -420,7 +420,7 @@ impl Replica {
     /// Returns whether the replica has caught up with its leader since the broker started, or can never do so because
     /// it is unrecoverable.
     pub(crate) fn has_caught_up(&self) -> bool {
-        (self.raft.level() && !self.is_state_lost()) || self.is_unrecoverable()
+        (self.raft.is_caught_up() && !self.is_state_lost()) || self.is_unrecoverable()
     }
 
     pub(crate) fn check(&self) {

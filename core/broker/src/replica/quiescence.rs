@@ -97,7 +97,7 @@ impl Replicas {
                 replica.idle_ticks = 0;
             } else if replica.idle_ticks < threshold {
                 replica.idle_ticks += 1;
-            } else if replica.raft.hears_all() {
+            } else if replica.raft.all_members_active() {
                 self.quiescence.led.insert(group);
                 self.quiescence.lists.clear();
                 self.ticking.remove(&group);
@@ -147,7 +147,7 @@ impl Replicas {
         let awake = leads.iter().filter(|(group, _)| self.ticking.contains(group));
         for group in awake.chain(dropped).map(|(group, _)| *group).collect::<Vec<_>>() {
             if let Some(replica) = self.running.get_mut(&group) {
-                replica.raft.heard_leader(node);
+                replica.raft.reset_election_timer(node);
                 self.ticking.insert(group);
             }
         }

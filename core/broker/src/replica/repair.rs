@@ -240,12 +240,12 @@ impl Replicas {
         if replica.raft.leading() {
             if replica.repair.transfer_retry_ticks > 0 {
                 replica.repair.transfer_retry_ticks -= 1;
-            } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.hands_over() {
+            } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.is_transferring_leadership() {
                 let excluded = replica.damaged_members(now, damage_ttl);
-                replica.raft.hand_over(&excluded);
+                replica.raft.transfer_leadership(&excluded);
                 // Back off after starting a transfer, because the target may be damaged without having reported it.
                 // Retry on the next tick if there was no target, or if this leader cannot serve at all.
-                let transferring = replica.raft.hands_over() && !replica.is_state_lost();
+                let transferring = replica.raft.is_transferring_leadership() && !replica.is_state_lost();
                 replica.repair.transfer_retry_ticks = if transferring { HAND_OVER_AGAIN_TICKS } else { 0 };
                 self.dirty.insert(group);
             }

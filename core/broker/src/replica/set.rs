@@ -349,7 +349,7 @@ impl Replicas {
         let bytes: u64 = stalled.iter().map(|group| self.running[group].rewritten_bytes()).sum();
         self.not_rewritten_at = (bytes > capacity / 2).then_some(needed);
         // Relocation needs extra disk space before it frees any.
-        if self.not_rewritten_at.is_none() && cx.journal.takes(bytes) {
+        if self.not_rewritten_at.is_none() && cx.journal.can_accept(bytes) {
             for group in stalled {
                 self.running.get_mut(&group).expect("a stalled replica is running").rewrite(cx.journal, cx.out);
             }

@@ -118,7 +118,7 @@ impl Replicas {
 
     /// Starts a leadership transfer to `member`. Returns `false` if the transfer cannot start.
     pub(crate) fn transfer_leadership_to(&mut self, group: RaftGroupId, member: ReplicaId) -> bool {
-        let transferring = self.running.get_mut(&group).is_some_and(|replica| replica.raft.hand_over_to(member));
+        let transferring = self.running.get_mut(&group).is_some_and(|replica| replica.raft.transfer_leadership_to(member));
         if transferring {
             self.dirty.insert(group);
         }
@@ -131,9 +131,9 @@ impl Replicas {
         let damage_ttl = config.settings.damage_report_ttl();
         let mut leads = false;
         for (group, replica) in &mut self.running {
-            let transferring = replica.raft.hands_over();
+            let transferring = replica.raft.is_transferring_leadership();
             let excluded = if transferring { Vec::new() } else { replica.damaged_members(now, damage_ttl) };
-            if replica.raft.hand_over(&excluded) {
+            if replica.raft.transfer_leadership(&excluded) {
                 leads = true;
                 if !transferring {
                     self.dirty.insert(*group);
@@ -149,7 +149,7 @@ impl Replicas {
         // On a full disk, the remaining journal space is reserved for elections and controller commands. Drop partition
         // entries as if the network had lost them.
         let bytes = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.takes(bytes) {
+        if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.can_accept(bytes) {
             return;
         }
         let Some(replica) = self.running.get_mut(&group) else { return };

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::controller::command::TopicKind;
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Controller, Image};
-use crate::formation::Charter;
+use crate::formation::BootstrapRecord;
 use crate::halt::Halt;
 use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, Term};
 use crate::journal::{self, RecoveredGroup};
@@ -46,7 +46,7 @@ fn log_settings(config: &Config) -> log::Settings {
 }
 
 /// Returns a state machine with no entries applied.
-fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &Charter) -> Machine {
+fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecord) -> Machine {
     let bounds = config.settings.producers();
     let fold = if group == RaftGroupId::CONTROLLER {
         let founding = bootstrap.members.iter().map(|voter| {
@@ -78,7 +78,7 @@ impl Replicas {
         group: RaftGroupId,
         mut recovered: RecoveredGroup,
         config: &Config,
-        bootstrap: &Charter,
+        bootstrap: &BootstrapRecord,
     ) -> Result<(), Halt> {
         let mark = recovered.mark.take();
         let mut recovering = Recovering::of(empty_machine(group, config, bootstrap), recovered);
@@ -128,7 +128,7 @@ impl Replicas {
         detail: String,
         own: ReplicaId,
         config: &Config,
-        bootstrap: &Charter,
+        bootstrap: &BootstrapRecord,
     ) -> Result<(), String> {
         let mut machine = empty_machine(group, config, bootstrap);
         let recovering = self.recovering.get_mut(&group).expect("only a recovering replica reads its state file");
@@ -147,7 +147,7 @@ impl Replicas {
     }
 
     /// Starts an assigned replica, from its recovered state if there is any. Returns whether there was.
-    pub(crate) fn start(&mut self, assignment: Assignment, bootstrap: &Charter, cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn start(&mut self, assignment: Assignment, bootstrap: &BootstrapRecord, cx: &mut Cx<'_>) -> bool {
         let Assignment { group, replica, members, config, kind, heirs_below } = assignment;
         let found = self.recovering.remove(&group);
         let known = found.is_some();

@@ -1,10 +1,11 @@
-//! Recovery: from files to a table of groups, their entries, and the end of the log.
+//! Journal recovery: reads the files, and rebuilds the group table, the live entries and the end of the log.
 //!
-//! Syncs every file first: a killed process leaves bytes in the page cache that a read shows and a power loss takes. Then reads
-//! headers, finds the **head** (the newest file whose base is whole), replays it, and reads from older files only the entries
-//! that are live according to the table. Free files are not read, so recovery takes time in proportion to what is needed. A file
-//! whose first write is torn never existed. Promises never to write: the writer does that when it opens the next file. Does not
-//! know what the frames it finds mean: `replay` does.
+//! Recovery first syncs every file, because a killed process can leave data in the page cache that is readable now but
+//! would not survive a power loss. It then reads the file headers, finds the **head** (the newest file with an intact
+//! base record) and replays it. Finally it loads the live entries from older files. A file whose first write was torn
+//! is ignored. Free files with a valid header are not read, so recovery time is proportional to the data in use.
+//!
+//! Recovery never writes. The writer persists the result in the base record of the next file.
 
 mod replay;
 
@@ -24,25 +25,25 @@ use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::id::{FileId, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
 
-/// How much is read at once of a file that could not be read whole.
+/// The chunk size for rereading a file after a read of the whole file failed.
 const READ_BYTES: u64 = 1024 * 1024;
-/// How many files are being read at once: while one is judged, the disk is busy with the next. Bounds what is in memory.
+/// The maximum number of concurrent file reads. Keeps the disk busy while a file is parsed, and bounds memory use.
 const READS_MAX: usize = 4;
 
-/// How a finished command moved recovery.
+/// The state of recovery after a disk command has completed.
 pub(super) enum Step {
-    /// More is to be read.
+    /// More reads are needed.
     Reading,
-    /// Recovery cannot go on; the reason was reported.
+    /// Recovery failed, and the reason has been reported.
     Stopped,
-    /// Everything was read. What was found is durable once the writer's first base is.
+    /// Recovery is complete. Its result is durable once the writer's first base record is.
     Found(Box<Writer>, Box<Recovered>),
 }
 
-/// What all the bytes that were looked at prove, wherever they stood.
+/// The highest block, file sequence and append numbers seen in any valid header or frame.
 #[derive(Default, Debug)]
 struct Evidence {
-    /// Per incarnation the highest block something valid was seen of.
+    /// The highest block number for each boot counter.
     blocks: BTreeMap<u64, u64>,
     sequence: u64,
     append: u64,
@@ -60,7 +61,8 @@ impl Evidence {
         found.iter().for_each(|item| self.add(item.stamp, item.append));
     }
 
-    /// The highest block of `boot` that is proven to have been synced: the one before the highest seen.
+    /// Returns the highest block of incarnation `boot` that is known to have been synced: the one before the highest
+    /// seen.
     fn proven(&self, boot: u64) -> u64 {
         self.blocks.get(&boot).map_or(0, |block| block.saturating_sub(1))
     }
@@ -77,22 +79,30 @@ struct Head {
 
 impl Reading {
     fn new(file: FileId, end: u64) -> Self {
-        Self { file, end, tag: None, whole: true, bytes: BytesMut::new(), careful_until: 0, unreadable: Vec::new() }
+        Self {
+            file,
+            end,
+            tag: None,
+            single_read: true,
+            bytes: BytesMut::new(),
+            by_sector_until: 0,
+            unreadable: Vec::new(),
+        }
     }
 
-    /// How much to read next.
+    /// The length of the next read.
     fn next_bytes(&self, sector_bytes: u32) -> u64 {
-        if self.whole {
+        if self.single_read {
             return self.end;
         }
         let at = self.bytes.len() as u64;
-        let most = if at < self.careful_until { u64::from(sector_bytes) } else { READ_BYTES };
-        most.min(self.end - at)
+        let max = if at < self.by_sector_until { u64::from(sector_bytes) } else { READ_BYTES };
+        max.min(self.end - at)
     }
 
-    /// Takes what was read, and gives all of it once there is no more. What was read whole is not copied.
+    /// Adds a chunk, and returns the file's contents once they are complete. A file read in one piece is not copied.
     fn add(&mut self, chunk: Bytes) -> Option<Bytes> {
-        if self.whole {
+        if self.single_read {
             return Some(chunk);
         }
         self.bytes.extend_from_slice(&chunk);
@@ -100,15 +110,16 @@ impl Reading {
         (!more).then(|| std::mem::take(&mut self.bytes).freeze())
     }
 
-    /// The last read failed: tries again in smaller pieces, or leaves one sector out. False if that was the last.
-    fn give_up(&mut self, sector_bytes: u32) -> bool {
-        if std::mem::replace(&mut self.whole, false) {
+    /// Falls back to smaller reads, or skips the sector if a single-sector read failed. Returns false if nothing is
+    /// left to read.
+    fn on_read_error(&mut self, sector_bytes: u32) -> bool {
+        if std::mem::replace(&mut self.single_read, false) {
             return true;
         }
         let at = self.bytes.len() as u64;
         let to = at + self.next_bytes(sector_bytes);
-        if at >= self.careful_until {
-            self.careful_until = to;
+        if at >= self.by_sector_until {
+            self.by_sector_until = to;
             return true;
         }
         self.bytes.resize(to as usize, 0);
@@ -120,22 +131,22 @@ impl Reading {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Sync,
-    /// The first bytes of each file.
+    /// Read the header of each file.
     Headers,
-    /// Files without a valid header: what do they prove?
-    Headless,
-    /// Files from the newest down, until one is the head.
+    /// Scan the files without a valid header for evidence of synced blocks.
+    Headerless,
+    /// Read files, newest first, until the head is found.
     Candidates,
-    /// Older files the head lists, if the table needs them still.
+    /// Read the older files that still hold live entries.
     Older,
 }
 
 impl Stage {
     fn reads_max(self) -> usize {
         match self {
-            // Whether the next one is looked at depends on this one.
+            // The next candidate is needed only if this one is not the head.
             Self::Candidates => 1,
-            Self::Sync | Self::Headers | Self::Headless | Self::Older => READS_MAX,
+            Self::Sync | Self::Headers | Self::Headerless | Self::Older => READS_MAX,
         }
     }
 }
@@ -145,21 +156,21 @@ impl Stage {
 struct Reading {
     file: FileId,
     end: u64,
-    /// The command that is out for it.
+    /// The tag of the read in flight.
     tag: Option<u64>,
-    /// It is read with one command; a failure of that ends it.
-    whole: bool,
+    /// Whether the file is read with one command. Cleared when that read fails.
+    single_read: bool,
     bytes: BytesMut,
-    /// Up to here a larger read failed: sector by sector, what can be read is.
-    careful_until: u64,
-    /// Sectors that could not be read; zeros stand for them.
+    /// A chunk read up to this offset failed, so that range is read sector by sector.
+    by_sector_until: u64,
+    /// Sectors that could not be read. They are zero-filled in `bytes`.
     unreadable: Vec<Range<u64>>,
 }
 
-/// An entry in the journal: whose, with which append number, where.
+/// Identifies a stored entry by group, append number and index.
 type Key = (RaftGroupId, u64, Index);
 
-/// A recovery under way.
+/// A recovery in progress.
 #[derive(Debug)]
 pub(super) struct Recovery {
     settings: Settings,
@@ -167,22 +178,22 @@ pub(super) struct Recovery {
     salt: Salt,
     files: BTreeMap<FileId, u64>,
     stage: Stage,
-    /// Files the stage still has to read, the next one last.
+    /// The files that this stage has yet to read, last first.
     todo: Vec<FileId>,
     reading: Vec<Reading>,
     syncing: Option<u64>,
     next_tag: u64,
     headers: BTreeMap<FileId, FileHeader>,
     evidence: Evidence,
-    /// Sequences of headless files whose base was synced.
-    lost_heads: Vec<u64>,
+    /// Sequence numbers of files whose header or base record was synced but is now lost.
+    lost_bases: Vec<u64>,
     head: Option<Head>,
     table: Table,
     entries: BTreeMap<Key, Entry>,
     in_use: BTreeMap<u64, InUse>,
     cut: Option<Cut>,
     damages: Vec<Damage>,
-    /// The sequence of a file that was durable in an earlier life.
+    /// The journal watermark: the sequence number of a file that an earlier incarnation made durable.
     pub(super) expected: u64,
     pub(super) mutants: Mutants,
 }
@@ -201,7 +212,7 @@ impl Recovery {
             next_tag: 0,
             headers: BTreeMap::new(),
             evidence: Evidence::default(),
-            lost_heads: Vec::new(),
+            lost_bases: Vec::new(),
             head: None,
             table: Table::default(),
             entries: BTreeMap::new(),
@@ -222,8 +233,8 @@ impl Recovery {
         if self.stage == Stage::Sync && self.syncing.is_none() {
             let tag = self.tag();
             self.syncing = Some(tag);
-            let believes = self.mutants.planted(Mutant::RecoveryNoSync);
-            let files = self.files.keys().copied().filter(|_| !believes).collect();
+            let skip_sync = self.mutants.planted(Mutant::RecoveryNoSync);
+            let files = self.files.keys().copied().filter(|_| !skip_sync).collect();
             out.push((tag, DiskCommand::Sync { files }));
         }
         for reading in self.reading.iter_mut().filter(|reading| reading.tag.is_none()) {
@@ -246,7 +257,7 @@ impl Recovery {
                 Ok(DiskOutput::Read(chunk)) => reading.add(chunk),
                 Ok(DiskOutput::Listed(_) | DiskOutput::Done) => panic!("a read gives bytes"),
                 Err(DiskError::Io(_)) => {
-                    let more = reading.give_up(self.settings.sector_bytes);
+                    let more = reading.on_read_error(self.settings.sector_bytes);
                     (!more).then(|| std::mem::take(&mut reading.bytes).freeze())
                 }
                 Err(error @ (DiskError::Full | DiskError::Missing)) => {
@@ -280,7 +291,7 @@ impl Recovery {
         }
     }
 
-    /// Turns to the next files, through the stages. False if everything was read.
+    /// Starts the next reads, moving to the next stage when one is finished. Returns false when all stages are done.
     fn advance(&mut self) -> Result<bool, Done> {
         loop {
             while self.reading.len() < self.stage.reads_max()
@@ -290,7 +301,7 @@ impl Recovery {
                 let end = match self.stage {
                     Stage::Headers => len.min(FILE_HEADER_BYTES),
                     Stage::Older => len.min(self.older(file).map_or(0, |used| used.end)),
-                    Stage::Sync | Stage::Headless | Stage::Candidates => len,
+                    Stage::Sync | Stage::Headerless | Stage::Candidates => len,
                 };
                 if end > 0 {
                     self.reading.push(Reading::new(file, end));
@@ -307,17 +318,17 @@ impl Recovery {
                     self.files.keys().rev().copied().collect()
                 }
                 Stage::Headers => {
-                    self.stage = Stage::Headless;
+                    self.stage = Stage::Headerless;
                     self.files.keys().copied().filter(|file| !self.headers.contains_key(file)).collect()
                 }
-                Stage::Headless => {
+                Stage::Headerless => {
                     self.stage = Stage::Candidates;
                     let mut newest: Vec<_> = self.headers.iter().map(|(file, h)| (h.sequence, *file)).collect();
                     newest.sort_unstable();
                     newest.into_iter().map(|(_, file)| file).collect()
                 }
-                // A headed file that is older than the head and that the head does not list is free, and nothing in it is
-                // newer than its header: a file is written over only after its header was wiped.
+                // An older file with a valid header that the head does not list is free. It cannot hold anything newer
+                // than its header, because the header is wiped before a file is reused.
                 Stage::Candidates => {
                     self.stage = Stage::Older;
                     self.replay();
@@ -334,21 +345,23 @@ impl Recovery {
         self.head.as_ref()?.older.iter().find(|used| used.file == file)
     }
 
-    /// A file was read, as far as its stage wants it.
+    /// Processes the bytes read from `file` for the current stage.
     fn read(&mut self, file: FileId, bytes: Bytes, unreadable: Vec<Range<u64>>) -> Result<(), Done> {
         match self.stage {
             Stage::Sync => unreachable!("nothing is read before the sync"),
             Stage::Headers => return self.header(file, &bytes),
-            Stage::Headless => {
+            Stage::Headerless => {
                 let found = block::scan(&bytes, 0, self.salt, None);
                 self.evidence.add_all(&found);
-                // Two blocks of one use of the file: its first write was synced, so the header is damaged, not torn.
+                // Two blocks with the same file sequence prove that the first write was synced. The header is then
+                // corrupt, not torn.
                 if let Some(sequence) = found.iter().map(|item| item.stamp.sequence).max() {
                     let newest = found.iter().filter(|item| item.stamp.sequence == sequence);
                     let blocks: BTreeSet<_> = newest.map(|item| item.stamp.block).collect();
-                    // What cannot be read was not torn either: a torn sector reads as one thing or the other.
+                    // A read error also rules out a torn write, which leaves each sector readable with its old or new
+                    // data.
                     if blocks.len() > 1 || !unreadable.is_empty() {
-                        self.lost_heads.push(sequence);
+                        self.lost_bases.push(sequence);
                     }
                 }
             }
@@ -380,7 +393,7 @@ impl Recovery {
                 header.boot
             )));
         }
-        // A header in another file than its own was misdirected or copied, and says nothing about this one.
+        // Ignore a header that names a different file. It results from a misdirected write or a copy.
         if header.file == file.raw() {
             let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
             self.evidence.add(stamp, 0);
@@ -389,14 +402,14 @@ impl Recovery {
         Ok(())
     }
 
-    /// The newest file not looked at yet: is it the head?
+    /// Checks whether `file`, the newest remaining candidate, is the head.
     fn candidate(&mut self, file: FileId, bytes: Bytes, unreadable: Vec<Range<u64>>) {
         let header = self.headers[&file].clone();
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
         let first = block::read(&bytes, header.sector_bytes as usize, self.salt, stamp);
         if let (Some(_), Some(Body::Base(base))) = (first.end, first.frames.first().map(|frame| &frame.body)) {
             let older = base.files.clone();
-            self.table.high = base.high;
+            self.table.max_append = base.max_append;
             self.table.all_suspended = base.all_suspended;
             self.head = Some(Head { header, file, bytes, unreadable, older });
             self.todo.clear();
@@ -404,11 +417,11 @@ impl Recovery {
         }
         let found = block::scan(&bytes, 0, self.salt, Some(header.sequence));
         self.evidence.add_all(&found);
-        // A torn write does not make a file shorter.
-        let cut_off = self.files[&file] < header.len;
-        if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() || cut_off {
-            // Its base was synced, and is damaged: what all groups were is lost.
-            self.lost_heads.push(header.sequence);
+        // A torn write does not shorten a file.
+        let truncated = self.files[&file] < header.len;
+        if self.evidence.proven(header.boot) >= header.first_block || !unreadable.is_empty() || truncated {
+            // The base record was synced and is now damaged, so the state of all groups is lost.
+            self.lost_bases.push(header.sequence);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Replay: what the frames that were found make of the groups, and what damage costs them.
+//! Replays frames into the group table, and suspends the groups that damage affects.
 //!
-//! Promises that a group is given back whole or suspended: an entry that is live and nowhere to be found suspends it,
-//! whatever took it. Does not know the order in which files are read.
+//! Each group is either recovered completely or suspended. A live entry that cannot be found suspends its group,
+//! whatever the cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,14 @@ use crate::id::{FileId, Index, RaftGroupId};
 use crate::journal::base::Run;
 use crate::journal::base::UsedFile;
 use crate::journal::frame::{Body, Frame, Stamp};
-use crate::journal::judge::{Close, Piece, Verdict, judge};
-use crate::journal::table::Group;
-use crate::journal::writer::{InUse, Movable, Slot, Start, Writer, little, rewritten_bytes};
+use crate::journal::judge::{Classification, FileEnd, Piece, judge};
+use crate::journal::table::GroupState;
+use crate::journal::writer::{InUse, Relocatable, Slot, Start, Writer, rewritten_bytes, sparse_files};
 use crate::journal::{Cut, Damage, Entry, Recovered, RecoveredGroup};
 use crate::mutants::Mutant;
 
 impl Recovery {
-    /// Replays the head, and suspends what the files that are missing may have held.
+    /// Replays the head. Suspends all groups if a newer file was lost.
     pub(super) fn replay(&mut self) {
         let newest = self.head.as_ref().map_or(0, |head| head.header.sequence);
         if let Some(head) = self.head.take() {
@@ -29,32 +29,32 @@ impl Recovery {
         self.entries.retain(|key, entry| {
             let live = table.get(key.0).and_then(|group| group.run_of(key.2)).is_some_and(|run| run.append == key.1);
             if live {
-                own(entry);
+                detach_payload(entry);
             }
             live
         });
-        // A file that was durable once is not torn, whatever is left of it.
-        if !self.lost_heads.contains(&self.expected) {
-            self.lost_heads.push(self.expected);
+        // The file at the watermark was durable, so it cannot be dismissed as a torn write.
+        if !self.lost_bases.contains(&self.expected) {
+            self.lost_bases.push(self.expected);
         }
         self.evidence.sequence = self.evidence.sequence.max(self.expected);
-        for sequence in std::mem::take(&mut self.lost_heads).into_iter().filter(|sequence| *sequence > newest) {
+        for sequence in std::mem::take(&mut self.lost_bases).into_iter().filter(|sequence| *sequence > newest) {
             self.table.suspend_all();
             self.damages.push(Damage { sequence, at: 0, first_block: 0, last_block: 0, groups: None });
         }
     }
 
-    /// Replays the newest file, and notes which files are in use.
+    /// Replays the head, and records which files are in use.
     fn replay_head(&mut self, head: Head) {
         let Head { header, file, bytes, unreadable, older } = head;
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
-        let close = Close::Open { proven: self.evidence.proven(header.boot) };
-        let Verdict { pieces, end, last_block, torn, highest_block, highest_append } =
-            judge(&bytes, &unreadable, header.sector_bytes as usize, stamp, self.salt, close, self.mutants);
+        let file_end = FileEnd::Open { proven: self.evidence.proven(header.boot) };
+        let Classification { pieces, end, last_block, torn, highest_block, highest_append } =
+            judge(&bytes, &unreadable, header.sector_bytes as usize, stamp, self.salt, file_end, self.mutants);
         self.evidence.add(Stamp { block: highest_block, ..stamp }, highest_append);
         let damaged = self.replay_pieces(pieces, stamp);
         if self.files.get(&file).copied().unwrap_or(0) < header.len {
-            // The file was never shorter than that: it is unknown which blocks are missing.
+            // The file is shorter than its allocated length, so an unknown number of blocks is missing.
             let (first_block, last_block) = (last_block + 1, last_block + 1);
             self.table.suspend_all();
             self.damages.push(Damage {
@@ -79,7 +79,7 @@ impl Recovery {
         for used in older.iter().chain([&used]) {
             let len = self.files.get(&used.file).copied();
             if len.is_none() && !self.table.needs(used.sequence) && used.sequence != header.sequence {
-                // It was given back.
+                // The file was removed after its last live entry was released.
                 continue;
             }
             let len = len.unwrap_or(0);
@@ -88,7 +88,8 @@ impl Recovery {
         self.head = Some(Head { header, file, bytes: Bytes::new(), unreadable, older });
     }
 
-    /// Replays the blocks of the newest file, and suspends the groups of damaged ones. Gives the damaged blocks, first and last.
+    /// Replays the valid blocks of the head, and suspends the groups of the corrupt ones. Returns the corrupt blocks as
+    /// inclusive ranges.
     fn replay_pieces(&mut self, pieces: Vec<Piece>, stamp: Stamp) -> Vec<(u64, u64)> {
         let mut unknown_suspended = false;
         let mut damaged = Vec::new();
@@ -98,7 +99,7 @@ impl Recovery {
                     frames.into_iter().for_each(|frame| self.replay_frame(frame, unknown_suspended));
                 }
                 Piece::Damage(damage) => {
-                    // Its number was given, even if nothing of it can be seen.
+                    // The block number must not be reused, even if no trace of the block is left.
                     let block = damage.last_block;
                     self.evidence.add(Stamp { block, ..stamp }, 0);
                     damaged.push((damage.first_block, damage.last_block));
@@ -122,7 +123,7 @@ impl Recovery {
             Some(known) => known.suspended,
             None => unknown_suspended,
         };
-        let fits = match body {
+        let outcome = match body {
             Body::Base(_) | Body::Directory(_) => Ok(()),
             Body::Group(base) => self.table.restore(group, append, base),
             Body::LiftSuspension(suspended) => {
@@ -156,7 +157,7 @@ impl Recovery {
                 Ok(())
             }
         };
-        if fits.is_err() {
+        if outcome.is_err() {
             self.table.suspend(group);
         }
     }
@@ -165,12 +166,12 @@ impl Recovery {
         self.entries.extend(entries.into_iter().map(|entry| ((group, append, entry.index), entry)));
     }
 
-    /// Takes from an older file the entries that are live there.
+    /// Loads the live entries from an older file.
     pub(super) fn read_older(&mut self, file: FileId, bytes: &Bytes) {
         let Some(used) = self.older(file).cloned() else { return };
         let stamp = Stamp { sequence: used.sequence, boot: used.boot, block: used.first_block };
-        let close = Close::Closed { end: used.end as usize, last_block: used.last_block };
-        for piece in judge(bytes, &[], used.start as usize, stamp, self.salt, close, self.mutants).pieces {
+        let file_end = FileEnd::Closed { end: used.end as usize, last_block: used.last_block };
+        for piece in judge(bytes, &[], used.start as usize, stamp, self.salt, file_end, self.mutants).pieces {
             match piece {
                 Piece::Block(frames) => frames.into_iter().for_each(|frame| self.keep_live(frame)),
                 Piece::Damage(damage) => self.damage_older(damage, &used),
@@ -188,7 +189,7 @@ impl Recovery {
         for mut entry in entries {
             let live = known.run_of(entry.index);
             if live.is_some_and(|run| run.append == append && run.sequence == stamp.sequence) {
-                own(&mut entry);
+                detach_payload(&mut entry);
                 self.entries.insert((group, append, entry.index), entry);
             }
         }
@@ -200,7 +201,7 @@ impl Recovery {
             return;
         }
         match &damage.groups {
-            // Groups that were forgotten since have nothing to lose here.
+            // Groups that have been forgotten since then are not affected.
             Some(groups) => {
                 let known: Vec<_> = groups.iter().copied().filter(|group| self.table.get(*group).is_some()).collect();
                 known.into_iter().for_each(|group| self.table.suspend(group));
@@ -215,42 +216,43 @@ impl Recovery {
 
     pub(super) fn finish(&mut self) -> (Writer, Recovered) {
         let mut groups = BTreeMap::new();
-        let mut short = BTreeSet::new();
+        let mut incomplete = BTreeSet::new();
         for (id, group) in self.table.groups().filter(|(_, group)| !group.suspended) {
             let mut recovered = RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries: Vec::new() };
             let live =
                 group.runs().flat_map(|run| (run.first.0..=run.last.0).map(|index| (id, run.append, Index(index))));
-            let whole = live.map(|key| self.entries.remove(&key)).try_for_each(|entry| {
+            let complete = live.map(|key| self.entries.remove(&key)).try_for_each(|entry| {
                 recovered.entries.push(entry?);
                 Some(())
             });
-            match whole {
+            match complete {
                 Some(()) => drop(groups.insert(id, recovered)),
-                None => drop(short.insert(id)),
+                None => drop(incomplete.insert(id)),
             }
         }
-        // Entries that were acknowledged are gone, whatever took them: never silently shortened.
-        short.iter().for_each(|id| self.table.suspend(*id));
-        if !short.is_empty() {
-            let groups = Some(short);
+        // These groups have lost acknowledged entries. Suspend them rather than return a shortened log.
+        incomplete.iter().for_each(|id| self.table.suspend(*id));
+        if !incomplete.is_empty() {
+            let groups = Some(incomplete);
             self.damages.push(Damage { sequence: 0, at: 0, first_block: 0, last_block: 0, groups });
         }
         let suspended = self.table.groups().filter(|(_, group)| group.suspended).map(|(id, _)| id).collect();
         let recovered = Recovered { groups, suspended, all_suspended: self.table.all_suspended, cut: self.cut };
-        self.table.high = self.table.high.max(self.evidence.append);
+        self.table.max_append = self.table.max_append.max(self.evidence.append);
         if self.damages.is_empty()
             && let Some(Head { header, .. }) = &self.head
             && self.evidence.proven(header.boot) >= header.first_block
         {
-            // Nothing is looked for any more in files that the head lists and no group needs: one is written to next.
+            // Free the listed files that no longer hold live entries, so that the writer can use one as its next file.
             self.in_use.retain(|sequence, _| *sequence == header.sequence || self.table.needs(*sequence));
         }
-        let movable = self.movable(&recovered.groups);
+        let relocatable = self.relocatable(&recovered.groups);
         let slots = self.files.iter().filter(|(file, _)| !self.is_used(**file));
         let slots: BTreeSet<Slot> =
             slots.map(|(file, len)| Slot { file: *file, len: *len, allocated: false, blank: false }).collect();
         let slots = if self.mutants.planted(Mutant::FreeFilesUnused) { BTreeSet::new() } else { slots };
-        // What proves that damage is no torn write must stand until the suspension is durable.
+        // After damage, keep all files until the suspension is durable: they may hold the proof that it was not a torn
+        // write.
         let (free, pinned) = if self.damages.is_empty() { (slots, BTreeSet::new()) } else { (BTreeSet::new(), slots) };
         let writer = Writer::new(Start {
             settings: self.settings,
@@ -263,7 +265,7 @@ impl Recovery {
             next_sequence: self.evidence.sequence.saturating_add(1),
             next_block: self.evidence.blocks.values().max().map_or(1, |block| block.saturating_add(1)),
             next_tag: self.next_tag,
-            movable,
+            relocatable,
         });
         (writer, recovered)
     }
@@ -272,26 +274,26 @@ impl Recovery {
         self.in_use.values().any(|in_use| in_use.used.file == file)
     }
 
-    /// What stands in files that hold little of these groups.
-    fn movable(&self, groups: &BTreeMap<RaftGroupId, RecoveredGroup>) -> Vec<Movable> {
+    /// Returns the entries to relocate at startup: those in files that have few live entries.
+    fn relocatable(&self, groups: &BTreeMap<RaftGroupId, RecoveredGroup>) -> Vec<Relocatable> {
         let mut bytes_in: BTreeMap<u64, u64> = BTreeMap::new();
         for (run, _, entries) in self.runs_of(groups) {
             *bytes_in.entry(run.sequence).or_default() += rewritten_bytes(entries);
         }
         let free = self.files.iter().filter(|(file, _)| !self.is_used(**file)).map(|(_, len)| *len);
-        let little = little(bytes_in, free.max().unwrap_or(0));
-        let moves = self.runs_of(groups).filter(|(run, ..)| little.contains(&run.sequence));
-        moves.map(|(run, group, entries)| Movable { group, append: run.append, entries: entries.to_vec() }).collect()
+        let sparse_files = sparse_files(bytes_in, free.max().unwrap_or(0));
+        let runs = self.runs_of(groups).filter(|(run, ..)| sparse_files.contains(&run.sequence));
+        runs.map(|(run, group, entries)| Relocatable { group, append: run.append, entries: entries.to_vec() }).collect()
     }
 
-    /// Every run of these groups with its entries.
+    /// Iterates over the runs of `groups`, each with its entries.
     fn runs_of<'a>(
         &'a self,
         groups: &'a BTreeMap<RaftGroupId, RecoveredGroup>,
     ) -> impl Iterator<Item = (Run, RaftGroupId, &'a [Entry])> {
         groups.iter().flat_map(|(id, recovered)| {
             let mut left = &recovered.entries[..];
-            self.table.get(*id).into_iter().flat_map(Group::runs).map(move |run| {
+            self.table.get(*id).into_iter().flat_map(GroupState::runs).map(move |run| {
                 let (entries, rest) = left.split_at((run.last.0 - run.first.0 + 1) as usize);
                 left = rest;
                 (*run, *id, entries)
@@ -300,8 +302,8 @@ impl Recovery {
     }
 }
 
-/// Gives the entry bytes of its own, so that it does not keep a whole file in memory.
-fn own(entry: &mut Entry) {
+/// Copies the entry's payload, so that it does not keep the buffer of a whole file alive.
+fn detach_payload(entry: &mut Entry) {
     entry.context = Bytes::copy_from_slice(&entry.context);
     entry.data = Bytes::copy_from_slice(&entry.data);
 }

@@ -1,4 +1,4 @@
-//! What holds of an open journal once it has been asked for its commands.
+//! Invariants of the writer that hold after [`Writer::commands`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ impl Writer {
     pub(in crate::journal) fn check_settled(&self, owns: impl Fn(RaftGroupId, bool) -> bool) {
         self.check_queue();
         self.check_files();
-        self.check_movable();
+        self.check_relocatable();
         if self.eager == 0 {
             assert!(
                 self.table.groups().all(|(id, group)| owns(id, group.suspended)),
@@ -46,10 +46,13 @@ impl Writer {
         let next = self.queue.front().map_or(self.last_ticket.0 + 1, |item| item.ticket.0);
         assert_eq!(written.0 + 1, next, "a ticket is durable, in flight or waits");
         assert!(!(self.sealed && self.seal_wanted), "a journal is sealed once");
-        let waits = self.in_flight.is_none() && (self.eager > 0 || self.seal_wanted);
-        assert_eq!(self.turning, waits, "what is not written at once waits for a file");
-        assert!(!self.quiet || self.put_bytes < self.settings.file_bytes_first, "a quiet journal is written little");
-        assert!(!self.is_idle_unsealed() || !(waits || self.sealed || self.in_flight.is_some()), "idle is not busy");
+        let waiting = self.in_flight.is_none() && (self.eager > 0 || self.seal_wanted);
+        assert_eq!(self.awaits_rotation, waiting, "what is not written at once waits for a file");
+        assert!(
+            !self.quiet || self.bytes_since_sample < self.settings.file_bytes_first,
+            "a quiet journal is written little"
+        );
+        assert!(!self.is_idle_unsealed() || !(waiting || self.sealed || self.in_flight.is_some()), "idle is not busy");
     }
 
     fn check_files(&self) {
@@ -63,30 +66,30 @@ impl Writer {
         assert_eq!(free.len(), self.free.len(), "a file is free once");
         let old = self.in_use.keys().filter(|old| *old < sequence && self.table.needs(**old)).count();
         assert_eq!(self.needed(), old + 1, "files that are needed are counted");
-        let beyond = old > 0 && old >= self.settings.files_target as usize;
+        let over_target = old > 0 && old >= self.settings.files_target as usize;
         let pinning = !self.groups_pinning_oldest().is_empty();
-        assert!(pinning == beyond || (pinning && self.quiet), "groups let go of files when there are too many");
+        assert!(pinning == over_target || (pinning && self.quiet), "groups let go of files when there are too many");
         if self.full || self.preparing.is_some() {
             return;
         }
-        let least = self.spare_bytes();
-        assert!(self.free.iter().filter(|slot| slot.len >= least).count() >= SPARES, "spares are kept");
-        assert!(!self.on_spare && !self.movable_whole, "beside its spares a file is a regular one");
+        let min_len = self.spare_bytes();
+        assert!(self.free.iter().filter(|slot| slot.len >= min_len).count() >= SPARES, "spares are kept");
+        assert!(!self.on_spare && !self.all_relocatable, "beside its spares a file is a regular one");
         assert!(current.used.end < current.len / 2 || self.free.len() > SPARES, "the next file is made ahead");
         if self.quiet && self.in_flight.is_none() && current.used.last_block > current.used.first_block {
             assert_eq!(self.in_use.len(), old + 1, "a quiet journal lets go of what nobody needs");
         }
     }
 
-    fn check_movable(&self) {
-        if !self.movable_whole {
-            assert!(self.movable.is_empty(), "nothing is kept in mind that does not move");
+    fn check_relocatable(&self) {
+        if !self.all_relocatable {
+            assert!(self.relocatable.is_empty(), "nothing is kept in mind that does not move");
             return;
         }
-        let kept: BTreeSet<_> = self.movable.iter().map(|one| (one.group, one.append)).collect();
+        let tracked: BTreeSet<_> = self.relocatable.iter().map(|item| (item.group, item.append)).collect();
         for (id, group) in self.table.groups() {
-            let mut here = group.runs().filter(|run| Some(run.sequence) == self.current);
-            assert!(here.all(|run| kept.contains(&(id, run.append))), "all that is live in a spare can move");
+            let mut in_current = group.runs().filter(|run| Some(run.sequence) == self.current);
+            assert!(in_current.all(|run| tracked.contains(&(id, run.append))), "all that is live in a spare can move");
         }
     }
 }

@@ -1,13 +1,11 @@
-//! The files of an open journal: allocated once, listed by a base while they are needed, recycled when they are not, and given
-//! back while little is written.
+//! The life cycle of journal files: allocation, recycling and removal.
 //!
-//! A life begins with a small file, and each one that is filled makes the next twice as long. While little is written, the files
-//! take no more than `rest_bytes`: a file that no group needs any more is freed without waiting for a base, the spares are kept,
-//! and the other free files are removed.
+//! The first file after a start is small, and each later one doubles in size. While the journal is quiet, it shrinks
+//! towards `rest_bytes`: files without live entries are freed without waiting for the next base record, and free files
+//! other than the spares are removed.
 //!
-//! Promises that a file is written over only after a base that no longer lists it is durable, and after its old header was
-//! wiped: a valid header in front says that nothing in the file is newer, so recovery need not read a free file. Does not
-//! know blocks.
+//! A file is overwritten only after a later base record is durable, the file has no live entries, and its old header
+//! has been wiped. A valid header thus proves that nothing in the file is newer, so recovery can skip free files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,43 +17,43 @@ use crate::id::{FileId, FileIds, FileKind, RaftGroupId, ReplicaId};
 use crate::journal::Done;
 use crate::journal::base::{Base, UsedFile};
 use crate::journal::frame::{Body, Draft};
-use crate::journal::table::Group;
+use crate::journal::table::GroupState;
 use crate::mutants::Mutant;
 
 /// How many spare files are kept.
 pub(super) const SPARES: usize = 2;
 
-/// A file whose content is not needed.
+/// A file whose contents are no longer needed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::journal) struct Slot {
     pub(in crate::journal) file: FileId,
     pub(in crate::journal) len: u64,
-    /// Whether this incarnation knows that its length is durable.
+    /// Whether this incarnation has made sure that `len` bytes are durably allocated.
     pub(in crate::journal) allocated: bool,
-    /// Whether this incarnation knows that no header stands in front, durably.
+    /// Whether this incarnation has made sure that the file durably has no header.
     pub(in crate::journal) blank: bool,
 }
 
 impl Slot {
-    /// A file that is not there yet. New files read as zeros.
+    /// A file that has yet to be created. New files read as zeros, so it needs no wiping.
     pub(super) fn new(file: FileId) -> Self {
         Self { file, len: 0, allocated: false, blank: true }
     }
 }
 
-/// A file that is being made ready to be written.
+/// A file that is being allocated or having its header wiped.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Preparing {
     slot: Slot,
-    /// How long it was.
+    /// The file's length before the allocation.
     pub(super) before: u64,
-    /// It is to be a spare.
+    /// Whether the file is intended as a spare.
     spare: bool,
-    /// The command that is out for it.
+    /// The tag of the command in flight.
     tag: Option<u64>,
 }
 
-/// A file in use; the last one is written to.
+/// A file in use. The one with the highest sequence number is the current file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::journal) struct InUse {
     pub(in crate::journal) used: UsedFile,
@@ -63,10 +61,10 @@ pub(in crate::journal) struct InUse {
 }
 
 impl Writer {
-    /// The frames that open a file: the state before anything that waits in the queue.
+    /// Encodes the base record for a new file. It excludes the items that are still queued.
     pub(super) fn base(&self, listed: &BTreeSet<u64>) -> Vec<Draft> {
         let mut base = Base {
-            high: self.table.high,
+            max_append: self.table.max_append,
             all_suspended: self.table.all_suspended,
             cut: self.cut,
             files: listed.iter().map(|sequence| self.in_use[sequence].used.clone()).collect(),
@@ -74,7 +72,7 @@ impl Writer {
         if self.mutants.planted(Mutant::DamageForgotten) {
             base.files.iter_mut().for_each(|file: &mut UsedFile| file.damaged.clear());
         }
-        let group_base = |group: &Group| {
+        let group_base = |group: &GroupState| {
             let mut base = group.base();
             if self.mutants.planted(Mutant::VoteRecycled) {
                 base.hard.vote = ReplicaId(0);
@@ -86,20 +84,21 @@ impl Writer {
         std::iter::once(Draft::new(RaftGroupId(0), 0, &Body::Base(base))).chain(groups).collect()
     }
 
-    /// How long the next file is made: the more are filled in a row, the longer; while little is written, as long as the first.
+    /// The length of the next file. It doubles with each file opened, and falls back to the initial size while the
+    /// journal is quiet.
     pub(super) fn next_len(&self) -> u64 {
         let doubled = if self.quiet { 1 } else { 1_u64.checked_shl(self.opened_files).unwrap_or(u64::MAX) };
         let len = self.settings.file_bytes_first.saturating_mul(doubled).min(self.settings.file_bytes);
         len.max(self.len_min)
     }
 
-    /// Begins to make a file of at least this length ready, unless one is being made ready or the disk is full.
+    /// Starts preparing a file of at least `len` bytes, unless a preparation is in progress or the disk is full.
     pub(super) fn prepare(&mut self, len: u64, ids: &mut FileIds) {
         if self.preparing.is_some() {
             return;
         }
-        // The one that lacks least, and of those the one that is ready soonest.
-        let slot = self.beyond().max_by_key(|slot| (slot.len.min(len), slot.allocated, slot.blank));
+        // Prefer the file that needs the least new space, and then the one that needs the fewest commands.
+        let slot = self.free_non_spares().max_by_key(|slot| (slot.len.min(len), slot.allocated, slot.blank));
         if slot.is_none_or(|slot| slot.len < len) {
             if self.full && !self.full_retry {
                 return;
@@ -111,14 +110,14 @@ impl Writer {
         self.make_ready(slot, len, false);
     }
 
-    /// Begins to make this file, which is not among the free ones now, ready.
+    /// Starts preparing `slot`, which the caller has removed from the free list.
     pub(super) fn make_ready(&mut self, slot: Slot, len: u64, spare: bool) {
         let grown = Slot { len: len.max(slot.len), allocated: slot.allocated && slot.len >= len, ..slot };
         self.preparing = Some(Preparing { slot: grown, before: slot.len, spare, tag: None });
     }
 
-    /// Asks for the next step of what is being made ready; it is free when none is left.
-    pub(super) fn prepare_on(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+    /// Issues the next command for the file being prepared: first the allocation, then the header wipe.
+    pub(super) fn advance_preparation(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(Preparing { slot, tag: None, .. }) = self.preparing else { return };
         let file = slot.file;
         let command = if !slot.allocated {
@@ -132,20 +131,21 @@ impl Writer {
         out.push((tag, command));
     }
 
-    /// A step of making a file ready came to its end. `None` if it was another command; false if the journal cannot go on.
-    pub(super) fn prepared(&mut self, tag: u64, result: &DiskResult, out: &mut Vec<Done>) -> Option<bool> {
+    /// Handles the result of a preparation or removal. Returns `None` if `tag` belongs to neither, and `Some(false)` on
+    /// a fatal error.
+    pub(super) fn on_prepare_done(&mut self, tag: u64, result: &DiskResult, out: &mut Vec<Done>) -> Option<bool> {
         if self.removing.remove(&tag) {
-            // One that could not be removed is found at the next start.
+            // Ignore a failed removal. The next start finds the file again.
             return Some(true);
         }
         let preparing = self.preparing.take_if(|preparing| preparing.tag == Some(tag))?;
         let Preparing { slot, before, spare, .. } = preparing;
         match result {
             Ok(_) => {
-                // There is room, so there may be more.
+                // The allocation succeeded, so the disk may no longer be full.
                 self.full_retry |= !slot.allocated && slot.len > before;
                 let ready = Slot { allocated: true, blank: slot.allocated || slot.blank, ..slot };
-                // A spare is wiped when it is turned to.
+                // Wiping a spare is deferred until it is used.
                 if ready.blank || (spare && self.current.is_some() && !slot.allocated && slot.len > before) {
                     self.free.insert(ready);
                 } else {
@@ -155,11 +155,12 @@ impl Writer {
             }
             Err(DiskError::Full) if !slot.allocated => {
                 (self.full, self.refused) = (true, slot.len - before);
-                // As long as all that is live in the file written to can move, spares are lacking: it is to be one itself.
-                self.on_spare |= self.movable_whole;
+                // The current file is still tracked for relocation, which means that spares are missing. Treat it as a
+                // spare.
+                self.on_spare |= self.all_relocatable;
                 self.free.insert(Slot { len: before, ..slot });
                 if self.current.is_none() && !spare {
-                    // A start can do with less.
+                    // Startup can fall back to a smaller file.
                     self.full_retry = true;
                 } else {
                     out.push(Done::Full { needed: self.refused });
@@ -173,44 +174,45 @@ impl Writer {
         }
     }
 
-    /// So many bytes are on their way to the disk.
+    /// Accounts for a write, and ends the quiet state once the threshold is reached.
     pub(super) fn wrote(&mut self, bytes: u64) {
-        self.put_bytes += bytes;
-        self.quiet &= self.put_bytes < self.settings.file_bytes_first;
+        self.bytes_since_sample += bytes;
+        self.quiet &= self.bytes_since_sample < self.settings.file_bytes_first;
     }
 
-    pub(in crate::journal) fn look(&mut self) {
-        self.quiet = std::mem::take(&mut self.put_bytes) < self.settings.file_bytes_first;
-        self.moved = true;
+    pub(in crate::journal) fn sample_write_rate(&mut self) {
+        self.quiet = std::mem::take(&mut self.bytes_since_sample) < self.settings.file_bytes_first;
+        self.dirty = true;
     }
 
     pub(in crate::journal) fn is_quiet(&self) -> bool {
         self.quiet && !self.mutants.planted(Mutant::JournalNeverRests)
     }
 
-    /// How many of the oldest files that are needed, the current one not counted, ought not to be.
-    pub(super) fn too_many(&self) -> usize {
+    /// The number of old files, oldest first, that should be released to meet the file count and size targets.
+    pub(super) fn excess_files(&self) -> usize {
         let target = self.settings.files_target as usize;
-        let beyond_target = self.needed().saturating_sub(target);
+        let over_target = self.needed().saturating_sub(target);
         if !self.is_quiet() {
-            return beyond_target;
+            return over_target;
         }
         let old = || self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
         let len = |sequence: u64| self.in_use[&sequence].len;
         let mut bytes = self.current.map_or(0, len) + self.spares_bytes() + old().map(len).sum::<u64>();
-        let beyond_rest = old().take_while(|sequence| {
-            let beyond = bytes > self.settings.rest_bytes;
+        let over_quiet_limit = old().take_while(|sequence| {
+            let over = bytes > self.settings.rest_bytes;
             bytes -= len(*sequence);
-            beyond
+            over
         });
-        beyond_rest.count().max(beyond_target)
+        over_quiet_limit.count().max(over_target)
     }
 
-    /// While little is written, and nothing is on its way: lets go of what no group needs any more, keeps the spares, and one file to
-    /// turn to if that is due, and removes the others.
-    pub(super) fn give_back(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+    /// While the journal is quiet and idle, frees the files without live entries. Then removes all free files except
+    /// the spares and, if a rotation is near, the next file.
+    pub(super) fn reclaim_files(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(current) = self.current.filter(|_| self.is_quiet()) else { return };
-        // What the table says is durable only then; and a base is proven by the block after it.
+        // The table matches the disk only when no write is pending. Also wait for a second block in the current file,
+        // which proves that its base record was synced.
         let used = &self.in_use[&current].used;
         let proven = used.last_block > used.first_block;
         if self.in_flight.is_some() || self.eager > 0 || self.preparing.is_some() || !proven {
@@ -225,14 +227,14 @@ impl Writer {
         }
         let mut kept = self.spares();
         if kept.len() < SPARES && !self.mutants.planted(Mutant::SparesNotKept) {
-            // They are made of what is free.
+            // Keep the free files, so that they can become spares.
             return;
         }
-        if self.is_turn_due() {
+        if self.is_rotation_due() {
             let in_use: u64 = self.in_use.values().map(|file| file.len).sum();
             let spares: u64 = kept.iter().map(|slot| slot.len).sum();
-            let rest = self.settings.rest_bytes.saturating_sub(in_use + spares).max(self.next_len());
-            let fitting = self.beyond().filter(|slot| slot.len <= rest);
+            let budget = self.settings.rest_bytes.saturating_sub(in_use + spares).max(self.next_len());
+            let fitting = self.free_non_spares().filter(|slot| slot.len <= budget);
             kept.extend(fitting.max_by_key(|slot| (slot.len, slot.allocated, slot.blank)));
         }
         let kept: BTreeSet<Slot> = kept.into_iter().collect();
@@ -243,7 +245,7 @@ impl Writer {
         }
     }
 
-    /// A new base is durable: files it does not list are free.
+    /// Frees the old files that are not in `listed`. The current file's base record must be durable.
     pub(super) fn release(&mut self, listed: &BTreeSet<u64>) {
         let current = self.current.expect("a file was opened");
         let (keep, freed) = std::mem::take(&mut self.in_use)
@@ -251,7 +253,7 @@ impl Writer {
             .partition(|(sequence, _)| *sequence == current || listed.contains(sequence));
         self.in_use = keep;
         let freed: BTreeMap<u64, InUse> = freed;
-        // Files of earlier incarnations, or even missing ones, are allocated again before they are used.
+        // Files from earlier incarnations are allocated again before they are reused.
         let allocated = |used: &UsedFile| used.boot == self.identity.boot;
         let slots = freed.into_values().map(|InUse { used, len }| Slot {
             file: used.file,
@@ -259,7 +261,7 @@ impl Writer {
             allocated: allocated(&used),
             blank: false,
         });
-        // What was missing at the start and is needed no more is nothing.
+        // Length zero means that the file was missing at startup.
         self.free.extend(slots.filter(|slot| slot.len > 0));
         self.free.append(&mut self.pinned);
         self.cut = None;

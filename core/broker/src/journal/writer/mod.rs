@@ -1,6 +1,6 @@
-//! Writing: gathers what is appended, seals it into blocks, opens and recycles files.
+//! The journal writer: queues appends, batches them into blocks, and rotates and recycles files.
 //!
-//! Promises that exactly one block is in flight, and that a file opens with a base. Does not know how a journal is read.
+//! At most one block is in flight, and every file starts with a base record.
 
 mod check;
 mod files;
@@ -20,7 +20,7 @@ use crate::mutants::{Mutant, Mutants};
 
 use files::Preparing;
 pub(super) use files::{InUse, Slot};
-pub(super) use turn::{Movable, little, rewritten_bytes};
+pub(super) use turn::{Relocatable, rewritten_bytes, sparse_files};
 
 #[derive(Debug)]
 struct Item {
@@ -28,7 +28,7 @@ struct Item {
     group: RaftGroupId,
     body: Body,
     lazy: bool,
-    /// The most bytes its frames can take.
+    /// An upper bound on the size of the item's frames.
     bytes: u64,
 }
 
@@ -36,15 +36,16 @@ struct Item {
 struct InFlight {
     tag: u64,
     durable: Ticket,
-    /// It opens a file: the base lists these older ones.
+    /// If the block starts a file, the older files that its base record lists.
     listed: Option<BTreeSet<u64>>,
 }
 
-/// The open journal.
+/// The state of the journal after recovery.
 ///
+/// Invariants:
 /// - At most one block is in flight.
-/// - Every live entry stands in a file in use, or waits in the queue.
-/// - Free files are not in use.
+/// - Every live entry is stored in a file in use, or is still queued.
+/// - No file is both free and in use.
 #[derive(Debug)]
 pub(super) struct Writer {
     settings: Settings,
@@ -52,23 +53,23 @@ pub(super) struct Writer {
     salt: Salt,
     table: Table,
     in_use: BTreeMap<u64, InUse>,
-    /// The sequence of the file written to; before the first base is durable there is none.
+    /// The sequence number of the file being written. `None` until the first base record has been issued.
     current: Option<u64>,
     cut: Option<Cut>,
     free: BTreeSet<Slot>,
-    /// Free once the next base is durable.
+    /// Files that become free once the next base record is durable.
     pinned: BTreeSet<Slot>,
-    /// The newest file whose base is durable, of this incarnation; none before the first.
+    /// The newest file of this incarnation whose base record is durable.
     opened: Option<u64>,
     next_sequence: u64,
     next_block: u64,
     next_tag: u64,
     queue: VecDeque<Item>,
-    /// The number of the first item in the queue, counted from the beginning of time.
+    /// The absolute position of the queue's first item, that is, the number of items dequeued so far.
     queue_start: u64,
-    /// Where in the queue a group's last item is a lazy hard state.
+    /// For each group whose last queued item is a lazy hard state, the absolute position of that item.
     lazy_at: BTreeMap<RaftGroupId, u64>,
-    /// Items in the queue that are not lazy.
+    /// The number of queued items that are not lazy.
     eager: usize,
     last_ticket: Ticket,
     durable: Ticket,
@@ -76,35 +77,37 @@ pub(super) struct Writer {
     seal_wanted: bool,
     in_flight: Option<InFlight>,
     preparing: Option<Preparing>,
-    /// Files opened in this life, and bytes written since the last look.
+    /// The number of files that this incarnation has opened.
     opened_files: u32,
-    put_bytes: u64,
-    /// How long a file had to be for its base and what moves when one was to be opened last.
+    /// Bytes written since the write rate was last sampled.
+    bytes_since_sample: u64,
+    /// The file length that the base record and relocated entries needed at the last rotation attempt.
     len_min: u64,
-    /// Little was written when that was looked at last.
+    /// Whether the write rate was low at the last sample, and has stayed low.
     quiet: bool,
-    /// Removals that are out.
+    /// Tags of the removals in flight.
     removing: BTreeSet<u64>,
-    /// An allocation failed, and nothing has changed since.
+    /// Whether an allocation failed and the space is still needed.
     full: bool,
     full_retry: bool,
-    /// How many bytes were refused last.
+    /// The size of the last allocation that failed.
     refused: u64,
-    /// The file written to is a spare.
+    /// Whether the current file is a spare.
     on_spare: bool,
-    /// What moves to a spare that is turned to; whether that is all that is live in the one written to, which is or may be one.
-    movable: Vec<Movable>,
-    movable_whole: bool,
-    /// What the last base took for a group, runs left out, and a bit more.
+    /// The entries to relocate at the next rotation. `all_relocatable` is true if they include every live entry of the
+    /// current file, which is tracked while that file is or may become a spare.
+    relocatable: Vec<Relocatable>,
+    all_relocatable: bool,
+    /// The estimated size of one group in a base record, excluding runs: the last average plus 25%.
     group_bytes: u64,
-    /// Something waits for another file.
-    turning: bool,
-    /// Something happened since it last had nothing to ask for.
-    moved: bool,
+    /// Whether a write is waiting for the next file.
+    awaits_rotation: bool,
+    /// Whether the state has changed since `commands` last had nothing to issue.
+    dirty: bool,
     pub(super) mutants: Mutants,
 }
 
-/// What recovery hands over.
+/// The writer's initial state, produced by recovery.
 pub(super) struct Start {
     pub(super) settings: Settings,
     pub(super) identity: Identity,
@@ -116,11 +119,11 @@ pub(super) struct Start {
     pub(super) next_sequence: u64,
     pub(super) next_block: u64,
     pub(super) next_tag: u64,
-    /// What little is live in old files.
-    pub(super) movable: Vec<Movable>,
+    /// Live entries of old files, to be relocated with the first base record.
+    pub(super) relocatable: Vec<Relocatable>,
 }
 
-/// Bytes of a mark before its body.
+/// Size of a checkpoint record, excluding its body.
 const MARK_HEADER_BYTES: u64 = 20;
 
 fn entries_bytes(entries: &[Entry], each: u64) -> u64 {
@@ -130,7 +133,7 @@ fn entries_bytes(entries: &[Entry], each: u64) -> u64 {
 
 impl Writer {
     pub(super) fn new(start: Start) -> Self {
-        let Start { settings, identity, table, in_use, cut, free, pinned, movable, .. } = start;
+        let Start { settings, identity, table, in_use, cut, free, pinned, relocatable, .. } = start;
         let salt = Salt::of(&identity);
         Self {
             settings,
@@ -157,7 +160,7 @@ impl Writer {
             in_flight: None,
             preparing: None,
             opened_files: 0,
-            put_bytes: 0,
+            bytes_since_sample: 0,
             len_min: 0,
             quiet: false,
             removing: BTreeSet::new(),
@@ -165,21 +168,22 @@ impl Writer {
             full_retry: false,
             refused: 0,
             on_spare: false,
-            movable,
-            movable_whole: false,
+            relocatable,
+            all_relocatable: false,
             group_bytes: 0,
-            turning: false,
-            moved: true,
+            awaits_rotation: false,
+            dirty: true,
             mutants: Mutants::default(),
         }
     }
 
-    fn gather(&mut self, group: RaftGroupId, body: Body, lazy: bool, payload: u64) -> Ticket {
+    fn enqueue(&mut self, group: RaftGroupId, body: Body, lazy: bool, payload: u64) -> Ticket {
         self.last_ticket.0 += 1;
-        (self.full_retry, self.moved) = (true, true);
+        (self.full_retry, self.dirty) = (true, true);
         if lazy {
             if let Some(at) = self.lazy_at.get(&group) {
-                // The group's last word so far is a lazy one: this one takes its place, and its write is no later.
+                // Overwrite the group's queued lazy hard state. This cannot reorder its items, and does not delay the
+                // write.
                 self.queue[(at - self.queue_start) as usize].body = body;
                 return self.last_ticket;
             }
@@ -203,40 +207,40 @@ impl Writer {
         let contiguous = entries.windows(2).all(|pair| pair[0].index.next() == pair[1].index);
         assert!(contiguous, "group {group}: appended entries are contiguous");
         let payload = 8 + 24 + 4 + entries_bytes(&entries, ENTRY_HEADER_BYTES);
-        self.gather(group, Body::Append { truncate_from, hard, entries }, false, payload)
+        self.enqueue(group, Body::Append { truncate_from, hard, entries }, false, payload)
     }
 
     pub(super) fn hard_state(&mut self, group: RaftGroupId, hard: HardState, lazily: bool) -> Ticket {
-        self.gather(group, Body::Hard(hard), lazily, 24)
+        self.enqueue(group, Body::Hard(hard), lazily, 24)
     }
 
     pub(super) fn mark(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         let payload = MARK_HEADER_BYTES + mark.body.len() as u64;
-        self.gather(group, Body::Mark(mark), false, payload)
+        self.enqueue(group, Body::Mark(mark), false, payload)
     }
 
     pub(super) fn install(&mut self, group: RaftGroupId, mark: Mark) -> Ticket {
         let payload = MARK_HEADER_BYTES + mark.body.len() as u64;
-        self.gather(group, Body::Install(mark), false, payload)
+        self.enqueue(group, Body::Install(mark), false, payload)
     }
 
     pub(super) fn rewrite(&mut self, group: RaftGroupId, entries: Vec<Entry>) -> Ticket {
-        // Each may need a frame of its own.
+        // In the worst case each entry needs its own frame.
         let payload = entries_bytes(&entries, FRAME_HEADER_BYTES + FRAME_ALIGN + 4 + ENTRY_HEADER_BYTES);
-        self.gather(group, Body::Rewrite(entries), false, payload)
+        self.enqueue(group, Body::Rewrite(entries), false, payload)
     }
 
     pub(super) fn forget(&mut self, group: RaftGroupId) -> Ticket {
-        self.gather(group, Body::Forget, false, 0)
+        self.enqueue(group, Body::Forget, false, 0)
     }
 
     pub(super) fn lift_suspension(&mut self, suspended: Vec<RaftGroupId>) -> Ticket {
         let bytes = 8 * suspended.len() as u64;
-        self.gather(RaftGroupId(0), Body::LiftSuspension(suspended), false, bytes)
+        self.enqueue(RaftGroupId(0), Body::LiftSuspension(suspended), false, bytes)
     }
 
     pub(super) fn seal(&mut self) {
-        self.moved = true;
+        self.dirty = true;
         self.seal_wanted = !self.sealed || self.mutants.planted(Mutant::SealsAgain);
     }
 
@@ -244,17 +248,15 @@ impl Writer {
         self.durable
     }
 
-    /// Whether the first base is durable.
+    /// Whether the first base record is durable.
     pub(super) fn is_open(&self) -> bool {
         self.opened.is_some()
     }
 
-    /// Whether there is a file to write to.
     pub(super) fn has_begun(&self) -> bool {
         self.current.is_some()
     }
 
-    /// The newest file whose base is durable.
     pub(super) fn opened(&self) -> Option<u64> {
         self.opened
     }
@@ -264,7 +266,6 @@ impl Writer {
         self.is_open() && self.in_flight.is_none() && self.eager == 0 && !sealed && !self.seal_wanted
     }
 
-    /// For checks.
     pub(super) fn is_stalled(&self) -> bool {
         let wanted = self.eager > 0 || self.seal_wanted || self.current.is_none();
         wanted && self.in_flight.is_none() && self.preparing.is_none() && !self.full
@@ -274,26 +275,25 @@ impl Writer {
         self.table.sequences().len() + usize::from(self.current.is_none_or(|current| !self.table.needs(current)))
     }
 
-    /// How many bytes were refused last.
     pub(super) fn refused(&self) -> u64 {
         self.refused
     }
 
     pub(super) fn groups_pinning_oldest(&self) -> Vec<RaftGroupId> {
-        let too_many = self.too_many();
-        if too_many == 0 {
+        let excess_files = self.excess_files();
+        if excess_files == 0 {
             return Vec::new();
         }
         let old = self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
-        // A suspended group has no runs.
+        // Suspended groups have no runs, so they never appear here.
         let groups: BTreeSet<RaftGroupId> =
-            old.take(too_many).flat_map(|sequence| self.table.groups_in(sequence)).collect();
+            old.take(excess_files).flat_map(|sequence| self.table.groups_in(sequence)).collect();
         groups.into_iter().collect()
     }
 
     pub(super) fn pressure(&self) -> bool {
         let files_max = self.settings.files_max as usize;
-        // One file is being written, and one more must be free to turn to.
+        // Besides the needed files, one must be available for the next rotation.
         self.is_full() || self.needed() + 1 >= files_max.max(3)
     }
 
@@ -303,7 +303,7 @@ impl Writer {
     }
 
     pub(super) fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
-        if !std::mem::take(&mut self.moved) {
+        if !std::mem::take(&mut self.dirty) {
             return;
         }
         let before = out.len();
@@ -314,13 +314,14 @@ impl Writer {
         if self.in_flight.is_none() && due {
             self.write(ids, out);
         }
-        self.give_back(out);
+        self.reclaim_files(out);
         self.prepare_ahead(ids);
-        self.prepare_on(out);
-        self.moved = out.len() > before;
+        self.advance_preparation(out);
+        self.dirty = out.len() > before;
     }
 
-    /// How many items of the queue go into the next block of so many bytes, and a bound of their bytes. The first always does.
+    /// Returns how many queued items fit in `bytes_max`, and an upper bound on their size. The first item is always
+    /// included.
     fn choose(&self, bytes_max: u64) -> (usize, u64) {
         let mut bytes = 0;
         let mut items = 0;
@@ -346,11 +347,11 @@ impl Writer {
             let drafts = self.take(items, current);
             return self.put(drafts, None, out);
         }
-        self.turn(items, bytes, ids, out);
-        self.turning = self.in_flight.is_none();
+        self.rotate(items, bytes, ids, out);
+        self.awaits_rotation = self.in_flight.is_none();
     }
 
-    /// Takes items off the queue and seals them as frames that will stand in file `sequence`.
+    /// Dequeues `items` items, applies them to the table, and encodes them as frames for file `sequence`.
     fn take(&mut self, items: usize, sequence: u64) -> Vec<Draft> {
         let mut drafts = Vec::with_capacity(items);
         for _ in 0..items {
@@ -360,16 +361,16 @@ impl Writer {
             }
             self.queue_start += 1;
             self.eager -= usize::from(!lazy);
-            self.seal_item(group, body, sequence, &mut drafts);
+            self.encode_item(group, body, sequence, &mut drafts);
         }
         drafts
     }
 
-    fn seal_item(&mut self, group: RaftGroupId, body: Body, sequence: u64, drafts: &mut Vec<Draft>) {
+    fn encode_item(&mut self, group: RaftGroupId, body: Body, sequence: u64, drafts: &mut Vec<Draft>) {
         let suspended = self.table.get(group).is_some_and(|group| group.suspended);
         let append = self.table.next_append(group);
         let fits = match &body {
-            Body::Rewrite(entries) => return self.seal_carry(group, entries, sequence, drafts),
+            Body::Rewrite(entries) => return self.encode_rewrite(group, entries, sequence, drafts),
             Body::LiftSuspension(suspended) => {
                 self.table.all_suspended = self.mutants.planted(Mutant::SuspendedForEver);
                 suspended.iter().for_each(|group| self.table.suspend(*group));
@@ -385,7 +386,7 @@ impl Writer {
             }
             Body::Append { truncate_from, hard, entries } => {
                 let range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
-                self.keep_movable(group, append, entries);
+                self.track_relocatable(group, append, entries);
                 self.table.append(group, append, *truncate_from, *hard, range, sequence)
             }
             Body::Hard(hard) => self.table.hard(group, append, *hard),
@@ -393,14 +394,15 @@ impl Writer {
             Body::Install(mark) => self.table.install(group, append, mark.clone()),
             Body::Directory(_) | Body::Base(_) | Body::Group(_) => unreachable!("never gathered"),
         };
-        if let Err(misfit) = fits {
-            panic!("group {group}: {misfit}");
+        if let Err(inconsistency) = fits {
+            panic!("group {group}: {inconsistency}");
         }
         drafts.push(Draft::new(group, append, &body));
     }
 
-    /// Carried entries keep the number they came with: neighbours of one append make one frame.
-    fn seal_carry(&mut self, group: RaftGroupId, entries: &[Entry], sequence: u64, drafts: &mut Vec<Draft>) {
+    /// Encodes relocated entries. They keep their append numbers, so each consecutive run from one append becomes one
+    /// frame.
+    fn encode_rewrite(&mut self, group: RaftGroupId, entries: &[Entry], sequence: u64, drafts: &mut Vec<Draft>) {
         let live = |entry: &Entry| Some(self.table.get(group)?.run_of(entry.index)?.append);
         let mut frames: Vec<(u64, Vec<Entry>)> = Vec::new();
         for entry in entries {
@@ -414,12 +416,13 @@ impl Writer {
         }
         for (append, run) in frames {
             self.table.rewrite(group, append, run[0].index, run[run.len() - 1].index, sequence);
-            self.keep_movable(group, append, &run);
+            self.track_relocatable(group, append, &run);
             drafts.push(Draft::new(group, append, &Body::Rewrite(run)));
         }
     }
 
-    /// Issues the block: at the end of the current file, or with its header at the start of a new one.
+    /// Issues the write of one block: at the end of the current file or, if `opens` is set, after the header of a new
+    /// file.
     fn put(&mut self, drafts: Vec<Draft>, opens: Option<(Slot, BTreeSet<u64>)>, out: &mut Vec<(u64, DiskCommand)>) {
         let sector = self.settings.sector_bytes;
         self.sealed = drafts.is_empty();
@@ -448,7 +451,7 @@ impl Writer {
             self.in_use.insert(sequence, InUse { used, len: slot.len });
             self.current = Some(sequence);
         }
-        self.turning = false;
+        self.awaits_rotation = false;
         let sequence = self.current.expect("a file is open");
         draft.put(&mut gather, self.salt, Stamp { sequence, boot: self.identity.boot, block });
         let file = self.in_use.get_mut(&sequence).expect("the current file is in use");
@@ -465,16 +468,15 @@ impl Writer {
         out.push((tag, DiskCommand::Write { file, at, bytes: gather.finish(), durable: true, cold: false }));
     }
 
-    /// Lets an allocation that met a full disk be tried again.
     pub(super) fn retry(&mut self) {
         self.full_retry = !self.mutants.planted(Mutant::FullNeverRetried);
-        self.moved = true;
+        self.dirty = true;
     }
 
-    /// A command came to its end. False if the journal cannot go on.
+    /// Handles the result of a disk command. Returns false on a fatal error.
     pub(super) fn done(&mut self, tag: u64, result: DiskResult, out: &mut Vec<Done>) -> bool {
-        self.moved = true;
-        if let Some(open) = self.prepared(tag, &result, out) {
+        self.dirty = true;
+        if let Some(open) = self.on_prepare_done(tag, &result, out) {
             return open;
         }
         let Some(block) = self.in_flight.take_if(|block| block.tag == tag) else {
@@ -494,7 +496,6 @@ impl Writer {
         true
     }
 
-    /// Asserts the invariants of the type.
     pub(super) fn check(&self) {
         self.table.check();
         for sequence in self.table.sequences() {

@@ -1,13 +1,12 @@
-//! Turning to another file: a regular one, or a **spare** where the disk has no room for one.
+//! File rotation, including the fallback to a **spare** when the disk has no space for a regular file.
 //!
-//! Spares are [`SPARES`] short files that are kept free, so that a start needs no new space: its first base goes into one of
-//! them. The few live entries of other files (elections and commands of earlier starts) are written again behind that base, in
-//! the same block, so those files are free when it is durable. Two are enough for ever: one is written to, the other is free, in
-//! turn.
+//! The writer keeps [`SPARES`] short files free, so that a broker can start on a full disk by writing its first base
+//! record to one of them. The few live entries in other files (from the elections and commands of earlier starts) are
+//! relocated in the same block, so those files are free as soon as the block is durable. Two spares are therefore
+//! enough for any number of restarts: they alternate between current and free.
 //!
-//! Promises that a journal that turned to a spare is full ([`Writer::is_full`]) until it has turned to a regular file again, or
-//! as many spares are free as before, and that it turns to the last spare only if the spare it leaves becomes free again. Does
-//! not know blocks.
+//! After rotating to a spare, the journal reports [`Writer::is_full`] until it has rotated to a regular file or has a
+//! complete set of free spares again. It uses the last spare only if that frees the spare it is leaving.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,58 +19,60 @@ use crate::journal::block::block_bytes_bound;
 use crate::journal::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES};
 use crate::mutants::Mutant;
 
-/// A spare is so many times shorter than a file under load, or longer if a base needs it.
+/// Spares are sized in multiples of `file_bytes` divided by this number.
 const SPARES_PER_FILE: u64 = 16;
-/// A file so many times longer than a spare has to be is no spare if one can be had.
-const SPARE_LONGER_MAX: u64 = 2;
-/// What a base takes at least for a group, without its runs, and in all for the rest.
+/// A file longer than this multiple of the required spare size serves as a spare only on a full disk.
+const SPARE_OVERSIZE_MAX: u64 = 2;
+/// Size estimates for a base record: the minimum per group excluding runs, the fixed part, and each run.
 const GROUP_BYTES_MIN: u64 = 512;
 const BASE_BYTES: u64 = 1024;
 const RUN_BYTES: u64 = 32;
-/// Each group has so many times less than a regular file in a spare for what moves there, and at least so much: each start of a
-/// leader is an entry, and on a full disk no checkpoint lets go of them.
+/// For relocated entries, a spare reserves `file_bytes / GROUPS_PER_FILE` bytes per group, and at least
+/// `GROUP_RELOCATION_BYTES_MIN`. Every election adds an entry, and on a full disk no checkpoint can release it.
 const GROUPS_PER_FILE: u64 = 4096;
-const GROUP_MOVES_MIN: u64 = 1024;
+const GROUP_RELOCATION_BYTES_MIN: u64 = 1024;
 
-/// Live entries that came with one append, and may move to another file.
+/// Live entries from one append, kept in memory so that they can be relocated to another file.
 #[derive(Clone, Debug)]
-pub(in crate::journal) struct Movable {
+pub(in crate::journal) struct Relocatable {
     pub(in crate::journal) group: RaftGroupId,
     pub(in crate::journal) append: u64,
     pub(in crate::journal) entries: Vec<Entry>,
 }
 
-/// The most bytes that entries take when they are rewritten in another file: each may need a frame of its own.
+/// An upper bound on the size of `entries` when relocated. In the worst case each needs its own frame.
 pub(in crate::journal) fn rewritten_bytes(entries: &[Entry]) -> u64 {
     entries_bytes(entries, FRAME_HEADER_BYTES + FRAME_ALIGN + 4 + ENTRY_HEADER_BYTES)
 }
 
-/// How much of a file what moves may take.
-fn moves_max(file_bytes: u64) -> u64 {
+/// The number of bytes in a file that relocated entries may occupy.
+fn relocation_limit(file_bytes: u64) -> u64 {
     file_bytes / 8 * 5
 }
 
-/// Which files hold so little that it moves with a start: those that hold least, while all of it fits a free file.
-pub(in crate::journal) fn little(bytes_in: BTreeMap<u64, u64>, free_bytes_max: u64) -> BTreeSet<u64> {
+/// Selects the files whose entries are relocated at startup: those with the fewest live bytes, as long as the total
+/// fits in the largest free file.
+pub(in crate::journal) fn sparse_files(bytes_in: BTreeMap<u64, u64>, free_bytes_max: u64) -> BTreeSet<u64> {
     let mut files: Vec<(u64, u64)> = bytes_in.into_iter().map(|(sequence, bytes)| (bytes, sequence)).collect();
     files.sort_unstable();
-    let mut left = moves_max(free_bytes_max);
+    let mut available = relocation_limit(free_bytes_max);
     let fits = files.into_iter().map_while(|(bytes, sequence)| {
-        left = left.checked_sub(bytes)?;
+        available = available.checked_sub(bytes)?;
         Some(sequence)
     });
     fits.collect()
 }
 
 impl Writer {
-    /// Whether more than what has to be written can be taken: nothing that was wanted of the disk was refused.
+    /// Whether an allocation failed and the space is still needed, or the current file is a spare.
     pub(in crate::journal) fn is_full(&self) -> bool {
         self.full || self.on_spare
     }
 
-    /// Whether entries of so many bytes may come where they can be had again: on a full disk they leave half of what is left, and none
-    /// come where a spare is lacking, or written to: what stands there has to move to the next start's.
-    pub(in crate::journal) fn takes(&self, bytes: u64) -> bool {
+    /// Whether there is space for `bytes` of non-essential entries. On a full disk they may use half of the current
+    /// file's remaining space. They are rejected entirely if a spare is missing or in use, because the next start would
+    /// have to relocate them into a spare.
+    pub(in crate::journal) fn can_accept(&self, bytes: u64) -> bool {
         if !self.is_full() {
             return true;
         }
@@ -82,57 +83,57 @@ impl Writer {
         !spare && queued + bytes + u64::from(self.settings.sector_bytes) <= (file.len - file.used.end) / 2
     }
 
-    /// How long a spare has to be.
+    /// The required size of a spare.
     pub(super) fn spare_bytes(&self) -> u64 {
         let (groups, runs) = (self.table.groups().len() as u64, self.table.runs());
-        let moves = groups * (self.settings.file_bytes / GROUPS_PER_FILE).max(GROUP_MOVES_MIN);
+        let reserve = groups * (self.settings.file_bytes / GROUPS_PER_FILE).max(GROUP_RELOCATION_BYTES_MIN);
         let base = BASE_BYTES + groups * self.group_bytes.max(GROUP_BYTES_MIN) + runs * RUN_BYTES;
         let sector = self.settings.sector_bytes;
         let step = (self.settings.file_bytes / SPARES_PER_FILE).max(u64::from(sector));
-        (u64::from(sector) + block_bytes_bound(2 * base + moves, groups + 1, sector)).next_multiple_of(step)
+        (u64::from(sector) + block_bytes_bound(2 * base + reserve, groups + 1, sector)).next_multiple_of(step)
     }
 
-    /// How much the spares take.
+    /// The total required size of all spares.
     pub(super) fn spares_bytes(&self) -> u64 {
         SPARES as u64 * self.spare_bytes()
     }
 
-    /// The free files that are kept for starts: short ones, or on a full disk any, long enough if that can be had.
+    /// The free files that serve as spares. They normally must be close to the required size. On a full disk any file
+    /// qualifies, and those that are long enough are preferred.
     pub(super) fn spares(&self) -> Vec<Slot> {
-        let least = self.spare_bytes();
-        let most = least.saturating_mul(SPARE_LONGER_MAX);
-        // A file that the disk had no room for has no length.
-        let is_spare = |slot: &&Slot| if self.full { slot.len > 0 } else { (least..=most).contains(&slot.len) };
+        let required = self.spare_bytes();
+        let max_len = required.saturating_mul(SPARE_OVERSIZE_MAX);
+        // Length zero means that the file's allocation failed.
+        let is_spare = |slot: &&Slot| if self.full { slot.len > 0 } else { (required..=max_len).contains(&slot.len) };
         let mut spares: Vec<Slot> = self.free.iter().filter(is_spare).copied().collect();
-        spares.sort_by_key(|slot| (slot.len < least, slot.len.abs_diff(least), slot.file));
+        spares.sort_by_key(|slot| (slot.len < required, slot.len.abs_diff(required), slot.file));
         spares.truncate(SPARES);
         spares
     }
 
-    /// Whether those are as many and as long as they have to be.
+    /// Whether there are enough spares of the required size.
     fn has_spares(&self) -> bool {
-        let least = self.spare_bytes();
-        self.spares().iter().filter(|slot| slot.len >= least).count() >= SPARES
+        let required = self.spare_bytes();
+        self.spares().iter().filter(|slot| slot.len >= required).count() >= SPARES
     }
 
-    /// The free files beside those.
-    pub(super) fn beyond(&self) -> impl Iterator<Item = Slot> + '_ {
+    pub(super) fn free_non_spares(&self) -> impl Iterator<Item = Slot> + '_ {
         let spares = self.spares();
         self.free.iter().filter(move |slot| !spares.contains(slot)).copied()
     }
 
-    /// The longest free file beside the spares that can be opened, if it is at least so long.
+    /// The longest prepared file of at least `len` bytes that is not a spare.
     pub(super) fn ready(&self, len: u64) -> Option<Slot> {
-        let ready = self.beyond().filter(|slot| slot.allocated && slot.blank && slot.len >= len);
+        let ready = self.free_non_spares().filter(|slot| slot.allocated && slot.blank && slot.len >= len);
         ready.max_by_key(|slot| slot.len)
     }
 
-    /// How long a file is made that is turned to: a disk without room for a long one may have some for one that is long enough.
-    fn turn_len(&self) -> u64 {
+    /// The length to allocate for the next file. After a failed allocation this is the minimum, which may still fit.
+    fn rotation_len(&self) -> u64 {
         if self.full { self.settings.file_bytes_first.max(self.len_min) } else { self.next_len() }
     }
 
-    /// The files that the next base lists.
+    /// The files that the next base record lists.
     fn listed(&self) -> BTreeSet<u64> {
         let mut listed: BTreeSet<u64> =
             self.in_use.keys().copied().filter(|sequence| self.table.needs(*sequence)).collect();
@@ -142,177 +143,180 @@ impl Writer {
         listed
     }
 
-    /// Opens a file that is ready with these items of the queue, if it is long enough. Gives what the base takes, and how long a file has to be.
-    fn turn_to_ready(&mut self, items: usize, bytes: u64, out: &mut Vec<(u64, DiskCommand)>) -> Option<(u64, u64)> {
+    /// Rotates to a prepared file, and writes the first `items` queued items to it. If no prepared file is long enough,
+    /// returns the size of the base record and the required file length instead.
+    fn rotate_to_ready(&mut self, items: usize, bytes: u64, out: &mut Vec<(u64, DiskCommand)>) -> Option<(u64, u64)> {
         let sector = self.settings.sector_bytes;
         let listed = self.listed();
         let base = self.base(&listed);
         let base_bytes: u64 = base.iter().map(Draft::bytes).sum();
         let of_groups = base_bytes.saturating_sub(self.table.runs() * RUN_BYTES);
         self.group_bytes = of_groups / base.len() as u64 * 5 / 4;
-        // The few live entries of old files move at each start, and whenever the journal leaves a spare.
-        let moves = self.current.is_none() || (self.on_spare && self.movable_whole);
-        let moved = if moves { self.movable_bytes() } else { 0 };
-        // At least as much room again as the base takes, or files would hold little else.
-        let groups = (base.len() + self.movable.len()) as u64;
+        // Entries are relocated at startup, and when the journal leaves a spare.
+        let relocate = self.current.is_none() || (self.on_spare && self.all_relocatable);
+        let relocated = if relocate { self.relocatable_bytes() } else { 0 };
+        // Count the base record twice, so that it never takes up most of a file.
+        let groups = (base.len() + self.relocatable.len()) as u64;
         let len = |bytes, items| {
-            u64::from(sector) + block_bytes_bound(2 * base_bytes + moved + bytes, groups + items, sector)
+            u64::from(sector) + block_bytes_bound(2 * base_bytes + relocated + bytes, groups + items, sector)
         };
         self.len_min = len(0, 0);
         let len = len(bytes, items as u64);
         let Some(slot) = self.ready(len) else { return Some((base_bytes, len)) };
-        let (listed, drafts) = if moves { self.moving() } else { (listed, base) };
-        if !moves {
-            self.movable.clear();
+        let (listed, drafts) = if relocate { self.base_with_relocations() } else { (listed, base) };
+        if !relocate {
+            self.relocatable.clear();
         }
-        // Until as many spares are free as there have to be, it may turn out to be one.
-        (self.on_spare, self.movable_whole) = (false, moves);
+        // Keep tracking entries for relocation: if the spares cannot be replenished, this file becomes one.
+        (self.on_spare, self.all_relocatable) = (false, relocate);
         self.open(slot, listed, drafts, items, out);
         None
     }
 
-    /// Opens the next file with these items of the queue, or makes one ready for it.
-    pub(super) fn turn(&mut self, items: usize, bytes: u64, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
-        let stuck = self.full && !self.full_retry && !self.may_turn_to_spare();
+    /// Rotates to the next file and writes the first `items` queued items to it, or starts preparing such a file.
+    pub(super) fn rotate(&mut self, items: usize, bytes: u64, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+        let stuck = self.full && !self.full_retry && !self.may_rotate_to_spare();
         if self.ready(self.len_min).is_none() && (self.preparing.is_some() || stuck) {
-            // No file to turn to, and a base takes time to put together.
+            // No file is available. Return early, because building a base record is expensive.
             return;
         }
-        let Some((base_bytes, len)) = self.turn_to_ready(items, bytes, out) else { return };
-        // Before the first base, one refusal is enough to do with less.
+        let Some((base_bytes, len)) = self.rotate_to_ready(items, bytes, out) else { return };
+        // At startup, fall back to a spare after the first failed allocation.
         if !self.full || (self.full_retry && self.current.is_some()) {
-            return self.prepare(len.max(self.turn_len()), ids);
+            return self.prepare(len.max(self.rotation_len()), ids);
         }
-        self.turn_to_spare(base_bytes, ids, out);
+        self.rotate_to_spare(base_bytes, ids, out);
     }
 
-    /// A spare is left as soon as that is possible, with nothing but what moves: nothing that would have to be refused waits for it.
+    /// Rotates from a spare to a regular file as soon as one is ready. The rotation cannot wait for the next append,
+    /// because most appends are rejected while the journal is on a spare.
     pub(super) fn leave_spare(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        // If what was ready is too short, the length that is asked for has grown.
+        // If the prepared file is too short, this raises `len_min`, and a longer one gets prepared.
         if self.leaves_spare() {
-            self.turn_to_ready(0, 0, out);
+            self.rotate_to_ready(0, 0, out);
         }
     }
 
-    /// Whether a file seems to be ready for that.
+    /// Whether the current file is a spare and a regular file appears to be ready.
     pub(super) fn leaves_spare(&self) -> bool {
         self.on_spare && self.ready(self.len_min).is_some()
     }
 
-    /// Whether a spare may be turned to: a start may turn to any file, and in a life a spare must be left, or come back.
-    fn may_turn_to_spare(&self) -> bool {
+    /// Whether rotating to a spare is allowed. Startup may use any free file. Later rotations must either leave one
+    /// spare unused or free the current one.
+    fn may_rotate_to_spare(&self) -> bool {
         let spares = self.spares();
         let fits = |item: &Item| spares.first().is_some_and(|slot| item.bytes < slot.len / 2);
         match self.current {
             None => !self.free.is_empty(),
-            Some(_) if self.on_spare => self.movable_whole && self.queue.front().is_none_or(fits),
+            Some(_) if self.on_spare => self.all_relocatable && self.queue.front().is_none_or(fits),
             Some(_) => spares.len() >= SPARES && self.queue.front().is_none_or(fits),
         }
     }
 
-    fn turn_to_spare(&mut self, base_bytes: u64, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+    fn rotate_to_spare(&mut self, base_bytes: u64, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         if self.preparing.is_some() {
             return;
         }
-        if self.mutants.planted(Mutant::FullStartWaits) || !self.may_turn_to_spare() {
+        if self.mutants.planted(Mutant::FullStartWaits) || !self.may_rotate_to_spare() {
             if self.current.is_none() && self.full_retry {
                 self.prepare_spare(ids);
             }
             return;
         }
-        let Some((slot, head)) = self.spare_for(base_bytes) else {
+        let Some((slot, overhead)) = self.spare_for(base_bytes) else {
             if self.current.is_none() && self.full_retry {
                 self.prepare_spare(ids);
             }
             return;
         };
-        let left = (slot.len - head) / 2;
-        let (items, bytes) = self.choose(left);
-        if items > 0 && bytes > left {
-            // Turning would not help: what waits first needs a longer file.
+        let available = (slot.len - overhead) / 2;
+        let (items, bytes) = self.choose(available);
+        if items > 0 && bytes > available {
+            // Rotating would not help: the first queued item needs a longer file.
             return;
         }
         if !slot.allocated || !slot.blank {
             self.free.remove(&slot);
             return self.make_ready(slot, slot.len, true);
         }
-        let (listed, drafts) = self.moving();
-        (self.on_spare, self.movable_whole) = (true, true);
+        let (listed, drafts) = self.base_with_relocations();
+        (self.on_spare, self.all_relocatable) = (true, true);
         self.open(slot, listed, drafts, items, out);
     }
 
-    /// The shortest free file that a base of so many bytes may open, and how many bytes of it that takes with what moves. If none is
-    /// long enough for that, nothing moves.
+    /// Returns the shortest usable free file that fits a base record of `base_bytes` and the relocated entries, with
+    /// the space that they take. If there is none, drops the relocation and tries again.
     fn spare_for(&mut self, base_bytes: u64) -> Option<(Slot, u64)> {
         let slots = if self.current.is_some() { self.spares() } else { self.free.iter().copied().collect() };
         let sector = self.settings.sector_bytes;
-        let groups = (self.table.groups().len() + self.movable.len() + 1) as u64;
-        let fitting = |moved: u64| {
-            let head = u64::from(sector) + block_bytes_bound(base_bytes + moved, groups, sector);
-            let long = slots.iter().filter(|slot| slot.len >= head + u64::from(sector));
-            long.min_by_key(|slot| (slot.len, slot.file)).map(|slot| (*slot, head))
+        let groups = (self.table.groups().len() + self.relocatable.len() + 1) as u64;
+        let fitting = |relocated: u64| {
+            let overhead = u64::from(sector) + block_bytes_bound(base_bytes + relocated, groups, sector);
+            let long = slots.iter().filter(|slot| slot.len >= overhead + u64::from(sector));
+            long.min_by_key(|slot| (slot.len, slot.file)).map(|slot| (*slot, overhead))
         };
-        fitting(self.movable_bytes()).or_else(|| {
+        fitting(self.relocatable_bytes()).or_else(|| {
             if self.on_spare {
-                // Without what moves the one written to would not come back.
+                // Without the relocation, the current spare would not become free.
                 return None;
             }
-            self.movable.clear();
+            self.relocatable.clear();
             fitting(0)
         })
     }
 
-    /// The files that the next base lists, the base, and what moves with it.
-    fn moving(&mut self) -> (BTreeSet<u64>, Vec<Draft>) {
-        let moved = self.moved();
+    /// Returns the files that the next base record lists, and the frames of that record and of the relocated entries.
+    fn base_with_relocations(&mut self) -> (BTreeSet<u64>, Vec<Draft>) {
+        let relocated = self.relocation_frames();
         let listed = self.listed();
         let mut drafts = self.base(&listed);
-        drafts.extend(moved);
+        drafts.extend(relocated);
         (listed, drafts)
     }
 
-    /// Frames of what moves to the next file; the table knows it there from now on.
-    fn moved(&mut self) -> Vec<Draft> {
+    /// Encodes the entries to relocate, and updates the table to locate them in the next file.
+    fn relocation_frames(&mut self) -> Vec<Draft> {
         let sequence = self.next_sequence;
         let mut drafts = Vec::new();
-        for one in std::mem::take(&mut self.movable) {
-            let Movable { group, append, entries } = one;
+        for item in std::mem::take(&mut self.relocatable) {
+            let Relocatable { group, append, entries } = item;
             let live = |entry: &Entry| {
                 let run = self.table.get(group).and_then(|known| known.run_of(entry.index));
                 run.is_some_and(|run| run.append == append)
             };
             let entries: Vec<Entry> = entries.into_iter().filter(live).collect();
-            // What is live of one append is contiguous: marks take from the front, truncations from the back.
+            // The live entries of one append are contiguous: checkpoints remove a prefix, and truncations a suffix.
             let Some((first, last)) = entries.first().zip(entries.last()) else { continue };
             self.table.rewrite(group, append, first.index, last.index, sequence);
             drafts.push(Draft::new(group, append, &Body::Rewrite(entries.clone())));
-            self.movable.push(Movable { group, append, entries });
+            self.relocatable.push(Relocatable { group, append, entries });
         }
         drafts
     }
 
-    fn movable_bytes(&self) -> u64 {
-        self.movable.iter().map(|one| rewritten_bytes(&one.entries)).sum()
+    fn relocatable_bytes(&self) -> u64 {
+        self.relocatable.iter().map(|item| rewritten_bytes(&item.entries)).sum()
     }
 
-    /// How much may move to the file that is turned to next.
-    fn moves_max(&self) -> u64 {
-        // One that is being made longer is free again if there is no room for that.
+    /// The maximum size of the entries relocated to the next file.
+    fn relocation_limit(&self) -> u64 {
+        // Include a file that is being extended. It returns to the free list at its old length if the allocation fails.
         let preparing = self.preparing.as_ref().map(|preparing| preparing.before);
-        moves_max(self.free.iter().map(|slot| slot.len).chain(preparing).max().unwrap_or(0))
+        relocation_limit(self.free.iter().map(|slot| slot.len).chain(preparing).max().unwrap_or(0))
     }
 
-    /// What is written to a spare, or to what may be one, is kept in mind: it moves on to the next file.
-    pub(super) fn keep_movable(&mut self, group: RaftGroupId, append: u64, entries: &[Entry]) {
-        if entries.is_empty() || !self.movable_whole {
+    /// Remembers entries written to a spare, or to a file that may become one, for relocation at the next rotation.
+    pub(super) fn track_relocatable(&mut self, group: RaftGroupId, append: u64, entries: &[Entry]) {
+        if entries.is_empty() || !self.all_relocatable {
             return;
         }
-        if self.movable_bytes() + rewritten_bytes(entries) > self.moves_max() {
-            self.movable_whole = false;
-            self.movable.clear();
+        if self.relocatable_bytes() + rewritten_bytes(entries) > self.relocation_limit() {
+            self.all_relocatable = false;
+            self.relocatable.clear();
             return;
         }
-        self.movable.push(Movable { group, append, entries: entries.to_vec() });
+        self.relocatable.push(Relocatable { group, append, entries: entries.to_vec() });
     }
 
     fn open(
@@ -328,41 +332,41 @@ impl Writer {
         self.put(drafts, Some((slot, listed)), out);
     }
 
-    /// Makes the next file ready while the current one is being filled, and keeps the spares.
+    /// Replenishes the spares, and prepares the next file before the current one is full.
     pub(super) fn prepare_ahead(&mut self, ids: &mut FileIds) {
         if self.current.is_none() || self.preparing.is_some() {
             return;
         }
-        if (self.on_spare || self.movable_whole) && self.has_spares() {
-            // As many are free beside it as beside any other file: it is one, and nothing in it has to move.
-            (self.on_spare, self.movable_whole) = (false, false);
-            self.movable.clear();
+        if (self.on_spare || self.all_relocatable) && self.has_spares() {
+            // All spares are available again, so the current file counts as a regular file and needs no relocation.
+            (self.on_spare, self.all_relocatable) = (false, false);
+            self.relocatable.clear();
         }
         if self.lacks_spares() && self.prepare_spare(ids) {
             return;
         }
-        let len = self.turn_len();
-        if self.is_turn_due() && self.ready(len).is_none() {
+        let len = self.rotation_len();
+        if self.is_rotation_due() && self.ready(len).is_none() {
             return self.prepare(len, ids);
         }
-        // Nothing is lacking, unless something waits for a longer file.
-        self.full = self.full && (self.turning || self.lacks_spares());
+        // The journal stays full only while a write is waiting for a file or spares are missing.
+        self.full = self.full && (self.awaits_rotation || self.lacks_spares());
     }
 
-    /// Whether the next file is to be ready: the one written to is half full, or a spare.
-    pub(super) fn is_turn_due(&self) -> bool {
+    /// Whether the next file should be prepared: the current file is half full or is a spare.
+    pub(super) fn is_rotation_due(&self) -> bool {
         let half = |file: &InUse| file.used.end >= file.len / 2;
         self.on_spare || self.current.is_some_and(|current| half(&self.in_use[&current]))
     }
 
     fn lacks_spares(&self) -> bool {
-        let least = self.spare_bytes();
-        let most = least.saturating_mul(SPARE_LONGER_MAX);
-        let spares = self.free.iter().filter(|slot| (least..=most).contains(&slot.len)).count();
+        let required = self.spare_bytes();
+        let max_len = required.saturating_mul(SPARE_OVERSIZE_MAX);
+        let spares = self.free.iter().filter(|slot| (required..=max_len).contains(&slot.len)).count();
         spares < SPARES && !self.mutants.planted(Mutant::SparesNotKept)
     }
 
-    /// Begins to make a spare, if the disk may have room for it.
+    /// Starts preparing a spare. Returns false if the disk is full and no retry is due.
     fn prepare_spare(&mut self, ids: &mut FileIds) -> bool {
         if self.full && !self.full_retry {
             return false;

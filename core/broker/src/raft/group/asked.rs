@@ -1,7 +1,7 @@
-//! Proposals to a replica and reads from it, and when they are answered.
+//! Proposals and linearizable reads.
 //!
-//! Promises: every token comes back exactly once, as committed or lost, readable or unreadable. What is asked in one step goes
-//! to the log as one message, and shares one round of the quorum. Does not know the client, or what an entry says.
+//! Every token is returned in [`Output`] exactly once: a proposal as committed or lost, and a read as readable or
+//! unreadable. The proposals of one step are appended as one batch, and its reads share one ReadIndex round.
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -11,7 +11,10 @@ use crate::id::Index;
 use crate::raft::terms::{Output, Token};
 
 impl RaftGroup {
-    /// Offers an entry for the log. Answered by [`Output`]: committed with this token, or lost. Only while serving.
+    /// Proposes an entry. A later [`Output`] returns `token` with the committed entry, or as lost.
+    ///
+    /// # Panics
+    /// Panics unless this replica is [serving](Self::serving).
     pub fn propose(&mut self, token: Token, context: Bytes, data: Bytes) {
         assert!(self.serving(), "only a serving leader proposes");
         let mut entry = Entry::default();
@@ -20,17 +23,19 @@ impl RaftGroup {
         self.proposals.push((token, entry));
     }
 
-    /// Whether anything that was proposed here is not applied yet.
+    /// Returns whether any entry proposed on this replica is still waiting to be applied.
     pub fn awaits_proposals(&self) -> bool {
         !self.proposals.is_empty() || !self.pending.is_empty()
     }
 
-    /// Asks whether what is applied now (or soon) is what a reader may see: one round for all reads of a step.
+    /// Starts a linearizable read. A later [`Output`] returns `token` as readable once a quorum has confirmed this
+    /// replica's leadership and the read index is applied, or as unreadable if this replica is not, or no longer,
+    /// serving.
     pub fn read(&mut self, token: Token) {
         self.reads.push(token);
     }
 
-    /// What was asked and is not answered yet.
+    /// Returns the tokens of all pending proposals and reads.
     pub fn open_tokens(&self) -> impl Iterator<Item = Token> + '_ {
         let proposed = self.proposals.iter().map(|(token, _)| *token);
         let pending = self.pending.values().map(|(_, token)| *token);
@@ -49,9 +54,9 @@ impl RaftGroup {
         message.set_msg_type(MessageType::MsgPropose);
         message.from = self.setup.replica.0;
         message.entries = entries.into();
-        let taken = self.leading() && self.raw.raft.step(message).is_ok();
+        let accepted = self.leading() && self.raw.raft.step(message).is_ok();
         self.set_timeout();
-        if !taken {
+        if !accepted {
             output.lost.extend(tokens);
             return;
         }

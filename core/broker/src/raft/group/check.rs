@@ -1,4 +1,5 @@
-//! What holds of a replica once it is settled: it agrees with raft-rs and with the journal, and nothing waits that could go on.
+//! Invariants that hold at the end of a step: the replica agrees with raft-rs and the journal, and has no runnable work
+//! left.
 
 use raft::StateRole;
 
@@ -8,30 +9,41 @@ use crate::journal::{HardState, Journal, Ticket};
 use crate::raft::terms::Role;
 
 impl RaftGroup {
-    /// Panics with what does not hold. Its owner has `marked` a checkpoint, was `given` entries up to there, and may have `lost` its state
-    /// or be one that `installs` another log.
-    pub(crate) fn check_settled(&self, journal: &Journal, marked: Index, given: Index, lost: bool, installs: bool) {
+    /// Asserts the end-of-step invariants against the owner's view: its checkpoint index, the last index delivered to
+    /// it, whether its state machine has lost its state, and whether it is installing a snapshot.
+    pub(crate) fn check_settled(
+        &self,
+        journal: &Journal,
+        checkpointed: Index,
+        delivered: Index,
+        state_lost: bool,
+        installing: bool,
+    ) {
         let (raft, store) = (&self.raw.raft, self.raw.store());
-        assert_eq!(self.frozen, installs, "a group is frozen while its log is replaced");
-        assert_eq!(self.campaign_disabled, lost, "who has a state campaigns");
+        assert_eq!(self.frozen, installing, "a group is frozen while its log is replaced");
+        assert_eq!(self.campaign_disabled, state_lost, "who has a state campaigns");
         assert_eq!(raft.randomized_election_timeout(), self.timeout(), "what raft-rs drew does not count");
         assert!(
-            !lost || self.timeout() + 1 == self.setup.election_ticks_max as usize,
+            !state_lost || self.timeout() + 1 == self.setup.election_ticks_max as usize,
             "who has no state waits longest"
         );
-        assert_eq!(store.checkpoint().unwrap_or_default(), marked, "the last checkpoint can be offered");
+        assert_eq!(store.checkpoint().unwrap_or_default(), checkpointed, "the last checkpoint can be offered");
         assert_eq!(raft.raft_log.applied, self.applied.0, "raft-rs knows what is applied");
         self.check_writes(journal.durable());
         if self.frozen {
             return;
         }
         assert!(!self.raw.has_ready(), "raft-rs has nothing left to say");
-        assert_eq!(given.0, raft.raft_log.committed.min(raft.raft_log.persisted), "what is committed is handed out");
+        assert_eq!(
+            delivered.0,
+            raft.raft_log.committed.min(raft.raft_log.persisted),
+            "what is committed is handed out"
+        );
         let hard = HardState { term: Term(raft.term), vote: ReplicaId(raft.vote), commit: self.commit() };
         journal.check_group(self.setup.group, hard, self.last());
         self.check_role();
         self.check_members();
-        self.check_level();
+        self.check_catch_up();
     }
 
     fn check_writes(&self, durable: Ticket) {
@@ -60,12 +72,12 @@ impl RaftGroup {
             !(first && new) || self.campaign_disabled || raft.election_elapsed <= 1,
             "the first replica begins a group"
         );
-        assert_eq!(self.hands_over(), raft.lead_transferee.is_some(), "a hand-over is known");
+        assert_eq!(self.is_transferring_leadership(), raft.lead_transferee.is_some(), "a hand-over is known");
         assert!(self.proposals.is_empty() && self.reads.is_empty(), "what was asked is passed on");
         assert_eq!(self.awaits_proposals(), !self.pending.is_empty(), "proposals are awaited until they are applied");
         assert!(self.confirmed.iter().all(|(at, _)| *at > self.applied), "reads wait only for entries");
         assert!(
-            self.rounds.iter().all(|(round, asked)| *round < self.next_round && !asked.is_empty()),
+            self.rounds.iter().all(|(round, tokens)| *round < self.next_round && !tokens.is_empty()),
             "rounds are for reads"
         );
         let open = |(index, (term, _)): (&Index, &(Term, _))| *index > self.applied && term.0 == raft.term;
@@ -82,46 +94,51 @@ impl RaftGroup {
 
     fn check_members(&self) {
         let state = self.raw.raft.prs().conf().to_conf_state();
-        let same =
-            |ours: &[ReplicaId], its: &[u64]| ours.len() == its.len() && ours.iter().all(|id| its.contains(&id.0));
+        let same = |ours: &[ReplicaId], theirs: &[u64]| {
+            ours.len() == theirs.len() && ours.iter().all(|id| theirs.contains(&id.0))
+        };
         assert!(same(&self.conf.voters, &state.voters), "raft-rs has the same voters");
         assert!(same(&self.conf.outgoing, &state.voters_outgoing), "raft-rs has the same outgoing voters");
-        assert!(self.conf.nodes.iter().all(|(_, member)| self.places.contains_key(member)), "members can be reached");
+        assert!(
+            self.conf.nodes.iter().all(|(_, member)| self.addresses.contains_key(member)),
+            "members can be reached"
+        );
         assert!(self.conf_index <= self.commit(), "a configuration is committed");
         let own = self.setup.replica.0;
         assert_eq!(self.votes(), state.voters.contains(&own) && state.voters_outgoing.is_empty(), "a vote is known");
     }
 
-    /// Whether all of its log is durable and applied, and nobody waits for it.
+    /// Whether the whole log is durable and applied, and no read or snapshot is pending.
     pub(crate) fn check_is_idle(&self) -> bool {
-        let owes = !self.rounds.is_empty() || (self.leading() && self.raw.store().lacks_checkpoint());
-        self.applied == self.last() && self.writes.is_empty() && !self.frozen && !owes
+        let has_pending = !self.rounds.is_empty() || (self.leading() && self.raw.store().lacks_checkpoint());
+        self.applied == self.last() && self.writes.is_empty() && !self.frozen && !has_pending
     }
 
-    /// If it goes on serving members that lack nothing: whether all of them were heard lately.
+    /// For a stable, serving leader whose members are all fully caught up, returns whether all of them are recently
+    /// active. Otherwise returns `None`.
     pub(crate) fn check_is_followed(&self) -> Option<bool> {
         let raft = &self.raw.raft;
         let mut others = raft.prs().iter().filter(|(id, _)| **id != raft.id).map(|(_, member)| member);
-        let stays = self.serving() && raft.lead_transferee.is_none() && self.conf.outgoing.is_empty();
+        let stable = self.serving() && raft.lead_transferee.is_none() && self.conf.outgoing.is_empty();
         let last = self.last().0;
-        let heard = others.try_fold(true, |heard, it| {
-            ((it.matched, it.committed_index) == (last, last)).then_some(heard && it.recent_active)
+        let active = others.try_fold(true, |active, it| {
+            ((it.matched, it.committed_index) == (last, last)).then_some(active && it.recent_active)
         });
-        heard.filter(|_| stays)
+        active.filter(|_| stable)
     }
 
-    /// Whether a member could take over; panics if that is said of one that plainly could not, or denied of one that plainly could.
-    pub(crate) fn check_heir(&self, member: ReplicaId) -> bool {
+    /// Returns [`RaftGroup::could_lead`] for `member`, after checking that result against the member's progress.
+    pub(crate) fn check_transferee(&self, member: ReplicaId) -> bool {
         let votes = self.serving() && self.conf.outgoing.is_empty() && self.conf.voters.contains(&member);
-        let heard = self.raw.raft.prs().get(member.0).filter(|it| votes && it.recent_active && it.matched > 0);
+        let active = self.raw.raft.prs().get(member.0).filter(|it| votes && it.recent_active && it.matched > 0);
         let could = self.could_lead(member);
-        assert!(!could || heard.is_some(), "only a voter that is heard takes over");
-        assert!(could || heard.is_none_or(|it| it.matched < self.commit().0), "a voter that has all could take over");
+        assert!(!could || active.is_some(), "only a voter that is heard takes over");
+        assert!(could || active.is_none_or(|it| it.matched < self.commit().0), "a voter that has all could take over");
         could
     }
 
-    /// How far its election timer is, and for how many ticks more a member is thought to need files.
+    /// Returns the ticks elapsed on the election timer, and the ticks until the last snapshot request expires.
     pub(crate) fn check_timers(&self) -> (usize, u32) {
-        (self.raw.raft.election_elapsed, self.raw.store().check_wanted())
+        (self.raw.raft.election_elapsed, self.raw.store().check_snapshot_request())
     }
 }

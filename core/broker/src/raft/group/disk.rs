@@ -1,7 +1,6 @@
-//! What of the log is durable, what is only in memory, and what waits for the journal.
+//! Persistence of the log and hard state, and release of entries from memory.
 //!
-//! Promises: raft-rs is told what is persisted before a message that waited for it leaves. Does not know when the journal
-//! writes, nor how much memory others use.
+//! raft-rs is notified that a write is durable before the messages that depend on that write are sent.
 
 use raft::eraftpb::{Entry, Message};
 
@@ -15,7 +14,7 @@ use crate::raft::fence;
 use crate::raft::terms::Output;
 use crate::rng::mix;
 
-/// Something given to the journal, and what waits for it.
+/// A pending journal write, and the messages to send once it is durable.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) ticket: Ticket,
@@ -26,32 +25,32 @@ pub(super) struct Write {
 }
 
 impl RaftGroup {
-    /// What of its log is durable.
+    /// The index of the last durable entry.
     pub fn persisted(&self) -> Index {
         self.persisted
     }
 
-    /// The entry before the first one in memory.
+    /// The index and term of the entry just before the first one in memory.
     pub fn base(&self) -> (Index, Term) {
         self.raw.store().base()
     }
 
-    /// The entries in memory after `after`, as the journal holds them.
+    /// Returns the in-memory entries after index `after`, in the journal's representation.
     pub fn entries_after(&self, after: Index) -> Vec<journal::Entry> {
         self.raw.store().entries_after(after).map(entry_to_journal).collect()
     }
 
-    /// What its entries in memory take, in bytes of the budget.
+    /// The size of the in-memory entries, as counted against the memory budget.
     pub fn window_bytes(&self) -> u64 {
         self.raw.store().bytes()
     }
 
-    /// Whether something of it is on its way to the disk.
+    /// Returns whether a journal write of this replica is pending.
     pub fn waits_for_disk(&self) -> bool {
         !self.writes.is_empty() || !self.held.is_empty()
     }
 
-    /// The journal has become durable up to here.
+    /// Completes the writes with tickets up to `durable`, and sends the messages that waited for them.
     pub fn durable(&mut self, durable: Ticket, events: &mut Effects, output: &mut Output) {
         let mut done = Vec::new();
         while self.writes.front().is_some_and(|write| write.ticket <= durable) {
@@ -66,11 +65,11 @@ impl RaftGroup {
         self.persisted_by(done, events, output);
         if !self.held.is_empty() && self.hard_ticket.is_none_or(|ticket| ticket <= durable) {
             let held = std::mem::take(&mut self.held);
-            self.say(held, output);
+            self.send_messages(held, output);
         }
     }
 
-    /// raft-rs hears of persistence before the messages that waited for it leave.
+    /// Notifies raft-rs of the completed writes, and only then sends their messages.
     pub(super) fn persisted_by(&mut self, done: Vec<Write>, events: &mut Effects, output: &mut Output) {
         let Some(newest) = done.last() else { return };
         self.raw.on_persist_ready(newest.ready);
@@ -85,40 +84,52 @@ impl RaftGroup {
                 self.persisted = self.persisted.max(index);
                 events.event(Event::Persisted { group: self.setup.group, index, term });
             }
-            self.say(write.messages, output);
+            self.send_messages(write.messages, output);
         }
     }
 
-    /// Lets go of entries that are applied and that no member needs any more, as far as a leader knows that.
+    /// On a leader, releases from memory the applied entries that every member has stored.
     pub fn release(&mut self) {
         if self.leading() {
-            let least = self.raw.raft.prs().iter().map(|(_, progress)| progress.matched).min().unwrap_or(0);
-            let to = self.applied.min(Index(least));
+            let min_matched = self.raw.raft.prs().iter().map(|(_, progress)| progress.matched).min().unwrap_or(0);
+            let to = self.applied.min(Index(min_matched));
             self.raw.mut_store().release(to);
         }
     }
 
-    /// Releases applied entries until those in memory take at most `keep_bytes`. A leader whose followers copy files keeps what
-    /// follows its checkpoint, or they would never catch up; and of what follows the checkpoints they copy (`pinned`) as much as
-    /// takes at most `pinned_bytes`, or they would have to copy once more. False if only another checkpoint can release more.
+    /// Releases applied entries until the in-memory log takes at most `keep_bytes`.
+    ///
+    /// A leader that is sending snapshots keeps the entries after its latest checkpoint, without which the followers
+    /// could never catch up. It also keeps the entries after the older checkpoints still in transfer (`pinned`), if
+    /// they take at most `pinned_bytes`, which saves those followers a second transfer.
+    ///
+    /// Returns false if a new checkpoint is needed to release more.
     pub fn trim(&mut self, keep_bytes: u64, pinned: &[Index], pinned_bytes: u64) -> bool {
         let store = self.raw.store();
-        let pinning = self.leading() && (!pinned.is_empty() || store.is_wanted());
+        let pinning = self.leading() && (!pinned.is_empty() || store.snapshot_requested());
         let to = match pinning {
             true => self.applied.min(store.checkpoint().unwrap_or_default()),
             false => self.applied,
         };
-        // A member that has just installed files gets what follows them from memory.
-        let back = store.wanted_by().and_then(|id| self.raw.raft.prs().get(id)).map(|progress| Index(progress.matched));
+        // A member that has just installed a snapshot needs the entries that follow it.
+        let requester_matched = store
+            .snapshot_requester()
+            .and_then(|id| self.raw.raft.prs().get(id))
+            .map(|progress| Index(progress.matched));
         let affordable = |index: &Index| *index >= store.base().0 && store.bytes_after(*index) <= pinned_bytes;
-        let needed =
-            pinned.iter().copied().chain(back).filter(|index| pinning && *index < to && affordable(index)).min();
+        let needed = pinned
+            .iter()
+            .copied()
+            .chain(requester_matched)
+            .filter(|index| pinning && *index < to && affordable(index))
+            .min();
         self.raw.mut_store().trim(needed.unwrap_or(to), keep_bytes);
         self.window_bytes() <= keep_bytes || to == self.applied || needed.is_some()
     }
 }
 
-/// A digest of an entry that costs little: a batch's own header holds the checksum of its payload.
+/// A cheap digest of an entry. The first 64 bytes of data suffice, because a batch header includes the payload's
+/// checksum.
 pub(in crate::raft) fn entry_digest(context: &[u8], data: &[u8]) -> u64 {
     let head = &data[..data.len().min(64)];
     let sum = crc32c::crc32c_append(crc32c::crc32c(context), head);

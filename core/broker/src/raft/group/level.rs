@@ -1,61 +1,75 @@
-//! Whether a replica has caught up with the commit index that its leader had when it was first heard from.
+//! Tracks whether a replica has caught up with its leader.
 //!
-//! Raft's own heartbeats say of what is committed only what the follower is known to have, so that a follower cannot tell from them
-//! whether it lacks anything. A leader that serves, whose commit is that of the whole group, adds its commit to each. Promises: a
-//! replica that is level in a term holds all that was committed when the leader of that term was first heard of. Does not know
-//! how far the leader is by now.
+//! A standard Raft heartbeat caps the commit index at the follower's match index, so a follower cannot infer from it
+//! how far behind it is. A serving leader therefore adds its real commit index to each heartbeat. The first such index
+//! that a follower receives in a term becomes its goal, and the follower has caught up once it has committed that
+//! index. The goal stays fixed during the term, so that it can be reached under continuous load.
 
 use super::RaftGroup;
 use crate::id::{Index, Term};
 use crate::mutants::Mutant;
 use crate::peer::MessageKind;
 
-/// What was heard of how far the leader is.
+/// A replica's progress towards its catch-up goal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct CatchUp {
-    /// Its term, and how far it was committed when it was heard of first in it.
+    /// A term, and the first commit index that its leader reported.
     goal: Option<(Term, Index)>,
     /// The last term in which the goal was reached.
     reached: Term,
 }
 
 impl RaftGroup {
-    /// Whether it has come as far as the leader of its term was when it was heard of first.
-    pub fn level(&self) -> bool {
-        self.level.reached == self.term() && self.term() > Term(0)
+    /// Returns whether this replica is the leader, or has reached the first commit index that the leader of the current
+    /// term reported to it.
+    pub fn is_caught_up(&self) -> bool {
+        self.catch_up.reached == self.term() && self.term() > Term(0)
     }
 
-    /// What is added to a heartbeat: how far the group is committed, if this leader knows; 0 is unknown.
+    /// The commit index to add to a heartbeat. Zero means unknown: until a leader is serving, its commit index may be
+    /// stale.
     pub(super) fn heartbeat_commit(&self) -> Index {
         if self.serving() { Index(self.raw.raft.raft_log.committed) } else { Index(0) }
     }
 
-    /// The leader of this term said something that raft-rs has taken; a heartbeat names how far it is.
+    /// Updates the catch-up state after a message from the current term. Only a heartbeat can set the goal.
     pub(super) fn on_heartbeat(&mut self, kind: MessageKind, commit: Index) {
         let term = self.term();
-        if kind == MessageKind::Heartbeat && commit > Index(0) && self.level.goal.is_none_or(|(of, _)| of < term) {
-            let nothing = self.setup.mutants.planted(Mutant::ReadyEarly);
-            self.level.goal = Some((term, if nothing { Index(0) } else { commit }));
+        if kind == MessageKind::Heartbeat
+            && commit > Index(0)
+            && self.catch_up.goal.is_none_or(|(goal_term, _)| goal_term < term)
+        {
+            let ready_early = self.setup.mutants.planted(Mutant::ReadyEarly);
+            self.catch_up.goal = Some((term, if ready_early { Index(0) } else { commit }));
         }
-        let reached = self.level.goal.is_some_and(|(of, goal)| of == term && goal <= self.commit());
+        let reached = self.catch_up.goal.is_some_and(|(goal_term, goal)| goal_term == term && goal <= self.commit());
         if reached && !self.setup.mutants.planted(Mutant::LevelLate) {
-            self.level.reached = term;
+            self.catch_up.reached = term;
         }
     }
 
-    /// It leads: no replica is ahead of it.
+    /// A leader is caught up by definition.
     pub(super) fn on_elected(&mut self) {
-        self.level.reached = self.term();
+        self.catch_up.reached = self.term();
     }
 }
 
 impl RaftGroup {
-    pub(super) fn check_level(&self) {
-        let CatchUp { goal, reached } = self.level;
+    pub(super) fn check_catch_up(&self) {
+        let CatchUp { goal, reached } = self.catch_up;
         assert!(reached <= self.term(), "no goal is reached before its term");
-        assert!(!self.leading() || self.level(), "nobody is ahead of a leader");
+        assert!(!self.leading() || self.is_caught_up(), "nobody is ahead of a leader");
         assert!(goal.is_none_or(|(_, index)| index > Index(0)), "a goal is what a leader knew");
         let behind = goal.is_some_and(|(term, index)| term == self.term() && index > self.commit());
-        assert!(!self.level() || !(behind || self.term() == Term(0)), "who is level has what its leader had");
+        assert!(!self.is_caught_up() || !(behind || self.term() == Term(0)), "who is level has what its leader had");
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl RaftGroup {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_caught_up`")]
+    pub fn level(&self) -> bool {
+        self.is_caught_up()
     }
 }

@@ -1,7 +1,7 @@
-//! Raft messages between the members of a group: from which senders they are accepted, and to which nodes they go.
+//! Receiving and sending Raft messages.
 //!
-//! Promises: every message to raft-rs has passed the checks of `fence`, and is from a member on its own node. Does not know how
-//! messages travel.
+//! A message reaches raft-rs only if its sender matches the node known for that replica, and it passes the checks in
+//! `adapter`.
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -14,18 +14,21 @@ use crate::raft::fence::{self, Refused};
 use crate::raft::terms::{Output, Setup};
 
 impl RaftGroup {
-    /// A message from a member at `node`.
+    /// Handles a Raft message from broker `node`.
+    ///
+    /// # Errors
+    /// Fails if the sender, the addressee or the contents are invalid.
     pub fn receive(&mut self, node: NodeId, message: GroupMessage) -> Result<(), Refused> {
         let GroupMessage { group, from, to, raft } = message;
         self.validate_sender(node, group, from, to)?;
         self.learn_address(node, from);
         if self.frozen {
-            // As if it were lost: the answer to it is about to change.
+            // Drop the message: the snapshot is about to replace the state that a response would describe.
             return Ok(());
         }
         let leading = self.is_elected().then(|| self.term());
         let (kind, index) = (raft.kind, raft.index);
-        let mut message = fence::inward(raft, from, to, self.last(), leading)?;
+        let mut message = fence::inbound(raft, from, to, self.last(), leading)?;
         let late = match message.get_msg_type() {
             MessageType::MsgRequestVoteResponse => self.setup.mutants.planted(Mutant::LateVoteCounts),
             MessageType::MsgAppend => self.setup.mutants.planted(Mutant::LateAppendCounts),
@@ -34,8 +37,8 @@ impl RaftGroup {
         if late {
             message.term = self.raw.raft.term;
         }
-        // A member cannot reject entries that it is known to hold: a late answer to an earlier probe would make raft-rs look
-        // for entries that were released.
+        // Ignore a rejection at or below the match index. It is a delayed response to an earlier probe, and would make
+        // raft-rs search entries that have been released.
         let matched = self.raw.raft.prs().get(from.0).map_or(0, |progress| progress.matched);
         if leading.is_some()
             && message.get_msg_type() == MessageType::MsgAppendResponse
@@ -44,25 +47,26 @@ impl RaftGroup {
         {
             return Ok(());
         }
-        // Nobody was asked for a vote before the log is durable, and raft-rs asserts that of who wins.
+        // Vote requests are sent only once the log is durable, so an earlier grant cannot be genuine. raft-rs asserts
+        // that the winner's log is persisted.
         let log = &self.raw.raft.raft_log;
-        let asked = self.raw.raft.state != StateRole::Candidate || log.persisted == log.last_index();
-        if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject && !asked {
+        let votes_requested = self.raw.raft.state != StateRole::Candidate || log.persisted == log.last_index();
+        if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject && !votes_requested {
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
-            // raft-rs asserts that a sole voter that wins has nothing unpersisted.
+            // A sole voter would win at once, and raft-rs asserts that the winner's log is persisted.
             if self.sole_voter() {
                 return Err(Refused::Malformed);
             }
             self.campaigns += 1;
-            self.invited = true;
+            self.is_transferee = true;
         }
         if self.setup.mutants.planted(Mutant::DuplicateAppendTruncates) {
-            self.cut_what_follows(&message);
+            self.truncate_after_append(&message);
         }
         let term = message.term;
-        // Errors are messages that raft-rs ignores; they change nothing.
+        // An error means that raft-rs ignored the message.
         let _ = self.raw.step(message);
         self.set_timeout();
         if term == self.raw.raft.term {
@@ -71,10 +75,10 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Checks that a message comes from a member, and is for this replica.
+    /// Checks that a message is addressed to this replica and comes from a known replica on `node`.
     ///
     /// # Errors
-    /// If it does not.
+    /// Returns [`Refused::Stranger`] otherwise.
     pub fn validate_sender(
         &self,
         node: NodeId,
@@ -82,29 +86,28 @@ impl RaftGroup {
         from: ReplicaId,
         to: ReplicaId,
     ) -> Result<(), Refused> {
-        // A replica that is not a member yet may not know the members, though they know it: it accepts unknown senders.
+        // A replica that is not a member yet accepts unknown senders, because its configuration may be out of date.
         let new = !self.conf.contains(self.setup.replica);
-        let member = self.places.get(&from).map_or(new, |place| *place == node);
+        let member = self.addresses.get(&from).map_or(new, |address| *address == node);
         let ours = group == self.setup.group && to == self.setup.replica && from != to;
         if ours && member { Ok(()) } else { Err(Refused::Stranger) }
     }
 
-    /// Learns the node of an unknown replica from its own message. One for each node: a newer unknown replica replaces the one
-    /// before.
+    /// Records the node of an unknown sender. Replaces the node's previous unconfirmed replica, if any.
     pub(super) fn learn_address(&mut self, node: NodeId, replica: ReplicaId) {
-        if self.places.contains_key(&replica) {
+        if self.addresses.contains_key(&replica) {
             return;
         }
         if let Some(before) = self.unconfirmed.insert(node, replica)
             && !self.conf.contains(before)
         {
-            self.places.remove(&before);
+            self.addresses.remove(&before);
         }
-        self.places.insert(replica, node);
+        self.addresses.insert(replica, node);
     }
 
-    /// The planted bug: whatever follows the entries of an append is thrown away, even when all of them are held already.
-    fn cut_what_follows(&mut self, message: &Message) {
+    /// Planted bug: truncates the log after the entries of an append, even if they are all duplicates.
+    fn truncate_after_append(&mut self, message: &Message) {
         let current = message.term == self.raw.raft.term;
         let log = &mut self.raw.raft.raft_log;
         let Some(first) = message.entries.first() else { return };
@@ -119,18 +122,18 @@ impl RaftGroup {
         }
     }
 
-    pub(super) fn say(&mut self, messages: Vec<Message>, output: &mut Output) {
+    pub(super) fn send_messages(&mut self, messages: Vec<Message>, output: &mut Output) {
         for message in messages {
-            let node_of = |to: ReplicaId| self.places.get(&to).copied();
+            let node_of = |to: ReplicaId| self.addresses.get(&to).copied();
             if message.get_msg_type() == MessageType::MsgSnapshot {
-                // Held back: the files travel first.
+                // Not sent. The owner transfers the checkpoint's files instead.
                 let to = ReplicaId(message.to);
                 output
                     .snapshots
                     .extend(node_of(to).filter(|_| message.term == self.raw.raft.term).map(|node| (node, to)));
                 continue;
             }
-            let Some((to, mut raft)) = fence::outward(message) else {
+            let Some((to, mut raft)) = fence::outbound(message) else {
                 continue;
             };
             if raft.kind == MessageKind::Heartbeat {
@@ -157,7 +160,7 @@ mod tests {
     use crate::raft::terms::Recovered;
 
     #[test]
-    fn who_claims_to_be_many_is_one() {
+    fn only_one_unconfirmed_replica_is_kept_per_node() {
         let (group, replica) = (RaftGroupId(3), ReplicaId(9));
         let members = (1..=3).map(|node| (NodeId(node), ReplicaId(node.into()), true)).collect();
         let setup = Setup {
@@ -171,18 +174,18 @@ mod tests {
             append_bytes: 1024 * 1024,
             mutants: Mutants::default(),
         };
-        // It shall be a member, and knows only those that were members once.
+        // This replica is not a member yet, and knows only the initial members.
         let mut newcomer = RaftGroup::new(setup, Recovered::default());
         for from in (4..1_000).filter(|id| *id != replica.0) {
             let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(from), ..RaftMessage::default() };
             let message = GroupMessage { group, from: ReplicaId(from), to: replica, raft };
             newcomer.receive(NodeId(2), message).expect("it may be a member by now");
         }
-        assert_eq!(newcomer.places.len(), 4);
+        assert_eq!(newcomer.addresses.len(), 4);
         assert_eq!(newcomer.leader(), Some((NodeId(2), ReplicaId(999))));
-        let told = (NodeId(2), ReplicaId(999));
-        newcomer.set_addresses([told]);
+        let registered = (NodeId(2), ReplicaId(999));
+        newcomer.set_addresses([registered]);
         newcomer.learn_address(NodeId(2), ReplicaId(1_000));
-        assert!(newcomer.places.contains_key(&told.1), "who was introduced is no stranger");
+        assert!(newcomer.addresses.contains_key(&registered.1), "who was introduced is no stranger");
     }
 }

@@ -1,7 +1,7 @@
-//! Checkpoints that travel as files: what a leader offers, and what a follower makes of it.
+//! Snapshot offers and installation. A snapshot is the set of files of a checkpoint, which the owner transfers.
 //!
-//! Promises: what is installed is never behind what the replica has committed, and between its mark's way to the disk and
-//! [`RaftGroup::install`] nothing of the group moves. Does not know which files they are, or how they are copied.
+//! An installed snapshot is never behind the replica's commit index. The replica is frozen from the moment the
+//! snapshot's checkpoint record is appended until [`RaftGroup::install`].
 
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
@@ -16,10 +16,10 @@ use crate::raft::terms::{Admission, Output};
 use crate::raft::window;
 
 impl RaftGroup {
-    /// A leader at `node` offers the files of a checkpoint.
+    /// Handles a snapshot offer from the leader on broker `node`, and returns whether to fetch the snapshot.
     ///
     /// # Errors
-    /// If it is not to be listened to.
+    /// Fails if the sender or the addressee is invalid, or if the offer contradicts this replica's state.
     pub fn offered(
         &mut self,
         node: NodeId,
@@ -35,7 +35,7 @@ impl RaftGroup {
         if offer.term < self.term() {
             return Ok(Admission::Late);
         }
-        // What is committed is the same everywhere; raft-rs believes a snapshot that says otherwise.
+        // Committed entries are identical on all replicas. raft-rs would accept a snapshot that contradicts them.
         let known = (offer.index == self.commit()).then(|| self.raw.store().term_at(offer.index)).flatten();
         let contradicts = known.is_some_and(|known| known != offer.index_term);
         if (self.is_elected() && offer.term == self.term()) || !offer.conf.contains(to) || contradicts {
@@ -44,38 +44,39 @@ impl RaftGroup {
         if self.needs(offer.index, offer.index_term) || self.setup.mutants.planted(Mutant::SnapshotRegress) {
             return Ok(Admission::Wanted);
         }
-        // Nothing is to be copied; raft-rs tells the leader so.
+        // No transfer is needed. Pass the snapshot to raft-rs, so that it responds to the leader.
         self.step_snapshot(from, offer.term, offer.index, offer.index_term, &offer.conf);
         Ok(Admission::Held)
     }
 
-    /// Whether this entry is neither in its log nor covered by what is committed.
+    /// Returns whether a snapshot at `index` and `term` is needed: that entry is neither committed here nor in the log.
     pub fn needs(&self, index: Index, term: Term) -> bool {
         index > self.commit() && self.raw.store().term_at(index) != Some(term)
     }
 
-    /// Whether its log, as far as it is in memory, says the same of this entry.
+    /// Returns false if the in-memory log has a different term at `index`.
     pub fn agrees(&self, index: Index, term: Term) -> bool {
         self.raw.store().term_at(index).is_none_or(|here| here == term)
     }
 
-    /// Whether a snapshot that a leader of `leader_term` offered can be installed now.
+    /// Returns whether a snapshot at `index` and `term`, offered by the leader of `leader_term`, can be installed now.
     pub fn installable(&self, leader_term: Term, index: Index, term: Term) -> bool {
         let regress = self.setup.mutants.planted(Mutant::SnapshotRegress);
-        // What came in and was not carried through raft-rs yet is looked at first: it may hold what the snapshot does, and
-        // nothing of it would become durable any more.
+        // Process a pending `Ready` first. It may contain the entries that the snapshot covers, and it could not be
+        // persisted once the replica is frozen.
         let settled = !self.raw.has_ready();
         let follows = !self.leading() && leader_term == self.term();
         !self.frozen && settled && follows && (self.needs(index, term) || regress)
     }
 
-    /// The mark of a snapshot is on its way to the disk: nothing of the group moves until [`RaftGroup::install`].
+    /// Freezes the replica until [`RaftGroup::install`]. Call this when appending the snapshot's checkpoint record.
     pub fn freeze(&mut self) {
         assert!(!self.frozen && !self.leading(), "only a follower installs, one snapshot at a time");
         self.frozen = true;
     }
 
-    /// The mark of a snapshot is durable, and the state machine is what it says: the log begins anew behind it.
+    /// Restarts the log after the snapshot, and unfreezes the replica. The snapshot's checkpoint record must be
+    /// durable, and the state machine must have been restored from it.
     pub fn install(&mut self, from: ReplicaId, offer: &Offered, journal: &mut Journal, output: &mut Output) {
         assert!(self.frozen && self.writes.is_empty(), "what was written before the mark is durable");
         self.frozen = false;
@@ -89,7 +90,7 @@ impl RaftGroup {
             assert!(self.setup.mutants.planted(Mutant::SnapshotRegress), "what is installable is restored");
         }
         if let Some(hard) = ready.hs() {
-            // Term and vote are those of the frozen group: only the commit index is new.
+            // Term and vote cannot have changed while frozen, so a lazy write of the commit index is enough.
             let (term, vote, commit) = (Term(hard.term), ReplicaId(hard.vote), Index(hard.commit));
             journal.hard_state(self.setup.group, journal::HardState { term, vote, commit }, true);
         }
@@ -102,10 +103,10 @@ impl RaftGroup {
         self.set_timeout();
         self.conf = offer.conf.clone();
         self.conf_index = offer.index;
-        self.places.extend(offer.conf.nodes.iter().map(|(node, replica)| (*replica, *node)));
+        self.addresses.extend(offer.conf.nodes.iter().map(|(node, replica)| (*replica, *node)));
         self.applied = offer.index;
         self.persisted = offer.index;
-        self.say(messages, output);
+        self.send_messages(messages, output);
     }
 
     fn step_snapshot(&mut self, from: ReplicaId, leader_term: Term, index: Index, term: Term, conf: &Conf) {
@@ -119,28 +120,38 @@ impl RaftGroup {
         self.set_timeout();
     }
 
-    /// What became of the snapshot that a member was offered.
+    /// Reports whether the snapshot transfer to `to` succeeded.
     pub fn report_snapshot(&mut self, to: ReplicaId, installed: bool) {
         let status = if installed { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(to.0, status);
         if installed {
-            self.raw.store().want(to.0);
+            self.raw.store().request_snapshot(to.0);
         }
         self.set_timeout();
     }
 
-    /// A checkpoint is durable: it can be offered.
+    /// Registers a durable checkpoint, which can then be offered as a snapshot.
     pub fn checkpointed(&mut self, index: Index, term: Term, conf: &Conf) {
         self.raw.mut_store().set_checkpoint(index, term, conf.to_raft());
     }
 
-    /// Whether a follower copies files, or has just come back with them.
-    pub fn feeds_copiers(&self) -> bool {
-        self.leading() && self.raw.store().is_wanted()
+    /// Returns whether this leader has a follower that recently needed a snapshot or has just installed one.
+    pub fn is_sending_snapshot(&self) -> bool {
+        self.leading() && self.raw.store().snapshot_requested()
     }
 
-    /// Whether a member waits for a checkpoint that can be offered.
+    /// Returns whether a follower needs a snapshot and this leader has no suitable checkpoint. The owner should take
+    /// one.
     pub fn lacks_checkpoint(&self) -> bool {
         self.leading() && self.raw.store().lacks_checkpoint()
+    }
+}
+
+// Deprecated names, kept for compatibility.
+impl RaftGroup {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_sending_snapshot`")]
+    pub fn feeds_copiers(&self) -> bool {
+        self.is_sending_snapshot()
     }
 }

@@ -217,8 +217,9 @@ impl Replicas {
             }
             left -= size;
         }
-        let feeds =
-            |(_, replica): &(RaftGroupId, &Replica)| replica.transfer.has_leases() || replica.raft.feeds_copiers();
+        let feeds = |(_, replica): &(RaftGroupId, &Replica)| {
+            replica.transfer.has_leases() || replica.raft.is_sending_snapshot()
+        };
         let feeding = self.iter().filter(feeds).count() as u64;
         let pinned_bytes = (budget.saturating_mul(PINNED_WINDOW_BUDGETS) / feeding.max(1)).max(cap);
         self.window_bytes = 0;

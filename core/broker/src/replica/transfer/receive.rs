@@ -68,7 +68,7 @@ impl Replicas {
         let name = self.name_of(group);
         let piece_bytes = cx.config.settings.copy_piece_bytes.min(COPY_PIECE_BYTES_MAX);
         let Some(replica) = self.running.get_mut(&group) else { return true };
-        let (Ok(offered), Ok(manifest)) = (Offered::judge(index, offer), Manifest::decode(offer.manifest.clone()))
+        let (Ok(offered), Ok(manifest)) = (Offered::validate(index, offer), Manifest::decode(offer.manifest.clone()))
         else {
             return false;
         };
@@ -309,7 +309,7 @@ impl Replicas {
         } else {
             Event::Installed { group, index, term: index_term, digest, next_offset, log_start }
         });
-        replica.raft.tell(cx.out);
+        replica.raft.emit_configured(cx.out);
         if repairs_files {
             let message = message(replica, from, index, SnapshotBody::Had);
             self.send_snapshot_message(node, message);
