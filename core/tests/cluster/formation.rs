@@ -180,7 +180,7 @@ fn a_founder_wiped_after_the_charter_observes() {
     let status = house.homes[&ONE].broker.status();
     assert_eq!((status.membership, status.cluster, status.ready), (Membership::Observer, cluster, false));
     assert!(status.groups.is_empty(), "it has no replica of anything");
-    assert!(status.waiting_for.contains("formed without it"), "{}", status.waiting_for);
+    assert!(status.waiting_for.contains("formed without this broker"), "{}", status.waiting_for);
     for node in [TWO, THREE] {
         let status = house.homes[&node].broker.status();
         assert_eq!((status.membership, status.cluster), (Membership::Member, cluster));
@@ -251,7 +251,7 @@ fn a_disk_is_not_started_for_another_list() {
             let same = at == other || (at < 2 && other < 2);
             match halted(&house, ONE) {
                 None => assert!(same, "{formed:?} then {list:?}"),
-                Some(Halt::Foreign(why)) => assert!(!same && why.contains("formed of"), "{why}"),
+                Some(Halt::Foreign(why)) => assert!(!same && why.contains("formed with"), "{why}"),
                 Some(other) => panic!("{other:?}"),
             }
         }
@@ -283,7 +283,7 @@ fn data_without_a_charter_is_refused() {
     }
     house.start(ONE, disk, boots + 1);
     house.settle();
-    assert!(matches!(halted(&house, ONE), Some(Halt::Corrupt(why)) if why.contains("no charter")));
+    assert!(matches!(halted(&house, ONE), Some(Halt::Corrupt(why)) if why.contains("no bootstrap record")));
 }
 
 #[test]

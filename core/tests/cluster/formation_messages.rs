@@ -182,7 +182,7 @@ fn a_broker_takes_no_charter_of_other_voters_than_it_was_told_of() {
     let mut alone = Alone::started(setup(2, 4), MemoryDisk::default());
     let reports = alone.hear(3, Message::Formed { directory: directory(3), charter: charter() });
     assert!(
-        notes(&reports, "broker 3 was started for brokers 1, 2, 3, this one for brokers 1, 2, 3, 4"),
+        notes(&reports, "broker 3 is configured for brokers 1, 2, 3, this one for brokers 1, 2, 3, 4"),
         "{reports:?}"
     );
     assert_eq!(alone.formation.membership(), Membership::Forming);
@@ -201,7 +201,7 @@ fn a_replica_id_is_taken_only_if_it_was_asked_for_and_no_founder_had_it() {
     alone.formation.renew(1);
     alone.tick(NOW);
     assert_eq!(alone.formation.sends(), [1, 3].map(|to| (NodeId(to), join(2, cluster, 1))));
-    assert!(alone.formation.waits_for().contains("its journal was damaged"));
+    assert!(alone.formation.waits_for().contains("journal was damaged"));
     alone.ignores(3, word(5, 0));
     assert!(alone.hear(1, word(5, 1)).contains(&became(5)));
     assert_eq!((alone.formation.waits_for(), alone.formation.next_wake()), (String::new(), None));
@@ -215,7 +215,7 @@ fn brokers_of_another_cluster_are_named_once_and_only_so_many() {
     let mut alone = Alone::chartered(MEMBER);
     alone.ignores(1, formed(own));
     for from in 10..10 + MOST {
-        let words = format!("broker {from} is of cluster {other}, this one of {own}");
+        let words = format!("broker {from} belongs to cluster {other}, but this broker belongs to cluster {own}");
         assert!(notes(&alone.hear(from, formed(other)), &words));
         alone.ignores(from, formed(other));
     }
@@ -227,12 +227,12 @@ fn only_so_many_applicants_are_remembered_and_of_each_its_latest_disk() {
     let join = |disk| join(disk, charter().cluster, 0);
     let mut alone = Alone::chartered(MEMBER);
     for from in 10..10 + MOST {
-        assert!(notes(&alone.hear(from, join(from)), "asks to be admitted"));
+        assert!(notes(&alone.hear(from, join(from)), "requests admission"));
         alone.ignores(from, join(from));
         assert_eq!(alone.formation.take_join_requests(), [(NodeId(from), directory(from), 0)]);
     }
     alone.ignores(10 + MOST, join(10 + MOST));
-    assert!(notes(&alone.hear(10, join(9)), "broker 10 asks to be admitted"));
+    assert!(notes(&alone.hear(10, join(9)), "broker 10 requests admission"));
     let applicants = alone.formation.applicants();
     assert_eq!((applicants.len(), applicants[&NodeId(10)].directory), (UNCONFIRMED_BROKERS_MAX, directory(9)));
 }
@@ -241,10 +241,10 @@ fn only_so_many_applicants_are_remembered_and_of_each_its_latest_disk() {
 fn only_so_many_other_lists_are_remembered_and_of_each_broker_its_latest() {
     let mut alone = Alone::started(setup(2, 3), MemoryDisk::default());
     for from in 10..10 + MOST {
-        assert!(notes(&alone.hear(from, hello(from, &[2, from])), "the same list everywhere"));
+        assert!(notes(&alone.hear(from, hello(from, &[2, from])), "the same list of voters"));
     }
     assert_eq!(alone.hear(10 + MOST, hello(10 + MOST, &[2, 10 + MOST])), []);
-    assert!(notes(&alone.hear(10, hello(10, &[2, 3, 10])), "broker 10 was started for brokers 2, 3, 10"));
+    assert!(notes(&alone.hear(10, hello(10, &[2, 3, 10])), "broker 10 is configured for brokers 2, 3, 10"));
 }
 
 /// Nothing else need wake a broker whose start waits for that record.
@@ -292,7 +292,7 @@ fn an_old_file_that_cannot_be_removed_is_noted_and_stops_nothing() {
     let mut alone = Alone { keeps_files: true, ..Alone::starting(setup(2, 3), disk_with(&records), true) };
     let reports = alone.work();
     assert_eq!(reports[0], Report::Chartered(charter(), MEMBER));
-    assert!(notes(&reports[1..], "could not be removed"), "{reports:?}");
+    assert!(notes(&reports[1..], "failed to remove"), "{reports:?}");
 }
 
 /// Zero stands for no cluster. An id is the founder's directory, masked: one directory is the mask itself.
@@ -353,7 +353,7 @@ fn a_pledge_turns_only_to_a_disk_that_has_heard_of_it() {
 #[test]
 fn who_was_told_of_another_list_hears_of_ours_and_is_waited_for_until_that_is_put_right() {
     let mut alone = Alone::started(setup(2, 3), MemoryDisk::default());
-    assert!(notes(&alone.hear(4, hello(4, &[2])), "broker 4 was started for a single node"));
+    assert!(notes(&alone.hear(4, hello(4, &[2])), "broker 4 is configured for a single node"));
     assert!(matches!(alone.formation.sends()[..], [(NodeId(4), Message::Hello { .. })]));
     alone.ignores(4, hello(4, &[1, 2, 3]));
     assert_eq!(alone.formation.waits_for(), "broker 1 to form the cluster");

@@ -211,7 +211,7 @@ fn a_group_that_first_shows_behind_a_lost_block_is_suspended_for_it_may_have_vot
 }
 
 #[test]
-#[should_panic(expected = "suspended: forget it first")]
+#[should_panic(expected = "cannot write to a suspended group")]
 fn a_suspended_group_can_not_vote() {
     let (mut host, [_, middle, _]) = three_blocks();
     host.flip(middle, 200);

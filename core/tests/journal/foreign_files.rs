@@ -24,7 +24,7 @@ fn another_directory_or_cluster_is_refused() {
     {
         let mut host = Host::fresh().killed();
         host.journal = Journal::open(host.settings, other, host.disk.listing());
-        assert!(matches!(first_event(&mut host), Done::Foreign(text) if text.contains("another cluster or directory")));
+        assert!(matches!(first_event(&mut host), Done::Foreign(text) if text.contains("does not belong to cluster")));
         host.collect();
         assert!(host.pending.is_empty(), "it does nothing more");
     }
@@ -32,7 +32,7 @@ fn another_directory_or_cluster_is_refused() {
 
 #[test]
 fn a_file_that_was_listed_and_is_gone_ends_the_start() {
-    for (done, says) in [(0, "syncing the journal failed"), (1, "reading the journal failed")] {
+    for (done, says) in [(0, "failed to sync the journal"), (1, "failed to read the journal")] {
         let mut host = Host::fresh().killed();
         for _ in 0..done {
             host.collect();
@@ -66,7 +66,7 @@ fn a_newer_format_is_told_from_a_foreign_one() {
     let header = host.disk.files[&file][..512].to_vec();
     let crc = crc32c::crc32c_append(crc32c::crc32c(&header[8..12]), &header[16..]).to_le_bytes();
     (0..4).for_each(|at| host.damage(file, 12 + at, |byte| *byte = crc[at as usize]));
-    assert!(matches!(first_event(&mut host.killed()), Done::Newer(text) if text.contains("format 3")));
+    assert!(matches!(first_event(&mut host.killed()), Done::Newer(text) if text.contains("format version 3")));
 }
 
 #[test]

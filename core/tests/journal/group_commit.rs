@@ -165,7 +165,7 @@ fn a_failed_block_ends_the_journal_and_is_not_acknowledged() {
     host.collect();
     let block = host.pending.iter().find(|(_, command)| matches!(command, DiskCommand::Write { .. }));
     let done = host.journal.done(block.expect("it is written").0, Err(DiskError::Io("gone".into())));
-    assert!(matches!(&done[..], [Done::Failed(text)] if text.contains("writing the journal failed")), "{done:?}");
+    assert!(matches!(&done[..], [Done::Failed(text)] if text.contains("failed to write the journal")), "{done:?}");
     assert_eq!(host.journal.durable(), Ticket::default());
 }
 
@@ -230,7 +230,7 @@ fn a_block_may_end_with_the_last_byte_of_its_file() {
 }
 
 #[test]
-#[should_panic(expected = "appended entries are contiguous")]
+#[should_panic(expected = "appended entries must be contiguous")]
 fn entries_with_a_gap_are_never_written() {
     Host::fresh().journal.append(A, vec![entry(1, 1, 10), entry(3, 1, 10)], None, None);
 }

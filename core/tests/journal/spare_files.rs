@@ -284,6 +284,6 @@ fn no_room_for_wiping_a_header_is_a_failed_write() {
         }
     };
     assert!(
-        matches!(&host.journal.done(tag, Err(DiskError::Full))[..], [Done::Failed(text)] if text.contains("ready"))
+        matches!(&host.journal.done(tag, Err(DiskError::Full))[..], [Done::Failed(text)] if text.contains("failed to prepare"))
     );
 }

@@ -188,11 +188,11 @@ fn a_configuration_that_is_refused_is_told_what_is_wrong_with_it() {
     };
     for (bytes, what) in [
         (with(b"\x08\x02\x12\x02\x01\x02"), "version"),
-        (with(b"\x08\x01\x12\x03\x01\x02\x03"), "has a place"),
+        (with(b"\x08\x01\x12\x03\x01\x02\x03"), "different numbers"),
         (placed(&[2, 1]), "ascend"),
         (placed(&[1, 1, 2]), "ascend"),
         (voters(&[0, 1]).encode(), "ascend"),
-        (Conf::of(&[member(1, false)]).encode(), "has voters"),
+        (Conf::of(&[member(1, false)]).encode(), "no voters"),
     ] {
         let refusal = Conf::decode(bytes).expect_err(what);
         assert!(refusal.contains(what), "{refusal}");

@@ -295,7 +295,7 @@ impl Formation {
         let slots_needed = if self.slot.is_none() { 2 } else { 1 };
         let unprepared = self.slots.iter().find(|slot| !slot.allocated || slot.len < len).copied();
         if unprepared.is_none() && self.slots.len() >= slots_needed {
-            let file = self.slots.first().expect("one is wanted at least").file;
+            let file = self.slots.first().expect("at least one slot is allocated").file;
             *step = Some(Step::Write(file));
             self.next_command =
                 Some(DiskCommand::Write { file, at: 0, bytes: vec![bytes], durable: true, cold: false });
@@ -325,13 +325,13 @@ impl Formation {
     pub fn done(&mut self, tag: u64, result: DiskResult) {
         if tag == TAG_REMOVE {
             if let Err(error) = result {
-                self.note(format!("an old formation file could not be removed: {error:?}"));
+                self.note(format!("failed to remove an obsolete formation file: {error:?}"));
             }
             return;
         }
         match (std::mem::replace(&mut self.task, Task::Idle), result) {
             (Task::Reading { mut remaining, found }, Ok(DiskOutput::Read(bytes))) => {
-                let (file, len) = remaining.pop().expect("what is read is in the list");
+                let (file, len) = remaining.pop().expect("the file being read is in the list");
                 self.on_file_read(Slot { file, len, allocated: false }, &bytes, remaining, found);
             }
             (Task::Syncing { record, slot, synced: false }, Ok(_)) => {
@@ -355,9 +355,9 @@ impl Formation {
                 self.reports.push(Report::NoRoom { needed: len - current_len });
             }
             (Task::Writing { step: None, .. } | Task::Idle | Task::Stopped | Task::Reading { .. }, Ok(_)) => {
-                unreachable!("the disk does what it was asked")
+                unreachable!("disk result does not match the pending command")
             }
-            (_, Err(error)) => self.stop(Halt::DiskFailed(format!("a formation file: {error:?}"))),
+            (_, Err(error)) => self.stop(Halt::DiskFailed(format!("failed to access a formation file: {error:?}"))),
         }
     }
 
@@ -392,7 +392,7 @@ impl Formation {
         match Written::decode(bytes, newest) {
             Ok(Written { directory, .. }) if directory != self.setup.directory => {
                 let text =
-                    format!("its charter was written for the directory {directory}: it was copied from elsewhere");
+                    format!("the bootstrap record belongs to data directory {directory}; it was copied from elsewhere");
                 self.stop(Halt::Foreign(text));
             }
             Ok(written) => {
@@ -413,7 +413,9 @@ impl Formation {
             }
             Err(NoRecord::Version(version)) => {
                 let known = self.setup.newest.formats().formation;
-                let text = format!("its charter has format {version}, this version reads up to {known}");
+                let text = format!(
+                    "the bootstrap record has format version {version}; this release reads versions up to {known}"
+                );
                 self.stop(Halt::Newer(text));
             }
         }
@@ -430,12 +432,16 @@ impl Formation {
                     return self.stop(Halt::Foreign(text));
                 }
                 if *role == Role::Observer && self.has_other_data {
-                    return self.stop(Halt::Corrupt("the data of a broker that has no part in its cluster".to_owned()));
+                    return self.stop(Halt::Corrupt(
+                        "the data directory holds broker data, but this broker was never admitted to the cluster"
+                            .to_owned(),
+                    ));
                 }
                 self.reports.push(Report::Chartered(bootstrap.clone(), *role));
             }
             Some(Record::Pledge(_)) | None if self.has_other_data => {
-                return self.stop(Halt::Corrupt("there is data, but no charter says of which cluster".to_owned()));
+                return self
+                    .stop(Halt::Corrupt("the data directory holds broker data, but no bootstrap record".to_owned()));
             }
             Some(Record::Pledge(_)) | None => {}
         }
@@ -446,7 +452,10 @@ impl Formation {
     fn describe_record_mismatch(&self, bootstrap: &BootstrapRecord) -> String {
         let original: Vec<NodeId> = bootstrap.voters().collect();
         let (original, now) = (self.describe_voters(&original), self.describe_voters(&self.setup.voters));
-        format!("its cluster was formed of {original}, and it was started for {now}; told of the first, it starts")
+        format!(
+            "the cluster was formed with {original}, but this broker is configured for {now}; restart it with the \
+             original --cluster setting"
+        )
     }
 
     fn describe_voters(&self, voters: &[NodeId]) -> String {
@@ -461,7 +470,7 @@ impl Formation {
     fn describe_peer_mismatch(&self) -> String {
         let Some((node, theirs)) = self.mismatched.first_key_value() else { return String::new() };
         let (theirs, ours) = (self.describe_voters(theirs), self.describe_voters(&self.setup.voters));
-        format!("the same list everywhere: broker {node} was started for {theirs}, this one for {ours}")
+        format!("the same list of voters everywhere: broker {node} is configured for {theirs}, this one for {ours}")
     }
 
     /// Builds the task that writes `record` with the latest journal watermark and feature level.
@@ -482,8 +491,7 @@ impl Formation {
 
     fn on_written(&mut self, written: Written, file: FileId) {
         let Written { record, opened, number, level, .. } = written;
-        let at =
-            self.slots.iter().position(|slot| slot.file == file).expect("what is written to is a file for records");
+        let at = self.slots.iter().position(|slot| slot.file == file).expect("the written file is a known slot");
         let slot = self.slots.remove(at);
         self.slots.extend(self.slot.replace(slot));
         if self.setup.mutants.planted(Mutant::WordWantsRoom) {
@@ -555,8 +563,8 @@ impl Formation {
     }
 
     fn needs_update(&self) -> bool {
-        let owes = self.watermark > self.watermark_written || self.level > self.level_written;
-        owes && self.idle() && self.member_record().is_some()
+        let changed = self.watermark > self.watermark_written || self.level > self.level_written;
+        changed && self.idle() && self.member_record().is_some()
     }
 
     /// Returns this broker's progress towards membership.
@@ -594,7 +602,10 @@ impl Formation {
     /// Starts requesting a new replica id in the controller's Raft group, because this member can no longer use its old
     /// one. `boot` is the boot counter. [`Report::Chartered`] delivers the new id.
     pub fn renew(&mut self, boot: u64) {
-        assert!(self.member_record().is_some() && boot > 0, "who is no replica yet asks to be admitted");
+        assert!(
+            self.member_record().is_some() && boot > 0,
+            "only a member can renew its replica id, with a nonzero boot counter"
+        );
         self.renews = boot;
     }
 
@@ -605,11 +616,12 @@ impl Formation {
         match self.membership() {
             Membership::Starting => "recovery from the disk".to_owned(),
             Membership::Member if self.renews > 0 => {
-                "another replica of the controller: its journal was damaged".to_owned()
+                "a new controller replica id: this broker's journal was damaged".to_owned()
             }
             Membership::Member => String::new(),
             Membership::Observer => {
-                "admission: this broker's disk is empty, and the cluster was formed without it (`tidelog cluster admit`)"
+                "admission: the cluster was formed without this broker's empty data directory (run `tidelog \
+                     cluster admit`)"
                     .to_owned()
             }
             Membership::Forming if !self.mismatched.is_empty() => self.describe_peer_mismatch(),

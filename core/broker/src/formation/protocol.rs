@@ -16,7 +16,7 @@ const CLUSTER_STREAM: u64 = 0x666f_726d;
 
 impl Formation {
     pub(super) fn bootstrap_node(&self) -> NodeId {
-        *self.setup.voters.first().expect("a list has at least this node")
+        *self.setup.voters.first().expect("the voter list is not empty")
     }
 
     pub(super) fn is_bootstrap_node(&self) -> bool {
@@ -160,8 +160,12 @@ impl Formation {
         let level = self.other_voters().filter_map(|node| self.votes.get(&node)).map(|peer| peer.newest);
         let level = level.fold(setup.newest, FeatureLevel::min);
         let bootstrap = BootstrapRecord { cluster: self.new_cluster_id(), founder: setup.directory, members, level };
-        let own =
-            bootstrap.members.iter().find(|voter| voter.node == setup.node).expect("the founder is a voter").replica;
+        let own = bootstrap
+            .members
+            .iter()
+            .find(|voter| voter.node == setup.node)
+            .expect("the bootstrap node is a voter")
+            .replica;
         self.write(Record::Charter(bootstrap, Role::Member(own)));
     }
 
@@ -178,7 +182,9 @@ impl Formation {
         if let Some(own) = self.member_record() {
             let (own, other) = (own.cluster, bootstrap.cluster);
             if own != other {
-                self.warn_once(from, |from| format!("broker {from} is of cluster {other}, this one of {own}"));
+                self.warn_once(from, |from| {
+                    format!("broker {from} belongs to cluster {other}, but this broker belongs to cluster {own}")
+                });
             }
             return;
         }
@@ -226,8 +232,10 @@ impl Formation {
         }
         let directory = applicant.directory;
         self.note(match applicant.renews {
-            0 => format!("broker {from} asks to be admitted: the cluster was formed without its disk ({directory})"),
-            _ => format!("broker {from} asks to be another replica of the controller: its journal was damaged"),
+            0 => format!(
+                "broker {from} requests admission: the cluster was formed without its data directory ({directory})"
+            ),
+            _ => format!("broker {from} requests a new controller replica id: its journal was damaged"),
         });
         self.applicants.insert(from, applicant);
     }
@@ -312,7 +320,7 @@ impl Formation {
     }
 
     fn write(&mut self, record: Record) {
-        assert!(self.is_waiting(), "a member's record changes only when it asked");
+        assert!(self.is_waiting(), "a member's record changes only during a renewal");
         if self.idle() {
             self.task = self.to_write(record);
         }

@@ -249,14 +249,14 @@ impl Written {
         let body = wire.encode_to_vec();
         let mut covered = BytesMut::with_capacity(8 + body.len());
         covered.put_u32(if *number > 0 { level.formats().formation } else { UNNUMBERED_VERSION });
-        covered.put_u32(u32::try_from(body.len()).expect("a record is small"));
+        covered.put_u32(u32::try_from(body.len()).expect("record length fits in a u32"));
         covered.put_slice(&body);
         let mut file = BytesMut::with_capacity(HEADER_BYTES + body.len() + PADDING_BYTES);
         file.put_slice(MAGIC);
         file.put_u32(crc32c::crc32c(&covered));
         file.put_slice(&covered);
         file.resize(file.len().next_multiple_of(PADDING_BYTES), 0);
-        assert!(file.len() as u64 <= RECORD_BYTES_MAX, "a record is small");
+        assert!(file.len() as u64 <= RECORD_BYTES_MAX, "record exceeds RECORD_BYTES_MAX");
         file.freeze()
     }
 

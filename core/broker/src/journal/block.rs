@@ -138,7 +138,7 @@ impl BlockDraft {
     /// Appends the block to `gather`, which must end on a sector boundary.
     pub(super) fn put(&self, gather: &mut Gather, salt: Salt, stamp: Stamp) {
         let end = gather.len() + self.bytes;
-        let frames = u32::try_from(self.frames.len()).expect("frames of a block fit a u32");
+        let frames = u32::try_from(self.frames.len()).expect("frame count fits in a u32");
         let mut covered = Vec::with_capacity(BLOCK_HEADER_BYTES as usize);
         covered.extend_from_slice(&frames.to_le_bytes());
         covered.extend_from_slice(&[0; 4]);

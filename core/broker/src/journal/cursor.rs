@@ -57,5 +57,5 @@ impl<'a> Cursor<'a> {
 
 /// Converts a length to its on-disk type.
 pub(super) fn length(len: usize) -> u32 {
-    u32::try_from(len).expect("a payload of the journal is below 4 GiB")
+    u32::try_from(len).expect("journal payloads are smaller than 4 GiB")
 }

@@ -45,7 +45,7 @@ impl Gather {
 
     /// Pads with zeros to a total length of `len`.
     pub(super) fn fill_to(&mut self, len: u64) {
-        assert!(len >= self.len, "filling backwards");
+        assert!(len >= self.len, "cannot pad to less than the current length");
         self.tail.resize(self.tail.len() + (len - self.len) as usize, 0);
         self.len = len;
     }

@@ -167,8 +167,8 @@ impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { sequence, at, first_block, last_block, groups: _ } = self;
         match (sequence, first_block) {
-            (0, _) => write!(f, "entries of the journal are missing"),
-            (_, 0) => write!(f, "journal file {sequence} is missing, or its beginning is damaged"),
+            (0, _) => write!(f, "journal entries are missing"),
+            (_, 0) => write!(f, "journal file {sequence} is missing, or its start is damaged"),
             _ => write!(f, "journal file {sequence} is damaged at byte {at} (blocks {first_block} to {last_block})"),
         }
     }
@@ -248,7 +248,7 @@ impl Journal {
     /// Nothing may be appended before [`Done::Recovered`] is reported.
     pub fn open(settings: Settings, identity: Identity, files: Vec<(FileId, u64)>) -> Self {
         let sector = settings.sector_bytes;
-        assert!(sector >= 512 && sector.is_power_of_two(), "sectors are 512 bytes or more");
+        assert!(sector >= 512 && sector.is_power_of_two(), "sector size must be a power of two and at least 512");
         let state = State::Recovering(Box::new(Recovery::new(settings, identity, files)));
         Self { state, mutants: Mutants::default() }
     }

@@ -49,8 +49,8 @@ impl LiveRuns {
     }
 
     fn remove(&mut self, id: RaftGroupId, sequence: u64) {
-        let groups = self.by_file.get_mut(&sequence).expect("a run was counted");
-        let left = groups.get_mut(&id).expect("a run was counted");
+        let groups = self.by_file.get_mut(&sequence).expect("every live run is counted");
+        let left = groups.get_mut(&id).expect("every live run is counted");
         *left -= 1;
         if *left == 0 {
             groups.remove(&id);
@@ -161,7 +161,7 @@ impl Table {
         if let Some(from) = truncate_from {
             self.truncate(id, from);
         }
-        let group = self.groups.get_mut(&id).expect("made by fresh");
+        let group = self.groups.get_mut(&id).expect("accept_frame creates the group");
         if let Some(hard) = hard {
             group.hard = hard;
         }
@@ -198,9 +198,9 @@ impl Table {
     /// Applies a checkpoint record, and releases the entries that it covers.
     pub(super) fn mark(&mut self, id: RaftGroupId, append: u64, mark: Mark) -> Result<(), Inconsistency> {
         self.accept_frame(id, append)?;
-        let group = self.groups.get_mut(&id).expect("made by fresh");
+        let group = self.groups.get_mut(&id).expect("accept_frame creates the group");
         if mark.applied < group.covered() {
-            return Err("a mark covers less than its predecessor");
+            return Err("checkpoint index is below the previous one");
         }
         let covered = mark.applied;
         group.mark = Some(mark);
@@ -281,12 +281,12 @@ impl Table {
         let mut last = base.mark.as_ref().map_or(Index(0), |mark| mark.applied);
         for run in &base.runs {
             if last.0.checked_add(1) != Some(run.first.0) || run.last < run.first {
-                return Err("runs of a base are not contiguous above the mark");
+                return Err("runs in the base record are not contiguous from the checkpoint");
             }
             last = run.last;
         }
         if self.groups.contains_key(&id) {
-            return Err("a base names a group twice");
+            return Err("the base record lists a group twice");
         }
         base.runs.iter().for_each(|run| self.live.add(id, run.sequence));
         self.max_append = self.max_append.max(append);
@@ -298,16 +298,16 @@ impl Table {
     pub(super) fn check(&self) {
         let mut live = LiveRuns::default();
         for (id, group) in &self.groups {
-            assert!(group.append <= self.max_append, "group {id}: append number above the highest");
+            assert!(group.append <= self.max_append, "group {id}: append number exceeds the maximum");
             let mut last = group.covered();
             for run in &group.runs {
                 live.add(*id, run.sequence);
                 let follows = run.first == last.next() && !group.suspended;
-                assert!(follows && run.first <= run.last, "group {id}: runs are contiguous above the mark");
+                assert!(follows && run.first <= run.last, "group {id}: runs must be contiguous from the checkpoint");
                 last = run.last;
             }
         }
-        assert_eq!(live, self.live, "runs are counted per file");
+        assert_eq!(live, self.live, "run counts per file are out of date");
     }
 }
 
@@ -353,7 +353,7 @@ mod tests {
         let mut table = table();
         table.rewrite(A, 1, Index(4), Index(6), 2);
         table.check();
-        let runs = table.get(A).expect("it is there").runs().map(|run| (run.first.0, run.last.0, run.sequence));
+        let runs = table.get(A).expect("group A exists").runs().map(|run| (run.first.0, run.last.0, run.sequence));
         assert_eq!(runs.collect::<Vec<_>>(), [(3, 3, 1), (4, 4, 2), (5, 6, 1)]);
     }
 

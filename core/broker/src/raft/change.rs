@@ -144,14 +144,15 @@ impl Change {
     /// # Errors
     /// Fails if the bytes are not a change that a tidelog leader could have proposed.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        let Wire { transition, changes, context } = decode_exact(bytes).map_err(|_| "it can not be decoded")?;
-        let context = decode_exact(context).map_err(|_| "its context can not be decoded")?;
+        let Wire { transition, changes, context } =
+            decode_exact(bytes).map_err(|_| "cannot decode the configuration change")?;
+        let context = decode_exact(context).map_err(|_| "cannot decode the context of the configuration change")?;
         let WireContext { nodes, replicas, asked } = context;
         if transition != 0 || changes.len() > 2 * GROUP_MEMBERS_MAX || nodes.len() > GROUP_MEMBERS_MAX {
-            return Err("it is not of our making");
+            return Err("the configuration change has an unsupported transition or too many members");
         }
         if nodes.len() != replicas.len() || changes.iter().any(|change| change.replica == 0) {
-            return Err("a replica has an id and a place");
+            return Err("the configuration change has a replica without an id or a node");
         }
         let mut change = Self {
             nodes: nodes.into_iter().map(NodeId).zip(replicas.into_iter().map(ReplicaId)).collect(),
@@ -163,7 +164,7 @@ impl Change {
                 PROMOTE => &mut change.promoted,
                 LEARN => &mut change.learning,
                 REMOVE => &mut change.removed,
-                _ => return Err("it is of an unknown kind"),
+                _ => return Err("the configuration change has an unknown change type"),
             }
             .push(ReplicaId(replica));
         }
@@ -219,19 +220,23 @@ mod tests {
         };
         assert_eq!(Change::decode(change.encode()), Ok(change));
         assert_eq!(Change::decode(Bytes::new()), Ok(Change::default()));
-        assert!(Change::decode(Bytes::from_static(b"\x08\x07")).is_err(), "another transition");
+        assert!(Change::decode(Bytes::from_static(b"\x08\x07")).is_err(), "unsupported transition");
     }
 
     #[test]
     fn replacement_joins_as_learner_and_then_replaces_the_old_voter() {
         let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(3, 3, true)]);
         let target = [member(1, 1, true), member(2, 2, true), member(3, 4, true)];
-        let learn = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| true).expect("a step");
+        let learn = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| true).expect("a change is due");
         assert_eq!((learn.learning, learn.nodes), (vec![ReplicaId(4)], vec![(NodeId(3), ReplicaId(4))]));
         let members = [member(1, 1, true), member(2, 2, true), member(3, 3, true), member(3, 4, false)];
         let learning = Conf::of(&members);
-        assert_eq!(Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| false), None, "it has not caught up");
-        let joint = Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| true).expect("a step");
+        assert_eq!(
+            Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| false),
+            None,
+            "the learner has not caught up"
+        );
+        let joint = Change::towards(&learning, (&target, NOW), ReplicaId(1), |_| true).expect("a change is due");
         assert_eq!((joint.promoted, joint.removed), (vec![ReplicaId(4)], vec![ReplicaId(3)]));
         let expected = Conf::of(&target);
         assert!(Change::is_complete(&expected, &target) && !Change::is_complete(&learning, &target));
@@ -245,7 +250,8 @@ mod tests {
         let votes = |id: &ReplicaId| {
             !change.learning.contains(id) && (conf.voters.contains(id) || change.promoted.contains(id))
         };
-        let members: Vec<Member> = all.map(|id| (address_of(&id).expect("a place").0, id, votes(&id))).collect();
+        let members: Vec<Member> =
+            all.map(|id| (address_of(&id).expect("every replica has a node").0, id, votes(&id))).collect();
         Conf { asked: conf.asked.max(change.asked), ..Conf::of(&members) }
     }
 
@@ -263,9 +269,9 @@ mod tests {
                 let mut steps = 0;
                 while let Some(change) = Change::towards(&conf, (&target, NOW), ReplicaId(1), alive) {
                     conf = after(&conf, &change);
-                    assert_eq!(conf.voters.len(), 5, "as many as there were, and shall be");
+                    assert_eq!(conf.voters.len(), 5, "the voter count must not change");
                     steps += 1;
-                    assert!(steps <= 10, "it comes to an end");
+                    assert!(steps <= 10, "reconfiguration must terminate");
                 }
                 for node in 2..=5 {
                     let expected = if is(dead, node) { old(node) } else { new(node) };
@@ -281,11 +287,16 @@ mod tests {
         let learners = [member(4, 4, false), member(5, 5, false)];
         let before = Conf::of(&[members, learners.to_vec()].concat());
         let target = [member(1, 1, true), member(4, 4, true), member(5, 5, true)];
-        let one = Change::towards(&before, (&target, NOW), ReplicaId(1), |id| id == ReplicaId(4)).expect("a step");
+        let one =
+            Change::towards(&before, (&target, NOW), ReplicaId(1), |id| id == ReplicaId(4)).expect("a change is due");
         assert_eq!(one, Change { promoted: vec![ReplicaId(4)], asked: NOW, ..Change::default() });
         let four = after(&before, &one);
-        assert_eq!(Change::towards(&four, (&target, NOW), ReplicaId(1), |_| false), None, "it is waited for the fifth");
-        let rest = Change::towards(&four, (&target, NOW), ReplicaId(1), |_| true).expect("a step");
+        assert_eq!(
+            Change::towards(&four, (&target, NOW), ReplicaId(1), |_| false),
+            None,
+            "replica 5 has not caught up"
+        );
+        let rest = Change::towards(&four, (&target, NOW), ReplicaId(1), |_| true).expect("a change is due");
         assert_eq!((rest.promoted, rest.removed), (vec![ReplicaId(5)], vec![ReplicaId(2), ReplicaId(3)]));
     }
 
@@ -293,7 +304,7 @@ mod tests {
     fn obsolete_learners_are_removed_first() {
         let before = Conf::of(&[member(1, 1, true), member(2, 2, true), member(3, 3, true), member(3, 4, false)]);
         let target = [member(1, 1, true), member(2, 2, true), member(3, 5, true)];
-        let gone = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| false).expect("a step");
+        let gone = Change::towards(&before, (&target, NOW), ReplicaId(1), |_| false).expect("a change is due");
         assert_eq!(gone, Change { removed: vec![ReplicaId(4)], asked: NOW, ..Change::default() });
     }
 
@@ -308,7 +319,7 @@ mod tests {
         }
         assert!(Change::is_complete(&conf, &new));
         assert_eq!(step(&conf, &old, Index(NOW.0 - 1)), None);
-        assert!(step(&conf, &old, NOW).is_some(), "who reads as far may want something else");
+        assert!(step(&conf, &old, NOW).is_some(), "a target from the same controller index is not stale");
     }
 
     #[test]

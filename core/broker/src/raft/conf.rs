@@ -117,12 +117,12 @@ impl Conf {
     /// # Errors
     /// Returns a description of the problem if the bytes are malformed or violate an invariant.
     pub fn decode(bytes: Bytes) -> Result<Self, &'static str> {
-        let wire: Wire = decode_exact(bytes).map_err(|_| "the configuration can not be decoded")?;
+        let wire: Wire = decode_exact(bytes).map_err(|_| "cannot decode the Raft configuration")?;
         if wire.version != VERSION {
-            return Err("the configuration has an unknown version");
+            return Err("the Raft configuration has an unknown version");
         }
         if wire.nodes.len() != wire.replicas.len() {
-            return Err("every replica has a place");
+            return Err("the Raft configuration has different numbers of nodes and replicas");
         }
         let conf = Self {
             nodes: wire.nodes.into_iter().map(NodeId).zip(wire.replicas.into_iter().map(ReplicaId)).collect(),
@@ -139,29 +139,29 @@ impl Conf {
     fn validate(&self) -> Result<(), &'static str> {
         let ascends = self.nodes.is_sorted_by(|a, b| a.1 < b.1) && self.nodes.iter().all(|(_, id)| id.0 != 0);
         if !ascends || self.nodes.len() > GROUP_MEMBERS_MAX {
-            return Err("the places of a configuration ascend by replica and are not too many");
+            return Err("the Raft configuration has too many replicas, or their ids are not positive and ascending");
         }
         let distinct = |ids: &[ReplicaId]| {
             let set: BTreeSet<ReplicaId> = ids.iter().copied().collect();
-            (set.len() == ids.len()).then_some(set).ok_or("a configuration names nobody twice")
+            (set.len() == ids.len()).then_some(set).ok_or("the Raft configuration lists a replica twice")
         };
         let (voters, learners) = (distinct(&self.voters)?, distinct(&self.learners)?);
         let (outgoing, next) = (distinct(&self.outgoing)?, distinct(&self.learners_next)?);
         if voters.is_empty() {
-            return Err("a configuration has voters");
+            return Err("the Raft configuration has no voters");
         }
         if !learners.is_disjoint(&voters) || !learners.is_disjoint(&outgoing) {
-            return Err("nobody votes and learns");
+            return Err("the Raft configuration has a replica that is both a voter and a learner");
         }
         if !next.is_subset(&outgoing) || !next.is_disjoint(&voters) {
-            return Err("who learns next votes in the outgoing half only");
+            return Err("the Raft configuration has a next learner that is not exclusively an outgoing voter");
         }
         if self.auto_leave && outgoing.is_empty() {
-            return Err("only a joint configuration is left");
+            return Err("the Raft configuration sets auto_leave but is not joint");
         }
         let members: BTreeSet<ReplicaId> = voters.union(&learners).chain(&outgoing).copied().collect();
         if !members.iter().copied().eq(self.nodes.iter().map(|(_, replica)| *replica)) {
-            return Err("every replica has a place, and no other");
+            return Err("the node list of the Raft configuration does not match its members");
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ mod tests {
         let bytes = conf().encode();
         assert_eq!(Conf::decode(bytes.clone()), Ok(conf()));
         for cut in 0..bytes.len() {
-            assert_ne!(Conf::decode(bytes.slice(..cut)), Ok(conf()), "cut at {cut}");
+            assert_ne!(Conf::decode(bytes.slice(..cut)), Ok(conf()), "truncated at {cut}");
         }
     }
 
@@ -254,9 +254,9 @@ mod tests {
             Conf::decode(conf.encode()).is_ok()
         };
         assert!(joint(&[4], &[]));
-        assert!(!joint(&[7], &[]), "a learner votes");
-        assert!(!joint(&[4], &[4]), "a voter is to learn");
-        assert!(!joint(&[4], &[7]), "who is to learn does not vote");
+        assert!(!joint(&[7], &[]), "a learner is also an outgoing voter");
+        assert!(!joint(&[4], &[4]), "an incoming voter is also a next learner");
+        assert!(!joint(&[4], &[7]), "a next learner is not an outgoing voter");
     }
 
     #[test]

@@ -202,7 +202,7 @@ pub(super) fn entry_kind(kind: EntryType) -> u8 {
     match kind {
         EntryType::EntryNormal => NORMAL,
         EntryType::EntryConfChangeV2 => CHANGE,
-        EntryType::EntryConfChange => panic!("nobody proposes changes of the first kind"),
+        EntryType::EntryConfChange => panic!("V1 configuration changes are never proposed"),
     }
 }
 
@@ -347,14 +347,14 @@ mod tests {
         };
         assert_eq!(append((0, 0), &[(1, NORMAL, b"?"), (1, CHANGE, b""), (3, NORMAL, b"")]), None);
         for (refusal, case) in [
-            (append((0, 1), &[]), "a term before the first entry"),
-            (append((1, 0), &[]), "an entry without a term"),
-            (append((0, 0), &[(0, NORMAL, b"")]), "a first entry without one"),
-            (append((5, 2), &[(1, NORMAL, b"")]), "a term below the one before"),
-            (append((5, 1), &[(3, NORMAL, b""), (2, NORMAL, b"")]), "terms that fall"),
+            (append((0, 1), &[]), "index 0 with a nonzero term"),
+            (append((1, 0), &[]), "a previous entry with term 0"),
+            (append((0, 0), &[(0, NORMAL, b"")]), "a first entry with term 0"),
+            (append((5, 2), &[(1, NORMAL, b"")]), "a term below that of the previous entry"),
+            (append((5, 1), &[(3, NORMAL, b""), (2, NORMAL, b"")]), "decreasing terms"),
             (append((5, 1), &[(4, NORMAL, b"")]), "a term above the leader's"),
             (append((5, 1), &[(1, 1, b"")]), "an unknown kind"),
-            (append((5, 1), &[(1, CHANGE, b"?")]), "a change that is none"),
+            (append((5, 1), &[(1, CHANGE, b"?")]), "an undecodable configuration change"),
         ] {
             assert_eq!(refusal, Some(Refused::Malformed), "{case}");
         }

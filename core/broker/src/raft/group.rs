@@ -102,7 +102,10 @@ impl RaftGroup {
     /// `recovered.applied`.
     pub fn new(setup: Setup, recovered: Recovered) -> Self {
         let (last, commit) = (recovered.last(), recovered.commit());
-        assert!(recovered.applied <= last && recovered.applied >= recovered.base.0, "what is applied is in the log");
+        assert!(
+            recovered.applied <= last && recovered.applied >= recovered.base.0,
+            "the applied index must be within the recovered log"
+        );
         let mut hard = RaftHardState::default();
         hard.term = recovered.hard.term.0;
         hard.vote = recovered.hard.vote.0;
@@ -138,7 +141,7 @@ impl RaftGroup {
             ..raft::Config::default()
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&config, window, &logger).expect("the configuration is ours and valid");
+        let raw = RawNode::new(&config, window, &logger).expect("the raft-rs configuration is valid");
         let mut group = Self {
             role_term: recovered.hard.term,
             setup,
@@ -371,7 +374,7 @@ impl RaftGroup {
     /// Disables or re-enables campaigning, for a replica that cannot apply entries. Such a replica campaigns only as a
     /// last resort, and should transfer leadership if it wins.
     pub fn disable_campaigns(&mut self, campaign_disabled: bool) {
-        assert!(!campaign_disabled || !self.leading(), "who leads has a state");
+        assert!(!campaign_disabled || !self.leading(), "cannot disable campaigning on a leader");
         self.campaign_disabled = campaign_disabled;
         self.set_timeout();
     }
@@ -534,7 +537,7 @@ impl RaftGroup {
     /// Records that the state machine has applied all entries up to `index`, and releases the reads that waited for
     /// them.
     pub fn applied(&mut self, index: Index, events: &mut Effects, output: &mut Output) {
-        assert!(index >= self.applied, "applied never goes back");
+        assert!(index >= self.applied, "the applied index must not decrease");
         self.applied = index;
         self.raw.advance_apply_to(index.0);
         self.set_timeout();
@@ -597,12 +600,12 @@ impl RaftGroup {
     pub fn check(&self) {
         self.raw.store().check();
         let log = &self.raw.raft.raft_log;
-        assert!(self.applied.0 <= log.committed, "applied is committed");
-        assert!(log.committed <= log.last_index(), "committed is in the log");
-        assert!(self.raw.store().base().0 <= self.applied, "only what is applied was let go of");
-        assert!(i32::try_from(self.raw.raft.term).is_ok(), "a term fits a leader epoch");
+        assert!(self.applied.0 <= log.committed, "the applied index exceeds the commit index");
+        assert!(log.committed <= log.last_index(), "the commit index exceeds the last index");
+        assert!(self.raw.store().base().0 <= self.applied, "an unapplied entry was released");
+        assert!(i32::try_from(self.raw.raft.term).is_ok(), "the term must fit in a leader epoch");
         if !self.leading() {
-            assert!(self.pending.is_empty(), "only a leader has proposals of its own");
+            assert!(self.pending.is_empty(), "only a leader may have pending proposals");
         }
     }
 }

@@ -83,9 +83,12 @@ impl Window {
     /// Appends entries, replacing any existing ones from the first new index on.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        assert!(first.index > self.base.0.0 && first.index <= self.last().0 + 1, "entries join the log");
+        assert!(
+            first.index > self.base.0.0 && first.index <= self.last().0 + 1,
+            "appended entries must overlap or directly follow the window"
+        );
         let keep = first.index - self.base.0.0 - 1;
-        for entry in self.entries.drain(usize::try_from(keep).expect("the log is in memory")..) {
+        for entry in self.entries.drain(usize::try_from(keep).expect("an in-memory offset fits in a usize")..) {
             self.bytes -= bytes_of(&entry);
         }
         self.bytes += entries.iter().map(bytes_of).sum::<u64>();
@@ -177,11 +180,11 @@ impl Window {
     pub(super) fn check(&self) {
         let mut previous = self.base;
         for entry in &self.entries {
-            assert_eq!(entry.index, previous.0.0 + 1, "entries are contiguous");
-            assert!(entry.term >= previous.1.0, "terms never go down");
+            assert_eq!(entry.index, previous.0.0 + 1, "entries must be contiguous");
+            assert!(entry.term >= previous.1.0, "terms must not decrease");
             previous = (Index(entry.index), Term(entry.term));
         }
-        assert_eq!(self.bytes, self.entries.iter().map(bytes_of).sum::<u64>(), "bytes are counted");
+        assert_eq!(self.bytes, self.entries.iter().map(bytes_of).sum::<u64>(), "the byte count is out of date");
     }
 }
 
@@ -201,8 +204,8 @@ impl Storage for Window {
             return Err(Error::Store(StorageError::Compacted));
         }
         let limit = max_size.into().unwrap_or(u64::MAX);
-        let skip = usize::try_from(low - self.base.0.0 - 1).expect("the log is in memory");
-        let count = usize::try_from(high.saturating_sub(low)).expect("the log is in memory");
+        let skip = usize::try_from(low - self.base.0.0 - 1).expect("an in-memory offset fits in a usize");
+        let count = usize::try_from(high.saturating_sub(low)).expect("an in-memory count fits in a usize");
         let mut size = 0u64;
         let mut entries = Vec::new();
         for entry in self.entries.iter().skip(skip).take(count) {
@@ -253,11 +256,11 @@ impl Window {
     /// Checks the snapshot request state, and returns the ticks until the request expires.
     pub(super) fn check_snapshot_request(&self) -> u32 {
         let ticks = self.request_ticks_left.get();
-        assert!(ticks <= SNAPSHOT_REQUEST_TICKS, "a wish for files is forgotten in time");
+        assert!(ticks <= SNAPSHOT_REQUEST_TICKS, "a snapshot request outlasts its limit");
         assert_eq!(
             self.snapshot_requester().map(|by| by > 0),
             (ticks > 0).then_some(true),
-            "files are wanted by somebody"
+            "an active snapshot request must name a member"
         );
         ticks
     }

@@ -255,13 +255,13 @@ impl Recovery {
             reading.tag = None;
             let all = match result {
                 Ok(DiskOutput::Read(chunk)) => reading.add(chunk),
-                Ok(DiskOutput::Listed(_) | DiskOutput::Done) => panic!("a read gives bytes"),
+                Ok(DiskOutput::Listed(_) | DiskOutput::Done) => panic!("a read must return bytes"),
                 Err(DiskError::Io(_)) => {
                     let more = reading.on_read_error(self.settings.sector_bytes);
                     (!more).then(|| std::mem::take(&mut reading.bytes).freeze())
                 }
                 Err(error @ (DiskError::Full | DiskError::Missing)) => {
-                    out.push(Done::Failed(format!("reading the journal failed: {error:?}")));
+                    out.push(Done::Failed(format!("failed to read the journal: {error:?}")));
                     return Step::Stopped;
                 }
             };
@@ -274,7 +274,7 @@ impl Recovery {
         } else if self.syncing != Some(tag) {
             return Step::Reading;
         } else if let Err(error) = result {
-            out.push(Done::Failed(format!("syncing the journal failed: {error:?}")));
+            out.push(Done::Failed(format!("failed to sync the journal: {error:?}")));
             return Step::Stopped;
         }
         match self.advance() {
@@ -348,7 +348,7 @@ impl Recovery {
     /// Processes the bytes read from `file` for the current stage.
     fn read(&mut self, file: FileId, bytes: Bytes, unreadable: Vec<Range<u64>>) -> Result<(), Done> {
         match self.stage {
-            Stage::Sync => unreachable!("nothing is read before the sync"),
+            Stage::Sync => unreachable!("no file is read before the sync"),
             Stage::Headers => return self.header(file, &bytes),
             Stage::Headerless => {
                 let found = block::scan(&bytes, 0, self.salt, None);
@@ -376,7 +376,7 @@ impl Recovery {
             HeaderFound::None => return Ok(()),
             HeaderFound::Version(version) => {
                 return Err(Done::Newer(format!(
-                    "{file} has journal format {version}, this version reads up to {FORMAT_VERSION}"
+                    "{file} has journal format version {version}; this release reads version {FORMAT_VERSION}"
                 )));
             }
             HeaderFound::Header(header) => header,
@@ -384,12 +384,14 @@ impl Recovery {
         let Identity { cluster, directory, boot } = self.identity;
         if header.cluster != cluster.0 || header.directory != directory.0 {
             return Err(Done::Foreign(format!(
-                "{file} belongs to another cluster or directory than {cluster} {directory}: give the broker its own disk"
+                "{file} does not belong to cluster {cluster} and data directory {directory}; give this broker \
+                     its own data directory"
             )));
         }
         if header.boot >= boot {
             return Err(Done::Failed(format!(
-                "{file} was written by incarnation {} and this is {boot}: the boot counter went back",
+                "{file} was written by incarnation {}, but this is incarnation {boot}: the boot counter went \
+                     backwards",
                 header.boot
             )));
         }

@@ -168,7 +168,7 @@ impl Writer {
                 Some(true)
             }
             Err(error) => {
-                out.push(Done::Failed(format!("making {} ready failed: {error:?}", slot.file)));
+                out.push(Done::Failed(format!("failed to prepare {}: {error:?}", slot.file)));
                 Some(false)
             }
         }
@@ -247,7 +247,7 @@ impl Writer {
 
     /// Frees the old files that are not in `listed`. The current file's base record must be durable.
     pub(super) fn release(&mut self, listed: &BTreeSet<u64>) {
-        let current = self.current.expect("a file was opened");
+        let current = self.current.expect("a file is open");
         let (keep, freed) = std::mem::take(&mut self.in_use)
             .into_iter()
             .partition(|(sequence, _)| *sequence == current || listed.contains(sequence));

@@ -205,7 +205,7 @@ impl Writer {
         hard: Option<HardState>,
     ) -> Ticket {
         let contiguous = entries.windows(2).all(|pair| pair[0].index.next() == pair[1].index);
-        assert!(contiguous, "group {group}: appended entries are contiguous");
+        assert!(contiguous, "group {group}: appended entries must be contiguous");
         let payload = 8 + 24 + 4 + entries_bytes(&entries, ENTRY_HEADER_BYTES);
         self.enqueue(group, Body::Append { truncate_from, hard, entries }, false, payload)
     }
@@ -355,7 +355,7 @@ impl Writer {
     fn take(&mut self, items: usize, sequence: u64) -> Vec<Draft> {
         let mut drafts = Vec::with_capacity(items);
         for _ in 0..items {
-            let Item { group, body, lazy, .. } = self.queue.pop_front().expect("chosen from the queue");
+            let Item { group, body, lazy, .. } = self.queue.pop_front().expect("the chosen items are queued");
             if self.lazy_at.get(&group) == Some(&self.queue_start) {
                 self.lazy_at.remove(&group);
             }
@@ -382,7 +382,7 @@ impl Writer {
                 Ok(())
             }
             Body::Append { .. } | Body::Hard(_) | Body::Mark(_) | Body::Install(_) if suspended => {
-                Err("suspended: forget it first")
+                Err("cannot write to a suspended group; forget it first")
             }
             Body::Append { truncate_from, hard, entries } => {
                 let range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
@@ -392,7 +392,7 @@ impl Writer {
             Body::Hard(hard) => self.table.hard(group, append, *hard),
             Body::Mark(mark) => self.table.mark(group, append, mark.clone()),
             Body::Install(mark) => self.table.install(group, append, mark.clone()),
-            Body::Directory(_) | Body::Base(_) | Body::Group(_) => unreachable!("never gathered"),
+            Body::Directory(_) | Body::Base(_) | Body::Group(_) => unreachable!("these frames are never queued"),
         };
         if let Err(inconsistency) = fits {
             panic!("group {group}: {inconsistency}");
@@ -458,7 +458,7 @@ impl Writer {
         let at = if opens.is_some() { 0 } else { file.used.end };
         file.used.end += draft.bytes();
         file.used.last_block = block;
-        assert!(file.used.end == at + gather.len() && file.used.end <= file.len, "a block stays within its file");
+        assert!(file.used.end == at + gather.len() && file.used.end <= file.len, "a block must end within its file");
         self.wrote(gather.len());
         let file = self.in_use[&sequence].used.file;
         let tag = self.tag();
@@ -483,7 +483,7 @@ impl Writer {
             return true;
         };
         if let Err(error) = result {
-            out.push(Done::Failed(format!("writing the journal failed: {error:?}")));
+            out.push(Done::Failed(format!("failed to write the journal: {error:?}")));
             return false;
         }
         if let Some(listed) = block.listed {
@@ -499,12 +499,16 @@ impl Writer {
     pub(super) fn check(&self) {
         self.table.check();
         for sequence in self.table.sequences() {
-            assert!(self.in_use.contains_key(&sequence), "live entries stand in files in use");
+            assert!(self.in_use.contains_key(&sequence), "live entries must be in files that are in use");
         }
         for slot in self.free.iter().chain(&self.pinned) {
-            assert!(self.in_use.values().all(|file| file.used.file != slot.file), "free files are not in use");
+            assert!(self.in_use.values().all(|file| file.used.file != slot.file), "a free file must not be in use");
         }
-        assert_eq!(self.eager, self.queue.iter().filter(|item| !item.lazy).count(), "eager items are counted");
+        assert_eq!(
+            self.eager,
+            self.queue.iter().filter(|item| !item.lazy).count(),
+            "the count of eager items is wrong"
+        );
         assert!(self.durable <= self.last_ticket);
     }
 }

@@ -16,7 +16,7 @@ impl RaftGroup {
     /// # Panics
     /// Panics unless this replica is [serving](Self::serving).
     pub fn propose(&mut self, token: Token, context: Bytes, data: Bytes) {
-        assert!(self.serving(), "only a serving leader proposes");
+        assert!(self.serving(), "only a serving leader may propose");
         let mut entry = Entry::default();
         entry.context = context;
         entry.data = data;

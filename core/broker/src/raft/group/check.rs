@@ -20,24 +20,32 @@ impl RaftGroup {
         installing: bool,
     ) {
         let (raft, store) = (&self.raw.raft, self.raw.store());
-        assert_eq!(self.frozen, installing, "a group is frozen while its log is replaced");
-        assert_eq!(self.campaign_disabled, state_lost, "who has a state campaigns");
-        assert_eq!(raft.randomized_election_timeout(), self.timeout(), "what raft-rs drew does not count");
+        assert_eq!(self.frozen, installing, "a replica must be frozen exactly while it installs a snapshot");
+        assert_eq!(self.campaign_disabled, state_lost, "campaigning must be disabled exactly while the state is lost");
+        assert_eq!(
+            raft.randomized_election_timeout(),
+            self.timeout(),
+            "the election timeout drawn by raft-rs was not overridden"
+        );
         assert!(
             !state_lost || self.timeout() + 1 == self.setup.election_ticks_max as usize,
-            "who has no state waits longest"
+            "a replica without state must use the longest election timeout"
         );
-        assert_eq!(store.checkpoint().unwrap_or_default(), checkpointed, "the last checkpoint can be offered");
-        assert_eq!(raft.raft_log.applied, self.applied.0, "raft-rs knows what is applied");
+        assert_eq!(
+            store.checkpoint().unwrap_or_default(),
+            checkpointed,
+            "the log window must have the latest checkpoint"
+        );
+        assert_eq!(raft.raft_log.applied, self.applied.0, "raft-rs has a different applied index");
         self.check_writes(journal.durable());
         if self.frozen {
             return;
         }
-        assert!(!self.raw.has_ready(), "raft-rs has nothing left to say");
+        assert!(!self.raw.has_ready(), "raft-rs has an unprocessed Ready");
         assert_eq!(
             delivered.0,
             raft.raft_log.committed.min(raft.raft_log.persisted),
-            "what is committed is handed out"
+            "all committed and persisted entries must be delivered"
         );
         let hard = HardState { term: Term(raft.term), vote: ReplicaId(raft.vote), commit: self.commit() };
         journal.check_group(self.setup.group, hard, self.last());
@@ -47,14 +55,14 @@ impl RaftGroup {
     }
 
     fn check_writes(&self, durable: Ticket) {
-        assert!(self.writes.iter().all(|write| write.ticket > durable), "what is durable is not waited for");
+        assert!(self.writes.iter().all(|write| write.ticket > durable), "a durable write is still pending");
         let votes = self.writes.iter().any(|write| write.hard.is_some());
-        assert_eq!(self.hard_ticket > Some(durable), votes, "it is known whether a hard state is on its way");
-        assert!(votes || self.held.is_empty(), "messages are held only for a hard state");
-        assert_eq!(self.waits_for_disk(), !self.writes.is_empty(), "it waits for what it wrote");
+        assert_eq!(self.hard_ticket > Some(durable), votes, "hard_ticket disagrees with the pending writes");
+        assert!(votes || self.held.is_empty(), "messages may be held only for a pending hard state");
+        assert_eq!(self.waits_for_disk(), !self.writes.is_empty(), "waits_for_disk disagrees with the pending writes");
         let appends = self.writes.iter().any(|write| write.last.is_some());
-        assert!(self.persisted <= self.last(), "what is durable is in the log");
-        assert!(appends || self.persisted == self.last(), "what is not on its way is durable");
+        assert!(self.persisted <= self.last(), "the persisted index exceeds the last index");
+        assert!(appends || self.persisted == self.last(), "without pending appends, the whole log must be persisted");
     }
 
     fn check_role(&self) {
@@ -62,32 +70,50 @@ impl RaftGroup {
         assert_eq!(
             (self.leading(), self.role_term.0),
             (raft.state == StateRole::Leader, raft.term),
-            "its role is known"
+            "role or term differs from raft-rs"
         );
-        assert_eq!(self.campaigning(), !self.leading() && raft.state != StateRole::Follower, "a campaign is known");
-        assert!(!self.campaigning() || self.campaigns > 0, "campaigns are counted");
+        assert_eq!(
+            self.campaigning(),
+            !self.leading() && raft.state != StateRole::Follower,
+            "candidate state differs from raft-rs"
+        );
+        assert!(!self.campaigning() || self.campaigns > 0, "a campaign was not counted");
         let first = self.setup.members.first().is_some_and(|first| first.1 == self.setup.replica);
         let new = raft.term == 0 && self.last() == Index(0) && self.campaigns == 0;
         assert!(
             !(first && new) || self.campaign_disabled || raft.election_elapsed <= 1,
-            "the first replica begins a group"
+            "the first replica of a new group must campaign on its second tick"
         );
-        assert_eq!(self.is_transferring_leadership(), raft.lead_transferee.is_some(), "a hand-over is known");
-        assert!(self.proposals.is_empty() && self.reads.is_empty(), "what was asked is passed on");
-        assert_eq!(self.awaits_proposals(), !self.pending.is_empty(), "proposals are awaited until they are applied");
-        assert!(self.confirmed.iter().all(|(at, _)| *at > self.applied), "reads wait only for entries");
+        assert_eq!(
+            self.is_transferring_leadership(),
+            raft.lead_transferee.is_some(),
+            "leadership transfer state differs from raft-rs"
+        );
+        assert!(self.proposals.is_empty() && self.reads.is_empty(), "proposals and reads must be flushed to raft-rs");
+        assert_eq!(
+            self.awaits_proposals(),
+            !self.pending.is_empty(),
+            "awaits_proposals disagrees with the pending proposals"
+        );
+        assert!(
+            self.confirmed.iter().all(|(at, _)| *at > self.applied),
+            "a confirmed read is still waiting for an applied index"
+        );
         assert!(
             self.rounds.iter().all(|(round, tokens)| *round < self.next_round && !tokens.is_empty()),
-            "rounds are for reads"
+            "a read round is empty or has an unassigned number"
         );
         let open = |(index, (term, _)): (&Index, &(Term, _))| *index > self.applied && term.0 == raft.term;
-        assert!(self.pending.iter().all(open), "proposals are of this term, and not applied");
-        assert!(self.serving() || self.open_tokens().next().is_none(), "only who serves owes answers");
+        assert!(self.pending.iter().all(open), "pending proposals must be unapplied and from the current term");
+        assert!(
+            self.serving() || self.open_tokens().next().is_none(),
+            "only a serving leader may have pending proposals or reads"
+        );
         if let Role::Leading { first, serving } = self.role {
-            assert_eq!(serving, first <= self.applied, "a leader serves from its first entry on");
+            assert_eq!(serving, first <= self.applied, "a leader must serve exactly when its first entry is applied");
             assert!(
                 !serving || self.conf.nodes.len() > 1 || self.base().0 == self.applied,
-                "nothing is kept for nobody"
+                "a sole member must release applied entries"
             );
         }
     }
@@ -97,15 +123,19 @@ impl RaftGroup {
         let same = |ours: &[ReplicaId], theirs: &[u64]| {
             ours.len() == theirs.len() && ours.iter().all(|id| theirs.contains(&id.0))
         };
-        assert!(same(&self.conf.voters, &state.voters), "raft-rs has the same voters");
-        assert!(same(&self.conf.outgoing, &state.voters_outgoing), "raft-rs has the same outgoing voters");
+        assert!(same(&self.conf.voters, &state.voters), "voters differ from raft-rs");
+        assert!(same(&self.conf.outgoing, &state.voters_outgoing), "outgoing voters differ from raft-rs");
         assert!(
             self.conf.nodes.iter().all(|(_, member)| self.addresses.contains_key(member)),
-            "members can be reached"
+            "every member must have an address"
         );
-        assert!(self.conf_index <= self.commit(), "a configuration is committed");
+        assert!(self.conf_index <= self.commit(), "the active configuration must be committed");
         let own = self.setup.replica.0;
-        assert_eq!(self.votes(), state.voters.contains(&own) && state.voters_outgoing.is_empty(), "a vote is known");
+        assert_eq!(
+            self.votes(),
+            state.voters.contains(&own) && state.voters_outgoing.is_empty(),
+            "voter status differs from raft-rs"
+        );
     }
 
     /// Whether the whole log is durable and applied, and no read or snapshot is pending.
@@ -132,8 +162,11 @@ impl RaftGroup {
         let votes = self.serving() && self.conf.outgoing.is_empty() && self.conf.voters.contains(&member);
         let active = self.raw.raft.prs().get(member.0).filter(|it| votes && it.recent_active && it.matched > 0);
         let could = self.could_lead(member);
-        assert!(!could || active.is_some(), "only a voter that is heard takes over");
-        assert!(could || active.is_none_or(|it| it.matched < self.commit().0), "a voter that has all could take over");
+        assert!(!could || active.is_some(), "only a recently active voter may be a transferee");
+        assert!(
+            could || active.is_none_or(|it| it.matched < self.commit().0),
+            "an active voter with all committed entries must be eligible as a transferee"
+        );
         could
     }
 

@@ -57,11 +57,14 @@ impl RaftGroup {
 impl RaftGroup {
     pub(super) fn check_catch_up(&self) {
         let CatchUp { goal, reached } = self.catch_up;
-        assert!(reached <= self.term(), "no goal is reached before its term");
-        assert!(!self.leading() || self.is_caught_up(), "nobody is ahead of a leader");
-        assert!(goal.is_none_or(|(_, index)| index > Index(0)), "a goal is what a leader knew");
+        assert!(reached <= self.term(), "caught up in a future term");
+        assert!(!self.leading() || self.is_caught_up(), "a leader must count as caught up");
+        assert!(goal.is_none_or(|(_, index)| index > Index(0)), "a catch-up goal must not be zero");
         let behind = goal.is_some_and(|(term, index)| term == self.term() && index > self.commit());
-        assert!(!self.is_caught_up() || !(behind || self.term() == Term(0)), "who is level has what its leader had");
+        assert!(
+            !self.is_caught_up() || !(behind || self.term() == Term(0)),
+            "a caught-up replica must have reached its goal"
+        );
     }
 }
 

@@ -161,7 +161,7 @@ impl RaftGroup {
 
     /// Applies a committed configuration change.
     pub(super) fn apply_conf_change(&mut self, entry: &Entry) {
-        let change = Change::decode(entry.data.clone()).expect("what is in the log was judged");
+        let change = Change::decode(entry.data.clone()).expect("configuration changes in the log have been validated");
         self.addresses.extend(change.nodes.iter().map(|(node, replica)| (*replica, *node)));
         // An inapplicable change is ignored. That is safe, because every replica ignores it.
         if let Ok(state) = self.raw.apply_conf_change(&change.to_raft()) {

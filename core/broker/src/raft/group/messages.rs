@@ -179,13 +179,13 @@ mod tests {
         for from in (4..1_000).filter(|id| *id != replica.0) {
             let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(from), ..RaftMessage::default() };
             let message = GroupMessage { group, from: ReplicaId(from), to: replica, raft };
-            newcomer.receive(NodeId(2), message).expect("it may be a member by now");
+            newcomer.receive(NodeId(2), message).expect("a joining replica accepts unknown senders");
         }
         assert_eq!(newcomer.addresses.len(), 4);
         assert_eq!(newcomer.leader(), Some((NodeId(2), ReplicaId(999))));
         let registered = (NodeId(2), ReplicaId(999));
         newcomer.set_addresses([registered]);
         newcomer.learn_address(NodeId(2), ReplicaId(1_000));
-        assert!(newcomer.addresses.contains_key(&registered.1), "who was introduced is no stranger");
+        assert!(newcomer.addresses.contains_key(&registered.1), "a registered address must not be evicted");
     }
 }

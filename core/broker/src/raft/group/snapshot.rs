@@ -71,14 +71,14 @@ impl RaftGroup {
 
     /// Freezes the replica until [`RaftGroup::install`]. Call this when appending the snapshot's checkpoint record.
     pub fn freeze(&mut self) {
-        assert!(!self.frozen && !self.leading(), "only a follower installs, one snapshot at a time");
+        assert!(!self.frozen && !self.leading(), "only a follower may install a snapshot, and only one at a time");
         self.frozen = true;
     }
 
     /// Restarts the log after the snapshot, and unfreezes the replica. The snapshot's checkpoint record must be
     /// durable, and the state machine must have been restored from it.
     pub fn install(&mut self, from: ReplicaId, offer: &Offered, journal: &mut Journal, output: &mut Output) {
-        assert!(self.frozen && self.writes.is_empty(), "what was written before the mark is durable");
+        assert!(self.frozen && self.writes.is_empty(), "install requires a frozen replica without pending writes");
         self.frozen = false;
         self.step_snapshot(from, offer.term, offer.index, offer.index_term, &offer.conf);
         let mut ready = self.raw.ready();
@@ -87,7 +87,10 @@ impl RaftGroup {
         if restored {
             self.raw.mut_store().restore(offer.index, offer.index_term, offer.conf.to_raft());
         } else {
-            assert!(self.setup.mutants.planted(Mutant::SnapshotRegress), "what is installable is restored");
+            assert!(
+                self.setup.mutants.planted(Mutant::SnapshotRegress),
+                "raft-rs did not restore an installable snapshot"
+            );
         }
         if let Some(hard) = ready.hs() {
             // Term and vote cannot have changed while frozen, so a lazy write of the commit index is enough.
