@@ -42,10 +42,10 @@
 
 mod base;
 mod block;
+mod classify;
 mod cursor;
 mod frame;
 mod gather;
-mod judge;
 mod recovery;
 mod table;
 mod writer;

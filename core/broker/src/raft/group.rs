@@ -2,12 +2,12 @@
 //!
 //! The submodules add proposals and reads, persistence, membership, message handling, snapshots and catch-up tracking.
 
-mod asked;
+mod catch_up;
 mod check;
 mod disk;
-mod level;
 mod members;
 mod messages;
+mod proposals;
 mod snapshot;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, VecDeque};
 use raft::eraftpb::{Entry, EntryType, HardState as RaftHardState, Message, MessageType};
 use raft::{Progress, RawNode, StateRole};
 
+use self::catch_up::CatchUp;
 use self::disk::{Write, entry_from_journal, entry_to_journal};
-use self::level::CatchUp;
+use super::adapter;
 use super::conf::Conf;
-use super::fence;
-use super::terms::{Committed, Output, Recovered, Role, Setup, Token};
+use super::types::{Committed, Output, Recovered, Role, Setup, Token};
 use super::window::Window;
 use crate::coverage;
 use crate::effect::Effects;
@@ -115,7 +115,9 @@ impl RaftGroup {
         let initial = setup.members.iter().map(|member| (member.1, member.0));
         let addresses = initial.chain(conf.nodes.iter().map(|(node, replica)| (*replica, *node))).collect();
         let changes: Vec<Entry> = (recovered.entries.iter())
-            .filter(|entry| entry.index <= recovered.applied && fence::entry_type(entry.kind) != EntryType::EntryNormal)
+            .filter(|entry| {
+                entry.index <= recovered.applied && adapter::entry_type(entry.kind) != EntryType::EntryNormal
+            })
             .map(|entry| entry_from_journal(entry.clone()))
             .collect();
         let entries: Vec<Entry> = recovered.entries.into_iter().map(entry_from_journal).collect();

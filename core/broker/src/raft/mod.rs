@@ -40,21 +40,21 @@ mod change;
 mod conf;
 // The protobuf types of raft-rs are built by assigning fields to a default value.
 #[allow(clippy::field_reassign_with_default)]
-mod fence;
+mod adapter;
 #[allow(clippy::field_reassign_with_default)]
 mod group;
-mod terms;
+mod types;
 mod window;
 
-pub(crate) use fence::is_change;
+pub(crate) use adapter::is_change;
 
+pub use adapter::{Offered, Refused};
 pub use change::{Change, Member};
 pub use conf::Conf;
-pub use fence::{Offered, Refused};
 pub use group::RaftGroup;
 #[doc(hidden)]
 pub use group::RaftGroup as Group;
-pub use terms::{Admission, Committed, Output, Recovered, Role, Setup, Token};
+pub use types::{Admission, Committed, Output, Recovered, Role, Setup, Token};
 
 /// Returns the digest of a committed entry, as reported in [`crate::event::Event::Appended`].
 pub(crate) fn digest(entry: &Committed) -> u64 {

@@ -11,8 +11,8 @@ use super::{Head, Recovery};
 use crate::id::{FileId, Index, RaftGroupId};
 use crate::journal::base::Run;
 use crate::journal::base::UsedFile;
+use crate::journal::classify::{Classification, FileEnd, Piece, classify};
 use crate::journal::frame::{Body, Frame, Stamp};
-use crate::journal::judge::{Classification, FileEnd, Piece, judge};
 use crate::journal::table::GroupState;
 use crate::journal::writer::{InUse, Relocatable, Slot, Start, Writer, rewritten_bytes, sparse_files};
 use crate::journal::{Cut, Damage, Entry, Recovered, RecoveredGroup};
@@ -50,7 +50,7 @@ impl Recovery {
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
         let file_end = FileEnd::Open { proven: self.evidence.proven(header.boot) };
         let Classification { pieces, end, last_block, torn, highest_block, highest_append } =
-            judge(&bytes, &unreadable, header.sector_bytes as usize, stamp, self.salt, file_end, self.mutants);
+            classify(&bytes, &unreadable, header.sector_bytes as usize, stamp, self.salt, file_end, self.mutants);
         self.evidence.add(Stamp { block: highest_block, ..stamp }, highest_append);
         let damaged = self.replay_pieces(pieces, stamp);
         if self.files.get(&file).copied().unwrap_or(0) < header.len {
@@ -171,7 +171,7 @@ impl Recovery {
         let Some(used) = self.older(file).cloned() else { return };
         let stamp = Stamp { sequence: used.sequence, boot: used.boot, block: used.first_block };
         let file_end = FileEnd::Closed { end: used.end as usize, last_block: used.last_block };
-        for piece in judge(bytes, &[], used.start as usize, stamp, self.salt, file_end, self.mutants).pieces {
+        for piece in classify(bytes, &[], used.start as usize, stamp, self.salt, file_end, self.mutants).pieces {
             match piece {
                 Piece::Block(frames) => frames.into_iter().for_each(|frame| self.keep_live(frame)),
                 Piece::Damage(damage) => self.damage_older(damage, &used),

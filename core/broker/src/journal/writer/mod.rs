@@ -4,7 +4,7 @@
 
 mod check;
 mod files;
-mod turn;
+mod rotate;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +20,7 @@ use crate::mutants::{Mutant, Mutants};
 
 use files::Preparing;
 pub(super) use files::{InUse, Slot};
-pub(super) use turn::{Relocatable, rewritten_bytes, sparse_files};
+pub(super) use rotate::{Relocatable, rewritten_bytes, sparse_files};
 
 #[derive(Debug)]
 struct Item {

@@ -6,7 +6,7 @@ use raft::StateRole;
 use super::RaftGroup;
 use crate::id::{Index, ReplicaId, Term};
 use crate::journal::{HardState, Journal, Ticket};
-use crate::raft::terms::Role;
+use crate::raft::types::Role;
 
 impl RaftGroup {
     /// Asserts the end-of-step invariants against the owner's view: its checkpoint index, the last index delivered to

@@ -10,8 +10,8 @@ use crate::event::Event;
 use crate::id::{Index, ReplicaId, Term};
 use crate::journal::{self, Ticket};
 use crate::mutants::Mutant;
-use crate::raft::fence;
-use crate::raft::terms::Output;
+use crate::raft::adapter;
+use crate::raft::types::Output;
 use crate::rng::mix;
 
 /// A pending journal write, and the messages to send once it is durable.
@@ -140,7 +140,7 @@ pub(super) fn entry_to_journal(entry: &Entry) -> journal::Entry {
     journal::Entry {
         index: Index(entry.index),
         term: Term(entry.term),
-        kind: fence::entry_kind(entry.get_entry_type()),
+        kind: adapter::entry_kind(entry.get_entry_type()),
         context: entry.context.clone(),
         data: entry.data.clone(),
     }
@@ -152,6 +152,6 @@ pub(super) fn entry_from_journal(entry: journal::Entry) -> Entry {
     raft.term = entry.term.0;
     raft.context = entry.context;
     raft.data = entry.data;
-    raft.set_entry_type(fence::entry_type(entry.kind));
+    raft.set_entry_type(adapter::entry_type(entry.kind));
     raft
 }

@@ -10,8 +10,8 @@ use super::RaftGroup;
 use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::mutants::Mutant;
 use crate::peer::{GroupMessage, MessageKind, RaftMessage};
-use crate::raft::fence::{self, Refused};
-use crate::raft::terms::{Output, Setup};
+use crate::raft::adapter::{self, Refused};
+use crate::raft::types::{Output, Setup};
 
 impl RaftGroup {
     /// Handles a Raft message from broker `node`.
@@ -28,7 +28,7 @@ impl RaftGroup {
         }
         let leading = self.is_elected().then(|| self.term());
         let (kind, index) = (raft.kind, raft.index);
-        let mut message = fence::inbound(raft, from, to, self.last(), leading)?;
+        let mut message = adapter::inbound(raft, from, to, self.last(), leading)?;
         let late = match message.get_msg_type() {
             MessageType::MsgRequestVoteResponse => self.setup.mutants.planted(Mutant::LateVoteCounts),
             MessageType::MsgAppend => self.setup.mutants.planted(Mutant::LateAppendCounts),
@@ -133,7 +133,7 @@ impl RaftGroup {
                     .extend(node_of(to).filter(|_| message.term == self.raw.raft.term).map(|node| (node, to)));
                 continue;
             }
-            let Some((to, mut raft)) = fence::outbound(message) else {
+            let Some((to, mut raft)) = adapter::outbound(message) else {
                 continue;
             };
             if raft.kind == MessageKind::Heartbeat {
@@ -157,7 +157,7 @@ mod tests {
     use crate::id::Term;
     use crate::mutants::Mutants;
     use crate::peer::MessageKind;
-    use crate::raft::terms::Recovered;
+    use crate::raft::types::Recovered;
 
     #[test]
     fn only_one_unconfirmed_replica_is_kept_per_node() {

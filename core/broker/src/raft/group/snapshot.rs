@@ -10,9 +10,9 @@ use super::RaftGroup;
 use crate::id::{Index, NodeId, ReplicaId, Term};
 use crate::journal::{self, Journal};
 use crate::mutants::Mutant;
+use crate::raft::adapter::{Offered, Refused};
 use crate::raft::conf::Conf;
-use crate::raft::fence::{Offered, Refused};
-use crate::raft::terms::{Admission, Output};
+use crate::raft::types::{Admission, Output};
 use crate::raft::window;
 
 impl RaftGroup {

@@ -8,7 +8,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::RaftGroup;
 use crate::id::Index;
-use crate::raft::terms::{Output, Token};
+use crate::raft::types::{Output, Token};
 
 impl RaftGroup {
     /// Proposes an entry. A later [`Output`] returns `token` with the committed entry, or as lost.

@@ -64,7 +64,7 @@ fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<c
 
 /// Classifies the blocks from offset `start`, where a block stamped `first` is expected. A last block that overlaps an
 /// `unreadable` range counts as corrupt, because a read error is no evidence of a torn write.
-pub(super) fn judge(
+pub(super) fn classify(
     bytes: &Bytes,
     unreadable: &[Range<u64>],
     start: usize,
