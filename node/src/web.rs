@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_core::connect::builtin::{Request, Response, Secret, Web};
+use tidelog_core::connect::builtin::{HttpClient, Request, Response, Secret};
 use tidelog_core::time::Duration;
 use ureq::http::{self, HeaderMap};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, TlsProvider, parse_pem};
@@ -18,13 +18,13 @@ const CERT_FILE_VAR: &str = "SSL_CERT_FILE";
 
 /// An HTTP client that reuses connections. Honours `HTTP_PROXY`, `HTTPS_PROXY`, `NO_PROXY` and `SSL_CERT_FILE`.
 #[derive(Debug)]
-pub(crate) struct HttpClient {
+pub(crate) struct UreqClient {
     agent: Agent,
     /// The error from loading `SSL_CERT_FILE`. Every HTTPS request fails with it.
     roots_error: Option<String>,
 }
 
-impl HttpClient {
+impl UreqClient {
     /// Creates a client. The `response` timeout applies separately to the headers and to the body.
     pub(crate) fn new(connect: Duration, response: Duration) -> Self {
         let wait = |time: Duration| Some(std::time::Duration::from_micros(time.as_micros()));
@@ -78,7 +78,7 @@ fn send(agent: &Agent, request: &Request) -> Result<http::Response<Body>, ureq::
     }
 }
 
-impl Web for HttpClient {
+impl HttpClient for UreqClient {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
         let describe = |error: ureq::Error| format!("{} {} failed: {error}", request.method, request.url);
         if let Some(why) = self.roots_error.as_ref().filter(|_| request.url.starts_with("https://")) {

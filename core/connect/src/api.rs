@@ -1,96 +1,96 @@
-//! What a worker and its host say to each other: plain data.
+//! The inputs and effects of a [`Worker`](super::Worker). All of them are plain data.
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
-use super::{FromTask, TaskId, TaskSpec, ToTask, Values};
+use super::{FromTask, ProviderValues, TaskId, TaskSpec, ToTask};
 use crate::client;
 use crate::time::Instant;
 
-/// What happens to a worker.
+/// An input to a worker.
 #[derive(Clone, Debug)]
 pub enum WorkerInput {
-    /// Begin. Comes first, once.
+    /// Starts the worker. Always the first input, and sent only once.
     Begin,
-    /// The moment of [`WorkerEffect::WakeAt`] has come.
+    /// The time requested by [`WorkerEffect::WakeAt`] has been reached.
     Wake,
-    /// A task says something.
+    /// A message from a task.
     Task(TaskId, FromTask),
-    /// What came of [`WorkerEffect::Save`]: durable, or why not.
+    /// The result of [`WorkerEffect::Save`]. `Ok` means that the write is durable.
     Saved(Result<(), String>),
-    /// Something has happened on its connections to brokers.
+    /// A network event on one of the worker's own broker connections.
     Net(client::Input),
-    /// Somebody asks. Answered by [`WorkerEffect::Answer`].
+    /// A REST request. The worker replies with [`WorkerEffect::Answer`].
     Ask {
-        /// The host's number for it.
+        /// A request id chosen by the host.
         id: u64,
-        /// What.
+        /// The request.
         request: RestRequest,
-        /// What stands at [`Worker::references`](super::Worker::references).
-        found: Values,
+        /// The values that the host looked up for [`Worker::references`](super::Worker::references).
+        found: ProviderValues,
     },
-    /// End all tasks, and then itself.
+    /// Stops all tasks and then the worker.
     Stop,
 }
 
-/// What a worker wants done, in order.
+/// An action that the host must perform for a worker, in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum WorkerEffect {
-    /// Say [`WorkerInput::Wake`] at this moment. Replaces the moment asked for before.
+    /// Deliver [`WorkerInput::Wake`] at this time. Replaces any earlier request.
     WakeAt(Instant),
-    /// Make a task. One of the same name has stopped.
+    /// Create a task. Any previous task with the same id has stopped.
     Start(Box<TaskSpec>),
-    /// Tell a task.
+    /// Send a message to a task.
     Task(TaskId, ToTask),
-    /// Write this to the file of positions and make it durable: at its end, or in its place at once. One at a time.
+    /// Write durably to the offsets file, then deliver [`WorkerInput::Saved`]. At most one write is in flight.
     Save {
-        /// What.
+        /// The data to write.
         bytes: Vec<u8>,
-        /// In its place.
+        /// Whether to replace the file atomically instead of appending to it.
         anew: bool,
     },
     /// Connect, transmit or disconnect.
     Net(client::Effect),
-    /// Something people want to know.
+    /// Log an informational message.
     Note(String),
-    /// Something that people may have to see to.
+    /// Log a warning that may need an operator's attention.
     Warning(String),
-    /// Answer who asked.
+    /// Send the response to a REST request.
     Answer {
-        /// The host's number for the question.
+        /// The id from [`WorkerInput::Ask`].
         id: u64,
-        /// The answer.
-        answer: RestAnswer,
+        /// The response.
+        answer: RestResponse,
     },
-    /// All is done.
+    /// The worker has stopped.
     Halt,
 }
 
-/// What somebody asks.
+/// A request to the Connect REST API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestRequest {
-    /// In capitals.
+    /// The HTTP method, in upper case.
     pub method: String,
-    /// As it was sent, from `/` on.
+    /// The path, with its leading `/` and still percent-encoded.
     pub path: String,
-    /// What stood behind `?`.
+    /// The query string, without the `?`.
     pub query: String,
-    /// The body.
+    /// The request body.
     pub body: Bytes,
 }
 
-/// The answer.
+/// A response of the Connect REST API.
 #[derive(Clone, PartialEq, Debug)]
-pub struct RestAnswer {
-    /// The status code.
+pub struct RestResponse {
+    /// The HTTP status code.
     pub code: u16,
-    /// Where something that was made is.
+    /// The `Location` header, for a newly created resource.
     pub location: Option<String>,
     /// The body, if there is one.
     pub body: Option<Json>,
 }
 
-impl RestAnswer {
+impl RestResponse {
     pub(super) fn new(code: u16, body: Json) -> Self {
         Self { code, location: None, body: Some(body) }
     }
@@ -99,7 +99,7 @@ impl RestAnswer {
         Self { code, location: None, body: None }
     }
 
-    /// An error in the form that Kafka's worker gives it.
+    /// Creates an error response in Kafka Connect's format.
     pub fn error(code: u16, message: impl Into<String>) -> Self {
         Self::new(code, json!({ "error_code": code, "message": message.into() }))
     }

@@ -1,6 +1,7 @@
-//! What a worker and its connectors are told, by the names that Kafka Connect has for it.
+//! Worker and connector configuration, using Kafka Connect's setting names.
 //!
-//! Promises that a setting which would change what becomes of records is heeded or refused, and never passed over. Does not know what connectors do.
+//! A setting that would affect records is either honoured or rejected, never silently ignored. Settings that are
+//! specific to one connector class are parsed in [`builtin`](super::builtin).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +10,7 @@ use tidelog_transforms::{Pattern, Transforms};
 
 use super::builtin::{Builtin, Plugin, Secret};
 use super::convert::{Format, HeaderFormat};
-use super::keys::{self, LETTER_HEADERS, LETTER_REPLICAS, LETTERS, PATTERN, TELLS, TOLERANCE};
+use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
 use super::overrides::Overrides;
 use super::settings::Settings;
@@ -17,41 +18,41 @@ use super::settings::providers::Providers;
 use crate::client;
 use crate::time::Duration;
 
-/// What a worker is told.
+/// The configuration of a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkerConfig {
-    /// Brokers to ask first: host and port.
+    /// The host and port of each bootstrap broker (`bootstrap.servers`).
     pub bootstrap: Vec<(String, u16)>,
-    /// How keys are written into records, unless a connector says otherwise.
+    /// The default key converter, which a connector may override.
     pub key: Format,
-    /// How values are.
+    /// The default value converter, which a connector may override.
     pub value: Format,
-    /// The file that remembers how far sources were read.
+    /// The file that stores source offsets (`offset.storage.file.filename`).
     pub offsets_file: Option<String>,
-    /// How often positions are made durable.
+    /// The interval between offset commits (`offset.flush.interval.ms`).
     pub flush_every: Duration,
-    /// How long a task has to end by itself.
+    /// How long a task may take to stop gracefully (`task.shutdown.graceful.timeout.ms`).
     pub grace: Duration,
-    /// The longest pause before a failed task is started again.
+    /// The maximum backoff before a failed task is restarted (`tidelog.restart.pause.max.ms`).
     pub restart_pause_max: Duration,
-    /// Where the REST interface is.
+    /// The listener of the REST API.
     pub listener: Listener,
-    /// Where settings of connectors may stand that are not written there.
+    /// The config providers that resolve `${...}` references in connector settings.
     pub providers: Providers,
-    /// What is wanted of the Kafka clients of all tasks.
+    /// The producer and consumer settings for all tasks.
     pub overrides: Overrides,
 }
 
-/// Where somebody listens.
+/// The address and credentials of the REST API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
-    /// The host.
+    /// The host to bind.
     pub host: String,
-    /// The port.
+    /// The port to bind.
     pub port: u16,
-    /// Whether nobody asked for it.
+    /// Whether this is the default address, because `listeners` is not set.
     pub is_default: bool,
-    /// `USER:PASSWORD`, if whoever asks has to know them.
+    /// The `USER:PASSWORD` that requests must present, if authentication is enabled.
     pub account: Option<Secret>,
 }
 
@@ -69,18 +70,18 @@ impl Listener {
         let Some(text) = settings.get("listeners") else {
             return Ok(Self { host: "127.0.0.1".to_owned(), port: 8083, is_default: true, account });
         };
-        let cure = "give one http://HOST:PORT";
+        let hint = "give one http://HOST:PORT";
         if text.contains(',') {
-            return Err(format!("listeners={text} are several: {cure}"));
+            return Err(format!("listeners={text} are several: {hint}"));
         }
         let lower = text.to_lowercase();
         let address =
-            lower.strip_prefix("http://").ok_or_else(|| format!("listeners={text} is not spoken here: {cure}"))?;
-        let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("listeners={text} has no port: {cure}"))?;
-        let port = port.parse().map_err(|_| format!("listeners={text} has no port: {cure}"))?;
+            lower.strip_prefix("http://").ok_or_else(|| format!("listeners={text} is not spoken here: {hint}"))?;
+        let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("listeners={text} has no port: {hint}"))?;
+        let port = port.parse().map_err(|_| format!("listeners={text} has no port: {hint}"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let is_near = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        if !is_near && settings.get(AUTH).is_none() {
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+        if !is_loopback && settings.get(AUTH).is_none() {
             return Err(format!(
                 "listeners={text} lets everybody who reaches it command this worker: add {AUTH}=USER:PASSWORD, or {AUTH}=none if you want that"
             ));
@@ -90,10 +91,10 @@ impl Listener {
     }
 }
 
-/// Who may use the REST interface: whoever knows this user and password, or everybody.
+/// The credentials of the REST API: `USER:PASSWORD`, or `none` to allow all requests.
 const AUTH: &str = "tidelog.rest.auth";
 
-/// What a worker heeds.
+/// The recognized worker settings.
 const WORKER_KEYS: [&str; 19] = [
     "bootstrap.servers",
     "config.providers",
@@ -113,16 +114,16 @@ const WORKER_KEYS: [&str; 19] = [
     "value.converter.decimal.format",
     "value.converter.replace.null.with.default",
     "value.converter.schemas.enable",
-    // Connectors are in this program: there is nothing to look for.
+    // Accepted and ignored, because all connectors are built in.
     "plugin.path",
 ];
 
 impl WorkerConfig {
-    /// What settings mean for a worker, and the keys of those that mean nothing to it.
+    /// Parses worker settings. Also returns the keys that were not recognized.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a one-line message if a setting is invalid or unsupported.
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
         if let Some(group) = settings.get("group.id") {
             return Err(format!(
@@ -143,7 +144,7 @@ impl WorkerConfig {
         let servers = servers.filter(|it| !it.is_empty()).map(|it| {
             server(it).ok_or_else(|| format!("bootstrap.servers names {it:?}, which is no HOST:PORT: set it right"))
         });
-        let (overrides, unheeded) = Overrides::read(settings, "")?;
+        let (overrides, unrecognized) = Overrides::read(settings, "")?;
         let config = Self {
             bootstrap: servers.collect::<Result<_, _>>()?,
             key: settings.format("key")?.unwrap_or_default(),
@@ -160,21 +161,21 @@ impl WorkerConfig {
             return Err("bootstrap.servers names no broker: give HOST:PORT of one".to_owned());
         }
         let mut unknown = settings.unknown(&WORKER_KEYS, &["config.providers.", "producer.", "consumer."]);
-        unknown.extend(unheeded);
+        unknown.extend(unrecognized);
         Ok((config, unknown))
     }
 }
 
-/// Nothing is given up for its age: whoever waits for brokers goes on when they are back.
-const PATIENCE: Duration = Duration::from_secs(1_000_000_000);
+/// Effectively infinite, so that tasks outlast any broker outage.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1_000_000_000);
 
 impl WorkerConfig {
-    /// How the Kafka clients of tasks behave: large batches and fetches, and they wait for brokers for as long as it takes.
+    /// Returns the base configuration of the tasks' Kafka clients: large batches and fetches, and no delivery timeout.
     pub fn client(&self, seed: u64) -> client::Config {
         client::Config {
-            delivery_timeout: PATIENCE,
+            delivery_timeout: DELIVERY_TIMEOUT,
             batch_bytes: 512 * 1024,
-            // Tasks bound what is on its way.
+            // Each task limits its own in-flight records.
             buffer_bytes: usize::MAX / 2,
             fetch_max_wait: Duration::from_secs(5),
             fetch_max_bytes: 8 * 1024 * 1024,
@@ -185,56 +186,56 @@ impl WorkerConfig {
     }
 }
 
-/// What a connector is told.
+/// The configuration of a connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectorConfig {
-    /// All of it, as it was written.
+    /// The settings that this configuration was parsed from.
     pub settings: Settings,
-    /// Its name.
+    /// The connector name.
     pub name: String,
-    /// What it does.
+    /// The connector class and its own settings.
     pub builtin: Builtin,
-    /// How many tasks it may have.
+    /// The maximum number of tasks (`tasks.max`).
     pub tasks_max: u32,
-    /// The topics that a sink reads; none for sources.
+    /// The topics that a sink consumes. Empty for sources.
     pub topics: Vec<String>,
-    /// Or a pattern that their names match.
+    /// The pattern that a sink subscribes to instead of `topics` (`topics.regex`).
     pub pattern: Option<String>,
-    /// What topics are like that a source makes.
+    /// The settings for topics that a source creates.
     pub new_topics: NewTopics,
-    /// What becomes of records that cannot be converted.
+    /// The handling of records that fail.
     pub errors: Errors,
-    /// How its keys are written into records, if not as the worker's.
+    /// The key converter, if it overrides the worker's.
     pub key: Option<Format>,
-    /// How its values are.
+    /// The value converter, if it overrides the worker's.
     pub value: Option<Format>,
-    /// How headers are.
+    /// The header converter.
     pub headers: HeaderFormat,
-    /// The settings of its transforms, and of their predicates.
+    /// The settings of the transforms and predicates.
     pub transforms: BTreeMap<String, String>,
-    /// What is wanted of the Kafka clients of its tasks.
+    /// The producer and consumer overrides for this connector's tasks.
     pub overrides: Overrides,
 }
 
-/// What becomes of records that cannot be converted, or are refused (KIP-298).
+/// The handling of records that fail to convert or are rejected (KIP-298).
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Errors {
-    /// Whether they are left out, instead of ending the task.
+    /// Whether to skip such records instead of failing the task (`errors.tolerance=all`).
     pub tolerates: bool,
-    /// Whether people are told of each.
+    /// Whether to log each skipped record (`errors.log.enable`).
     pub tells: bool,
-    /// The topic that a sink puts them into as they are.
+    /// The dead letter queue for skipped records.
     pub letters: Option<DeadLetters>,
 }
 
-/// Where a sink puts records that it cannot read.
+/// The settings of a dead letter queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeadLetters {
-    /// The topic, which has one partition if it is made for this.
+    /// The topic. If it does not exist, it is created with one partition.
     pub topic: String,
-    /// How many replicas it has then; -1 is the broker's default.
+    /// The replication factor for creating the topic, or -1 for the broker's default.
     pub replicas: i16,
-    /// Whether headers say where a record comes from, and what is wrong with it.
+    /// Whether to add headers with the record's origin and the error.
     pub headers: bool,
 }
 
@@ -245,29 +246,30 @@ impl Errors {
             Some("all") => true,
             Some(other) => return Err(format!("{TOLERANCE}={other} is neither none nor all: set one of them")),
         };
-        let letters = settings.get(LETTERS).map(|topic| {
-            let replicas = settings.or_default(LETTER_REPLICAS, i16::MAX.into())? as i16;
-            Ok(DeadLetters { topic: topic.to_owned(), replicas, headers: settings.flag(LETTER_HEADERS, false)? })
+        let letters = settings.get(DLQ_TOPIC).map(|topic| {
+            let replicas = settings.or_default(DLQ_REPLICAS, i16::MAX.into())? as i16;
+            Ok(DeadLetters { topic: topic.to_owned(), replicas, headers: settings.flag(DLQ_HEADERS, false)? })
         });
         let letters = letters.transpose().map_err(|why: String| why)?;
-        // A record that ends its task is not lost.
-        Ok(Self { tolerates, tells: settings.flag(TELLS, false)?, letters: letters.filter(|_| tolerates) })
+        // Without tolerance no record is skipped, so the dead letter queue is unused.
+        Ok(Self { tolerates, tells: settings.flag(LOG_ENABLE, false)?, letters: letters.filter(|_| tolerates) })
     }
 }
 
-/// What would change records or their way, and is not here yet.
-const NOT_YET: [&str; 2] = ["exactly.once.support", "transaction.boundary"];
+/// Prefixes of unsupported settings. Ignoring them would weaken the requested delivery guarantee, so they are rejected.
+const UNSUPPORTED: [&str; 2] = ["exactly.once.support", "transaction.boundary"];
 
 impl ConnectorConfig {
-    /// What settings mean for a connector, and what people should know about them.
+    /// Resolves config provider references and parses connector settings. Also returns warnings, for example about
+    /// unknown keys.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
     pub fn read(settings: &Settings, providers: &Providers) -> Result<(Self, Vec<String>), String> {
         let mut settings = settings.clone();
         settings.resolve(providers)?;
-        Self::of(&settings).map_err(|why| settings.discreet(why))
+        Self::of(&settings).map_err(|why| settings.redact(why))
     }
 
     fn of(settings: &Settings) -> Result<(Self, Vec<String>), String> {
@@ -275,42 +277,47 @@ impl ConnectorConfig {
         if name.chars().any(char::is_control) {
             return Err(format!("the name {name:?} has control characters: leave them out"));
         }
-        let told = |why: String| format!("connector {name}: {why}");
+        let with_name = |why: String| format!("connector {name}: {why}");
         let class = settings.get("connector.class");
-        let class = class.ok_or_else(|| told("it has no connector.class: name what it is to do".to_owned()))?;
-        if let Some(key) = settings.unknown(&[], &[]).iter().find(|key| NOT_YET.iter().any(|it| key.starts_with(it))) {
-            return Err(told(format!("settings of \"{key}\" are not understood yet: leave them out")));
+        let class = class.ok_or_else(|| with_name("it has no connector.class: name what it is to do".to_owned()))?;
+        if let Some(key) =
+            settings.unknown(&[], &[]).iter().find(|key| UNSUPPORTED.iter().any(|it| key.starts_with(it)))
+        {
+            return Err(with_name(format!("settings of \"{key}\" are not understood yet: leave them out")));
         }
-        let plugin = Plugin::named(class).map_err(told)?;
+        let plugin = Plugin::named(class).map_err(with_name)?;
         let keys = keys::of(plugin);
-        keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(told)?;
-        let builtin = (plugin.read)(settings).map_err(told)?;
+        keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(with_name)?;
+        let builtin = (plugin.read)(settings).map_err(with_name)?;
         let topics = settings.get("topics").unwrap_or_default().split(',').map(str::trim);
         let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
         let pattern = settings.get(PATTERN).filter(|_| plugin.is_sink);
         match (plugin.is_sink, topics.is_empty(), pattern) {
-            (true, true, None) => return Err(told("it reads no topic: add topics=...".to_owned())),
-            (true, false, Some(_)) => return Err(told(format!("it has topics and {PATTERN}: leave one of them out"))),
+            (true, true, None) => return Err(with_name("it reads no topic: add topics=...".to_owned())),
+            (true, false, Some(_)) => {
+                return Err(with_name(format!("it has topics and {PATTERN}: leave one of them out")));
+            }
             _ => {}
         }
-        let known = pattern.map(|text| Pattern::new(text).map_err(|why| told(format!("{PATTERN}={text} {why}"))));
-        let known = known.transpose()?;
-        let reads =
-            |topic: &String| topics.contains(topic) || known.as_ref().is_some_and(|it| it.is_all(topic) == Ok(true));
-        let (overrides, unheeded) = Overrides::read(settings, "override.").map_err(told)?;
-        if let Some(key) = unheeded.first() {
-            return Err(told(format!("settings of \"{key}\" are not understood yet: leave them out")));
+        let regex = pattern.map(|text| Pattern::new(text).map_err(|why| with_name(format!("{PATTERN}={text} {why}"))));
+        let regex = regex.transpose()?;
+        let reads = |topic: &String| {
+            topics.contains(topic) || regex.as_ref().is_some_and(|it| it.is_full_match(topic) == Ok(true))
+        };
+        let (overrides, unrecognized) = Overrides::read(settings, "override.").map_err(with_name)?;
+        if let Some(key) = unrecognized.first() {
+            return Err(with_name(format!("settings of \"{key}\" are not understood yet: leave them out")));
         }
-        let errors = Errors::read(settings).map_err(told)?;
+        let errors = Errors::read(settings).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters
             && (reads(topic) || builtin.topic() == Some(topic))
         {
-            return Err(told(format!(
-                "{LETTERS}={topic} is a topic of its own, and each letter would be another record: name another"
+            return Err(with_name(format!(
+                "{DLQ_TOPIC}={topic} is a topic of its own, and each letter would be another record: name another"
             )));
         }
-        let unused = (settings.get(LETTERS).is_some() && !errors.tolerates)
-            .then(|| format!("{LETTERS} does nothing while the first bad record ends the task: add {TOLERANCE}=all"));
+        let unused = (settings.get(DLQ_TOPIC).is_some() && !errors.tolerates)
+            .then(|| format!("{DLQ_TOPIC} does nothing while the first bad record ends the task: add {TOLERANCE}=all"));
         let notes = keys::unknown(&keys, settings).into_iter().chain(unused);
         let notes = notes.map(|note| format!("connector {name}: {note}")).collect();
         let headers = settings.get("header.converter").map(HeaderFormat::named);
@@ -319,19 +326,19 @@ impl ConnectorConfig {
         let config = Self {
             settings: settings.clone(),
             name: name.to_owned(),
-            tasks_max: settings.number("tasks.max", 1, (1, 1_000)).map_err(told)? as u32,
-            new_topics: NewTopics::read(settings).map_err(told)?,
+            tasks_max: settings.number("tasks.max", 1, (1, 1_000)).map_err(with_name)? as u32,
+            new_topics: NewTopics::read(settings).map_err(with_name)?,
             topics: if plugin.is_sink { topics } else { Vec::new() },
             pattern: pattern.map(str::to_owned),
             builtin,
             errors,
             overrides,
-            key: settings.format("key").map_err(told)?,
-            value: settings.format("value").map_err(told)?,
-            headers: headers.transpose().map_err(told)?.unwrap_or_default(),
+            key: settings.format("key").map_err(with_name)?,
+            value: settings.format("value").map_err(with_name)?,
+            headers: headers.transpose().map_err(with_name)?.unwrap_or_default(),
             transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
-        Transforms::read(&config.transforms).map_err(told)?;
+        Transforms::read(&config.transforms).map_err(with_name)?;
         Ok((config, notes))
     }
 }

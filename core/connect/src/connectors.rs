@@ -1,7 +1,9 @@
-//! What is to run, and what runs: tasks are started, paused, resumed and stopped until the second is the first.
+//! The registry of connectors and their tasks. Starts, pauses, resumes and stops tasks until they match the target
+//! state.
 //!
-//! Promises that no task of a new configuration begins before all of the old one have ended: they may have read the same. Nor does one begin
-//! while positions of its connector are being saved: it would go on from what is not durable, and take the word that they are for one of its own records.
+//! Tasks of a new configuration start only after all tasks of the old one have stopped, because both could read the
+//! same data. A task also does not start while its connector's offsets are being saved: it would resume from offsets
+//! that are not durable, and would mistake the save's acknowledgement for one of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,29 +11,30 @@ use serde_json::Value as Json;
 
 use super::api::WorkerEffect;
 use super::config::{ConnectorConfig, WorkerConfig};
-use super::offsets::{Offsets, Saver};
-use super::{Providers, Settings, State, TaskId, TaskSpec, ToTask, Values};
+use super::offsets::{OffsetWriter, Offsets};
+use super::{ProviderValues, Providers, Settings, State, TaskId, TaskSpec, ToTask};
 use crate::client;
 use crate::mutants::Mutants;
 use crate::time::Instant;
 
-/// What somebody wants of a connector: its target state, as Kafka Connect says.
+/// The state that a user has requested for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TargetState {
-    /// Its tasks run.
+    /// The tasks are running.
     Started,
-    /// Its tasks are there, and do nothing.
+    /// The tasks exist but process no records.
     Paused,
-    /// It has no tasks.
+    /// The connector has no tasks.
     Stopped,
 }
 
 impl TargetState {
-    /// The `initial_state` (KIP-980) in the text of a connector, which only what is POSTed to create one can have.
+    /// Reads `initial_state` (KIP-980) from a connector definition. Only the body format of `POST /connectors` can have
+    /// one; the default is [`TargetState::Started`].
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if the state is not `RUNNING`, `PAUSED` or `STOPPED`.
     pub fn initial(text: &str) -> Result<Self, String> {
         let body: BTreeMap<String, Json> = serde_json::from_str(text).unwrap_or_default();
         let state = body.get("initial_state").filter(|state| body.contains_key("config") && !state.is_null());
@@ -44,47 +47,47 @@ impl TargetState {
     }
 }
 
-/// A connector.
 #[derive(Debug)]
 pub(super) struct Connector {
     pub(super) config: ConnectorConfig,
     pub(super) target: TargetState,
-    /// Another with each configuration.
+    /// Changes with each new configuration.
     version: u64,
 }
 
 impl Connector {
-    /// How many tasks it has.
+    /// Returns the number of tasks that the connector should have.
     pub(super) fn tasks(&self) -> u32 {
         if self.target == TargetState::Stopped { 0 } else { self.config.builtin.tasks(self.config.tasks_max) }
     }
 }
 
-/// A task from its start to its end.
+/// A task that has been started and has not stopped yet.
 #[derive(Debug)]
-struct Life {
+struct LiveTask {
     version: u64,
     state: State,
-    /// When it came to be so.
+    /// When the task entered `state`.
     since: Instant,
-    /// What it was told to be.
+    /// The last target state that was sent to the task.
     target: TargetState,
-    /// What it was configured with: that is what it may talk about.
+    /// The settings that the task was started with, used to redact its messages.
     settings: Settings,
-    /// Who follows it reads other topics: under its name he would have the partitions that it had.
+    /// Whether the task must leave its consumer group when it stops. Its successor has a different subscription, but
+    /// would inherit the old assignment as the same static member.
     leaves: bool,
 }
 
-/// See the module.
+/// The configured connectors and their live tasks.
 #[derive(Debug)]
 pub(super) struct Connectors {
     config: WorkerConfig,
     client: client::Config,
     all: BTreeMap<String, Connector>,
-    lives: BTreeMap<TaskId, Life>,
+    live: BTreeMap<TaskId, LiveTask>,
     versions: u64,
     started: u64,
-    ends: bool,
+    shutting_down: bool,
 }
 
 impl Connectors {
@@ -96,14 +99,14 @@ impl Connectors {
         &self.config.providers
     }
 
-    /// Takes what stands elsewhere now.
-    pub(super) fn learn(&mut self, found: Values) {
-        self.config.providers.learn(found);
+    /// Replaces the values that the host has looked up for config providers.
+    pub(super) fn set_values(&mut self, found: ProviderValues) {
+        self.config.providers.set_values(found);
     }
 
     pub(super) fn new(config: WorkerConfig, client: client::Config) -> Self {
-        let (all, lives) = (BTreeMap::new(), BTreeMap::new());
-        Self { config, client, all, lives, versions: 0, started: 0, ends: false }
+        let (all, live) = (BTreeMap::new(), BTreeMap::new());
+        Self { config, client, all, live, versions: 0, started: 0, shutting_down: false }
     }
 
     pub(super) fn all(&self) -> &BTreeMap<String, Connector> {
@@ -114,29 +117,29 @@ impl Connectors {
         self.all.get(name)
     }
 
-    /// How a task is, and since when; nothing if it does not run.
+    /// Returns a task's state and when it entered that state, or `None` if the task is not live.
     pub(super) fn state(&self, task: &TaskId) -> Option<(&State, Instant)> {
-        self.lives.get(task).map(|life| (&life.state, life.since))
+        self.live.get(task).map(|live_task| (&live_task.state, live_task.since))
     }
 
-    /// What a task was configured with.
+    /// Returns the settings that a task was started with.
     pub(super) fn settings(&self, task: &TaskId) -> Option<&Settings> {
-        self.lives.get(task).map(|life| &life.settings)
+        self.live.get(task).map(|live_task| &live_task.settings)
     }
 
-    /// Makes a connector, or gives it another configuration. An equal one changes nothing.
+    /// Creates or reconfigures a connector. Does nothing if the configuration is unchanged.
     pub(super) fn put(&mut self, config: ConnectorConfig, target: Option<TargetState>) {
-        let known = self.all.get(&config.name);
-        if known.is_some_and(|known| known.config == config) {
+        let existing = self.all.get(&config.name);
+        if existing.is_some_and(|existing| existing.config == config) {
             return;
         }
-        let reads = |config: &ConnectorConfig| (config.topics.clone(), config.pattern.clone());
-        if known.is_some_and(|known| reads(&known.config) != reads(&config)) {
-            let own = self.lives.iter_mut().filter(|(task, _)| task.connector == config.name);
-            own.for_each(|(_, life)| life.leaves = true);
+        let subscription = |config: &ConnectorConfig| (config.topics.clone(), config.pattern.clone());
+        if existing.is_some_and(|existing| subscription(&existing.config) != subscription(&config)) {
+            let own = self.live.iter_mut().filter(|(task, _)| task.connector == config.name);
+            own.for_each(|(_, live_task)| live_task.leaves = true);
         }
         self.versions += 1;
-        let target = target.or(known.map(|known| known.target)).unwrap_or(TargetState::Started);
+        let target = target.or(existing.map(|existing| existing.target)).unwrap_or(TargetState::Started);
         self.all.insert(config.name.clone(), Connector { config, target, version: self.versions });
     }
 
@@ -144,83 +147,87 @@ impl Connectors {
         self.all.remove(name);
     }
 
-    pub(super) fn aim(&mut self, name: &str, target: TargetState) {
+    pub(super) fn set_target(&mut self, name: &str, target: TargetState) {
         if let Some(connector) = self.all.get_mut(name) {
             connector.target = target;
         }
     }
 
-    /// Has tasks end that begin again then: this one, or all, or all that failed.
+    /// Marks task `nth` for a restart, or all tasks if `nth` is `None`. With `only_failed`, other tasks are left alone.
     pub(super) fn restart(&mut self, name: &str, nth: Option<u32>, only_failed: bool) {
         let own =
-            self.lives.iter_mut().filter(|(task, _)| task.connector == name && nth.is_none_or(|nth| nth == task.nth));
-        let own = own.filter(|(_, life)| !only_failed || matches!(life.state, State::Failed { .. }));
-        // No configuration is of this version.
-        own.for_each(|(_, life)| life.version = 0);
+            self.live.iter_mut().filter(|(task, _)| task.connector == name && nth.is_none_or(|nth| nth == task.nth));
+        let own = own.filter(|(_, live_task)| !only_failed || matches!(live_task.state, State::Failed { .. }));
+        // No configuration has version 0, so `reconcile` stops these tasks and starts new ones.
+        own.for_each(|(_, live_task)| live_task.version = 0);
     }
 
-    /// Whether a task ends to begin again.
+    /// Returns whether a task is being restarted.
     pub(super) fn restarts(&self, name: &str, nth: u32) -> bool {
-        self.lives.iter().any(|(task, life)| task.connector == name && task.nth == nth && life.version == 0)
+        self.live.iter().any(|(task, live_task)| task.connector == name && task.nth == nth && live_task.version == 0)
     }
 
-    /// Whether a task of a connector has not ended yet.
+    /// Returns whether any task of the connector is still live.
     pub(super) fn has_tasks(&self, name: &str) -> bool {
-        self.lives.keys().any(|task| task.connector == name)
+        self.live.keys().any(|task| task.connector == name)
     }
 
-    /// From now on all only end.
-    pub(super) fn end(&mut self) {
-        self.ends = true;
+    /// Starts the shutdown: all tasks are stopped, and no new ones are started.
+    pub(super) fn shut_down(&mut self) {
+        self.shutting_down = true;
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        self.ends && self.lives.is_empty()
+    pub(super) fn is_finished(&self) -> bool {
+        self.shutting_down && self.live.is_empty()
     }
 
-    pub(super) fn is(&mut self, now: Instant, task: &TaskId, state: State) {
-        if let Some(life) = self.lives.get_mut(task) {
-            (life.state, life.since) = (state, now);
+    pub(super) fn set_state(&mut self, now: Instant, task: &TaskId, state: State) {
+        if let Some(live_task) = self.live.get_mut(task) {
+            (live_task.state, live_task.since) = (state, now);
         }
     }
 
     pub(super) fn stopped(&mut self, task: &TaskId) {
-        self.lives.remove(task);
+        self.live.remove(task);
     }
 
-    /// Brings what runs nearer to what is to run.
-    pub(super) fn settle(&mut self, now: Instant, saver: &Saver, out: &mut Vec<WorkerEffect>) {
-        let offsets = saver.offsets();
-        for (task, life) in &mut self.lives {
-            let connector = self.all.get(&task.connector).filter(|it| it.version == life.version && !self.ends);
+    /// Emits the effects that move the live tasks towards their target states.
+    pub(super) fn reconcile(&mut self, now: Instant, offset_writer: &OffsetWriter, out: &mut Vec<WorkerEffect>) {
+        let offsets = offset_writer.offsets();
+        for (task, live_task) in &mut self.live {
+            let connector =
+                self.all.get(&task.connector).filter(|it| it.version == live_task.version && !self.shutting_down);
             let target = connector.map_or(TargetState::Stopped, |connector| connector.target);
-            // Who was told to stop does, whatever is wanted now.
-            if target != life.target && life.target != TargetState::Stopped {
-                life.target = target;
-                let told = match target {
+            // A stop cannot be revoked, even if the target state has changed since.
+            if target != live_task.target && live_task.target != TargetState::Stopped {
+                live_task.target = target;
+                let message = match target {
                     TargetState::Started => ToTask::Resume,
                     TargetState::Paused => ToTask::Pause,
                     TargetState::Stopped => {
-                        let stays = self.ends || self.all.get(&task.connector).is_some_and(|it| task.nth < it.tasks());
-                        ToTask::Stop { leaves: life.leaves || !stays }
+                        let stays =
+                            self.shutting_down || self.all.get(&task.connector).is_some_and(|it| task.nth < it.tasks());
+                        ToTask::Stop { leaves: live_task.leaves || !stays }
                     }
                 };
-                out.push(WorkerEffect::Task(task.clone(), told));
+                out.push(WorkerEffect::Task(task.clone(), message));
             }
         }
-        let is_old = |task: &TaskId, life: &Life| {
-            life.version != 0 && self.all.get(&task.connector).map(|connector| connector.version) != Some(life.version)
+        let is_stale = |task: &TaskId, live_task: &LiveTask| {
+            live_task.version != 0
+                && self.all.get(&task.connector).map(|connector| connector.version) != Some(live_task.version)
         };
-        let old = self.lives.iter().filter(|(task, life)| is_old(task, life));
-        let waits: BTreeSet<&str> = old.map(|(task, _)| task.connector.as_str()).collect();
-        let mut begin = Vec::new();
-        let may_begin = |name: &str| !self.ends && !waits.contains(name) && !saver.owes(name);
-        for (name, connector) in self.all.iter().filter(|(name, _)| may_begin(name)) {
+        let old = self.live.iter().filter(|(task, live_task)| is_stale(task, live_task));
+        let blocked: BTreeSet<&str> = old.map(|(task, _)| task.connector.as_str()).collect();
+        let mut to_start = Vec::new();
+        let may_start =
+            |name: &str| !self.shutting_down && !blocked.contains(name) && !offset_writer.has_unsaved_offsets(name);
+        for (name, connector) in self.all.iter().filter(|(name, _)| may_start(name)) {
             let tasks = (0..connector.tasks()).map(|nth| TaskId { connector: name.clone(), nth });
-            begin.extend(tasks.filter(|task| !self.lives.contains_key(task)).map(|task| (task, connector)));
+            to_start.extend(tasks.filter(|task| !self.live.contains_key(task)).map(|task| (task, connector)));
         }
-        let mut lives = Vec::new();
-        for (task, connector) in begin {
+        let mut live = Vec::new();
+        for (task, connector) in to_start {
             self.started += 1;
             let spec = spec(&self.config, &self.client, offsets, &task, &connector.config, self.started);
             out.push(WorkerEffect::Start(Box::new(spec)));
@@ -229,9 +236,9 @@ impl Connectors {
                 out.push(WorkerEffect::Task(task.clone(), ToTask::Pause));
             }
             let (version, target, settings) = (connector.version, connector.target, connector.config.settings.clone());
-            lives.push((task, Life { version, state: State::Running, since: now, target, settings, leaves: false }));
+            live.push((task, LiveTask { version, state: State::Running, since: now, target, settings, leaves: false }));
         }
-        self.lives.extend(lives);
+        self.live.extend(live);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Converters: data of connectors as the bytes of records, and back.
+//! Converters between Connect data and the bytes of Kafka records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tidelog_spi::header;
 use tidelog_spi::json::{self, Envelope, Style};
 use tidelog_spi::numbers::Number;
 
-/// The classes that are here, and what each can be told.
+/// The supported converter classes and their settings.
 pub(super) const CLASSES: [(&str, &[Key]); 10] = [
     ("org.apache.kafka.connect.json.JsonConverter", &[SCHEMAS, DECIMALS, DEFAULTS]),
     ("org.apache.kafka.connect.storage.StringConverter", &[]),
@@ -37,38 +37,38 @@ const DEFAULTS: Key = Key::new(
 )
 .or("true");
 
-/// How data is written into records.
+/// A key or value converter, with its options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// `org.apache.kafka.connect.json.JsonConverter`, each value with its schema or without.
+    /// `org.apache.kafka.connect.json.JsonConverter`
     Json {
-        /// With it.
+        /// Whether each value is wrapped in an envelope with its schema (`schemas.enable`).
         schemas: bool,
-        /// How values are.
+        /// The handling of decimals and nulls.
         style: Style,
     },
     /// `org.apache.kafka.connect.storage.StringConverter`
     String,
     /// `org.apache.kafka.connect.converters.ByteArrayConverter`
     ByteArray,
-    /// `org.apache.kafka.connect.converters.LongConverter` and its like.
+    /// One of the primitive converters, such as `org.apache.kafka.connect.converters.LongConverter`.
     Number(Number),
 }
 
-/// How headers are, where a transform looks at them.
+/// A header converter. Headers are converted only if the connector has transforms.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum HeaderFormat {
-    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: text that says what it is.
+    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: infers the type from the text.
     #[default]
     Simple,
-    /// `StringConverter`: text.
+    /// `StringConverter`: treats every header as a string.
     String,
-    /// `ByteArrayConverter`: bytes.
+    /// `ByteArrayConverter`: treats every header as bytes.
     ByteArray,
 }
 
 impl HeaderFormat {
-    /// By the name of a class of Kafka's.
+    /// Looks up a header converter by its Kafka class name.
     pub(super) fn named(class: &str) -> Result<Self, String> {
         match class.rsplit('.').next().unwrap_or(class) {
             "SimpleHeaderConverter" => Ok(Self::Simple),
@@ -112,7 +112,7 @@ impl Default for Format {
 }
 
 impl Format {
-    /// By the name of a class of Kafka's, and what it is told if it writes JSON.
+    /// Looks up a converter by its Kafka class name. `schemas` and `style` apply only to JSON.
     pub(super) fn named(class: &str, schemas: bool, style: Style) -> Result<Self, String> {
         match class.rsplit('.').next().unwrap_or(class) {
             "JsonConverter" => Ok(Self::Json { schemas, style }),
@@ -126,28 +126,27 @@ impl Format {
     }
 }
 
-/// What stands in a record.
+/// A serialized key or value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Written {
-    /// Nothing.
-    Nothing,
-    /// What the connector gave, as it is.
-    Same(Bytes),
-    /// This part of what was written one behind the other: many records share one piece of memory.
-    Part(Range<usize>),
+pub(super) enum Serialized {
+    Null,
+    /// Bytes that need no copy, such as the connector's own.
+    Shared(Bytes),
+    /// A range of the output buffer, which all records of a batch share.
+    Buffered(Range<usize>),
 }
 
-impl Written {
-    pub(super) fn bytes(self, all: &Bytes) -> Option<Bytes> {
+impl Serialized {
+    pub(super) fn bytes(self, buffer: &Bytes) -> Option<Bytes> {
         match self {
-            Self::Nothing => None,
-            Self::Same(bytes) => Some(bytes),
-            Self::Part(part) => Some(all.slice(part)),
+            Self::Null => None,
+            Self::Shared(bytes) => Some(bytes),
+            Self::Buffered(part) => Some(buffer.slice(part)),
         }
     }
 }
 
-/// Converts one after the other, and remembers what they have in common.
+/// A converter instance. Caches schemas across records.
 #[derive(Debug)]
 pub(super) struct Converter {
     format: Format,
@@ -158,34 +157,36 @@ pub(super) struct Converter {
 
 impl Converter {
     pub(super) fn new(format: Format) -> Self {
-        // As Kafka's have them: what is read may be missing.
+        // Deserialized values have optional schemas, as in Kafka.
         let schema = |kind| Arc::new(Schema::new(kind).optional());
         let style = if let Format::Json { style, .. } = format { style } else { Style::default() };
         Self { format, envelope: Envelope::new(style), string: schema(Kind::String), bytes: schema(Kind::Bytes) }
     }
 
-    /// Writes a value behind others, unless it can stay as it is.
-    pub(super) fn write(&mut self, datum: &Datum, out: &mut Vec<u8>) -> Result<Written, String> {
+    /// Serializes a key or value, appending to `out` unless the bytes can be shared.
+    pub(super) fn write(&mut self, datum: &Datum, out: &mut Vec<u8>) -> Result<Serialized, String> {
         if datum.value == Value::Null && (datum.schema.is_none() || !matches!(self.format, Format::Json { .. })) {
-            return Ok(Written::Nothing);
+            return Ok(Serialized::Null);
         }
         let from = out.len();
         match (self.format, &datum.value) {
             (Format::Json { schemas: true, .. }, _) => self.envelope.write(datum, out)?,
             (Format::Json { schemas: false, style }, value) => style.write(value, datum.schema.as_deref(), out)?,
-            (Format::String, Value::String(text)) => return Ok(Written::Same(text.as_bytes().clone())),
-            (Format::ByteArray, Value::Bytes(bytes)) => return Ok(Written::Same(bytes.clone())),
-            (Format::Number(number), value) => return Ok(number.write(value)?.map_or(Written::Nothing, Written::Same)),
+            (Format::String, Value::String(text)) => return Ok(Serialized::Shared(text.as_bytes().clone())),
+            (Format::ByteArray, Value::Bytes(bytes)) => return Ok(Serialized::Shared(bytes.clone())),
+            (Format::Number(number), value) => {
+                return Ok(number.write(value)?.map_or(Serialized::Null, Serialized::Shared));
+            }
             (Format::String, value) => value.write_text(out),
             (Format::ByteArray, _) => {
-                let cure = "use StringConverter";
-                return Err(format!("ByteArrayConverter takes bytes alone, and this is something else: {cure}"));
+                let hint = "use StringConverter";
+                return Err(format!("ByteArrayConverter takes bytes alone, and this is something else: {hint}"));
             }
         }
-        Ok(Written::Part(from..out.len()))
+        Ok(Serialized::Buffered(from..out.len()))
     }
 
-    /// What the record says.
+    /// Deserializes a key or value.
     pub(super) fn read(&mut self, bytes: Option<&Bytes>) -> Result<Datum, String> {
         if let Format::Number(number) = self.format {
             return number.read(bytes);

@@ -1,21 +1,43 @@
-//! Kafka Connect in one process: connectors carry data into the log and out of it, by configuration alone.
+//! A standalone Kafka Connect runtime, written as state machines that perform no I/O.
 //!
-//! Two machines, and a host that carries messages between them, to connectors, brokers and files. The [`Worker`] knows which tasks there are, and
-//! remembers how far sources were read; it never sees a record. A [`Task`] moves the records of one task, and knows no other. Promises that a source
-//! is never remembered farther than its records are acknowledged, nor a sink farther than the outside has them durably: whatever ends when, nothing is
-//! lost, and some may come twice.
+//! The [`Worker`] manages connectors, serves the REST API and stores source offsets; it never sees a record. Each
+//! [`Task`] moves the records of one connector task, independently of the others. A host (the server or the simulator)
+//! passes messages between them and performs their network and file I/O.
+//!
+//! Delivery is at least once. A source offset is stored only after the brokers have acknowledged the records that it
+//! covers, and a sink's offsets are committed only after its records are durable in the external system. A crash can
+//! duplicate records but cannot lose them.
+//!
+//! # Example
+//!
+//! Start a worker with one source connector. The worker responds with effects for the host to perform:
+//!
+//! ```
+//! use tidelog_connect::{ConnectorConfig, Settings, TargetState, Worker, WorkerConfig, WorkerEffect, WorkerInput};
+//!
+//! let (config, _) = WorkerConfig::read(&Settings::read("bootstrap.servers=localhost:9092")?)?;
+//! let settings = Settings::read("name=logs\nconnector.class=FileStreamSource\nfile=app.log\ntopic=logs")?;
+//! let (connector, _) = ConnectorConfig::read(&settings, &config.providers)?;
+//! let connectors = [(connector, TargetState::Started)];
+//! let mut worker = Worker::new(&config, &connectors, &[], &config.client(0), "localhost:8083")?;
+//!
+//! let (now, mut effects) = (Default::default(), Vec::new());
+//! worker.step(now, WorkerInput::Begin, &mut effects);
+//! assert!(matches!(&effects[0], WorkerEffect::Start(task) if task.id.to_string() == "logs-0"));
+//! # Ok::<(), String>(())
+//! ```
 
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
 
 mod api;
 pub mod builtin;
-mod clerk;
 mod config;
 mod connectors;
 mod convert;
 mod keys;
 mod new_topics;
+mod offset_admin;
 mod offsets;
 mod overrides;
 mod rest;
@@ -24,18 +46,22 @@ mod settings;
 mod task;
 mod worker;
 
-pub use api::{RestAnswer, RestRequest, WorkerEffect, WorkerInput};
+pub use api::{RestRequest, RestResponse, WorkerEffect, WorkerInput};
 pub use config::{ConnectorConfig, DeadLetters, Errors, Listener, WorkerConfig};
 pub use connectors::TargetState;
 pub use convert::{Format, HeaderFormat};
 pub use new_topics::NewTopics;
-pub use offsets::{beside, is_java};
+pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
 pub use rest::{BODY_BYTES_MAX, encoded};
-pub use settings::providers::{Providers, Reference, Values};
+pub use settings::providers::{ProviderValues, Providers, Reference};
 pub use settings::{Settings, properties};
 pub use task::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
 pub use worker::Worker;
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{ProviderValues as Values, RestResponse as RestAnswer, SourceOffsets as Positions};
 
 use std::fmt;
 
@@ -43,15 +69,21 @@ use tidelog_client as client;
 use tidelog_protocol::{id, kafka, mutants, rng, time};
 use tidelog_spi::contract::{SourceOffset, SourcePartition};
 
-/// How far each part of the outside was read.
-pub type Positions = Vec<(SourcePartition, SourceOffset)>;
+/// The source offset of each source partition.
+pub type SourceOffsets = Vec<(SourcePartition, SourceOffset)>;
 
-/// A task of a connector.
+#[doc(hidden)]
+#[deprecated(note = "use `sidecar_path`")]
+pub fn beside(file: &str) -> String {
+    sidecar_path(file)
+}
+
+/// Identifies a task. Displayed as `connector-0`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TaskId {
-    /// The connector.
+    /// The connector name.
     pub connector: String,
-    /// Which of its tasks, from 0 on.
+    /// The zero-based task number.
     pub nth: u32,
 }
 

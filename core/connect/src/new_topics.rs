@@ -1,70 +1,69 @@
-//! Topics that a source makes: by groups of names, each with partitions, replicas and settings of its own (KIP-158).
+//! The settings for topics that source connectors create (KIP-158).
 
 use tidelog_transforms::Pattern;
 
 use super::settings::Settings;
 
-/// What is said about them begins so.
-const NEW_TOPICS: &str = "topic.creation.";
+const PREFIX: &str = "topic.creation.";
 pub(super) const TOPIC_GROUPS: &str = "topic.creation.groups";
 
-/// What topics are like that a source makes.
+/// The partition count, replication factor and configs of the topics that a source creates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTopics {
-    /// The first that has the name counts. The last has all names.
-    groups: Vec<Group>,
+    /// The first matching group applies. The last one is the default group, which matches every topic.
+    groups: Vec<CreationGroup>,
 }
 
-/// Topics that are made alike.
+/// A topic creation group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Group {
-    /// Patterns, one of which a name matches, and none of those that follow; nothing if any name does.
+struct CreationGroup {
+    /// The include and exclude patterns, or `None` for the default group.
     names: Option<(String, String)>,
     partitions: i32,
     replicas: i16,
     configs: Vec<(String, String)>,
 }
 
-/// Keys that are no settings of topics.
-const OWN: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
+/// The keys of a group that are not topic configs.
+const GROUP_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
 
 impl NewTopics {
-    /// What `topic.creation.` settings say.
+    /// Parses the `topic.creation.*` settings.
     pub(super) fn read(settings: &Settings) -> Result<Self, String> {
-        let rest = Group::read(settings, "default", None)?;
+        let default = CreationGroup::read(settings, "default", None)?;
         let mut groups = Vec::new();
         for name in names(settings) {
             if name == "default" {
                 return Err(format!("{TOPIC_GROUPS} has default, which is what others are not in: leave it out"));
             }
-            groups.push(Group::read(settings, name, Some(&rest))?);
+            groups.push(CreationGroup::read(settings, name, Some(&default))?);
         }
-        groups.push(rest);
+        groups.push(default);
         Ok(Self { groups })
     }
 
-    /// How many partitions and replicas of each a topic of this name has, -1 being the broker's default, and its settings.
+    /// Returns the partition count, replication factor and configs for a new topic. -1 means the broker's default.
     pub fn named(&self, topic: &str) -> (i32, i16, Vec<(String, String)>) {
-        let group = self.groups.iter().find(|group| group.has(topic)).or(self.groups.last());
+        let group = self.groups.iter().find(|group| group.includes(topic)).or(self.groups.last());
         group.map_or((-1, -1, Vec::new()), |group| (group.partitions, group.replicas, group.configs.clone()))
     }
 }
 
-/// The names of the groups beside the default.
+/// Returns the group names in `topic.creation.groups`.
 fn names(settings: &Settings) -> impl Iterator<Item = &str> {
     settings.get(TOPIC_GROUPS).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty())
 }
 
-/// How keys begin that say something about new topics.
-pub(super) fn beginnings(settings: &Settings) -> Vec<String> {
-    names(settings).chain(["default"]).map(|name| format!("{NEW_TOPICS}{name}.")).collect()
+/// Returns the key prefix of each group, including the default group.
+pub(super) fn prefixes(settings: &Settings) -> Vec<String> {
+    names(settings).chain(["default"]).map(|name| format!("{PREFIX}{name}.")).collect()
 }
 
-impl Group {
-    fn read(settings: &Settings, name: &str, rest: Option<&Self>) -> Result<Self, String> {
-        let beginning = format!("{NEW_TOPICS}{name}.");
-        let key = |key: &str| format!("{beginning}{key}");
-        // Any of several, each of which may have alternatives.
+impl CreationGroup {
+    fn read(settings: &Settings, name: &str, default: Option<&Self>) -> Result<Self, String> {
+        let prefix = format!("{PREFIX}{name}.");
+        let key = |key: &str| format!("{prefix}{key}");
+        // Joins a list of patterns into one. Each is parenthesized, because it may contain `|`.
         let patterns = |key: &str| -> Result<Option<String>, String> {
             let Some(list) = settings.get(key) else { return Ok(None) };
             let each = list.split(',').map(str::trim).filter(|pattern| !pattern.is_empty());
@@ -72,7 +71,7 @@ impl Group {
             Pattern::new(&all).map_err(|why| format!("{key}={list} {why}"))?;
             Ok(Some(all))
         };
-        let names = match rest {
+        let names = match default {
             None => None,
             Some(_) => {
                 let include = patterns(&key("include"))?;
@@ -82,23 +81,27 @@ impl Group {
                 Some((include, patterns(&key("exclude"))?.unwrap_or_default()))
             }
         };
-        let number = |name: &str, most: i32, rest: i32| match settings.get(&key(name)) {
-            None => Ok(rest),
-            Some(_) => settings.or_default(&key(name), most),
+        let number = |name: &str, max: i32, default: i32| match settings.get(&key(name)) {
+            None => Ok(default),
+            Some(_) => settings.or_default(&key(name), max),
         };
-        let configs = settings.all().filter_map(|(key, value)| Some((key.strip_prefix(&beginning)?, value)));
-        let configs = configs.filter(|(key, _)| !OWN.contains(key));
+        let configs = settings.all().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value)));
+        let configs = configs.filter(|(key, _)| !GROUP_KEYS.contains(key));
         Ok(Self {
             names,
-            partitions: number("partitions", i32::MAX, rest.map_or(-1, |rest| rest.partitions))?,
-            replicas: number("replication.factor", i16::MAX.into(), rest.map_or(-1, |rest| rest.replicas.into()))?
-                as i16,
+            partitions: number("partitions", i32::MAX, default.map_or(-1, |default| default.partitions))?,
+            replicas: number(
+                "replication.factor",
+                i16::MAX.into(),
+                default.map_or(-1, |default| default.replicas.into()),
+            )? as i16,
             configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         })
     }
 
-    fn has(&self, topic: &str) -> bool {
-        let matches = |pattern: &str| Pattern::new(pattern).is_ok_and(|pattern| pattern.is_all(topic) == Ok(true));
+    fn includes(&self, topic: &str) -> bool {
+        let matches =
+            |pattern: &str| Pattern::new(pattern).is_ok_and(|pattern| pattern.is_full_match(topic) == Ok(true));
         let Some((include, exclude)) = &self.names else { return true };
         matches(include) && (exclude.is_empty() || !matches(exclude))
     }

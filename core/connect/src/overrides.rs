@@ -1,5 +1,5 @@
-//! What somebody wants of the Kafka clients of tasks: `producer.` and `consumer.` in the settings of a worker, and for one connector `producer.override.` and
-//! `consumer.override.` (KIP-458).
+//! Settings for the tasks' Kafka clients: `producer.*` and `consumer.*` in the worker configuration, and
+//! `producer.override.*` and `consumer.override.*` in a connector configuration (KIP-458).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::settings::Settings;
 use crate::client::{self, Position};
 use crate::time::Duration;
 
-/// Numbers that are heeded, with their bounds.
+/// The supported numeric settings, with their minimum and maximum.
 const NUMBERS: [(&str, u64, u64); 8] = [
     ("producer.batch.size", 1, 8 * 1024 * 1024),
     ("producer.linger.ms", 0, 60_000),
@@ -18,10 +18,11 @@ const NUMBERS: [(&str, u64, u64); 8] = [
     ("consumer.max.poll.records", 1, 1_000_000),
     ("consumer.session.timeout.ms", 1_000, 1_800_000),
 ];
-/// Where a sink begins in partitions that its group does not know.
+/// Where a sink starts in a partition that has no committed offset.
 const RESET: &str = "consumer.auto.offset.reset";
-/// Words that say what is so anyway. With others records would go another way than somebody wants.
-const GIVEN: [(&str, &[&str]); 6] = [
+/// Settings that cannot be changed. The listed values are accepted because they match the client's behaviour; others
+/// are rejected.
+const FIXED: [(&str, &[&str]); 6] = [
     ("producer.acks", &["all", "-1"]),
     ("producer.compression.type", &["none"]),
     ("producer.enable.idempotence", &["true"]),
@@ -30,7 +31,7 @@ const GIVEN: [(&str, &[&str]); 6] = [
     ("consumer.security.protocol", &["PLAINTEXT"]),
 ];
 
-/// See the module.
+/// Producer and consumer settings that override the defaults of the tasks' Kafka clients.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Overrides {
     numbers: BTreeMap<&'static str, u64>,
@@ -38,11 +39,12 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// What settings say, where `infix` stands behind `producer.` and `consumer.`; and the keys of those that say nothing here.
+    /// Parses the settings that start with `producer.` or `consumer.` followed by `infix`. Also returns the keys that
+    /// are not supported.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a one-line message if a value is invalid.
     pub(super) fn read(settings: &Settings, infix: &str) -> Result<(Self, Vec<String>), String> {
         let (mut read, mut unknown) = (Self::default(), Vec::new());
         for (key, value) in settings.all().filter(|(_, value)| !value.is_empty()) {
@@ -51,17 +53,17 @@ impl Overrides {
                 continue;
             };
             let name = format!("{side}{rest}");
-            if let Some((name, least, most)) = NUMBERS.iter().find(|(known, ..)| *known == name) {
-                read.numbers.insert(name, settings.number(key, *least, (*least, *most))?);
+            if let Some((name, min, max)) = NUMBERS.iter().find(|(known, ..)| *known == name) {
+                read.numbers.insert(name, settings.number(key, *min, (*min, *max))?);
             } else if name == RESET {
                 read.reset = Some(match value {
                     "earliest" => Position::Earliest,
                     "latest" => Position::Latest,
                     _ => return Err(format!("{key}={value} is neither earliest nor latest: set one of them")),
                 });
-            } else if let Some((_, given)) = GIVEN.iter().find(|(known, _)| *known == name) {
-                if !given.iter().any(|given| given.eq_ignore_ascii_case(value)) {
-                    return Err(format!("{key}={value} is not here: it is {}, so leave it out", given[0]));
+            } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {
+                if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
+                    return Err(format!("{key}={value} is not here: it is {}, so leave it out", allowed[0]));
                 }
             } else {
                 unknown.push(key.to_owned());
@@ -70,12 +72,12 @@ impl Overrides {
         Ok((read, unknown))
     }
 
-    /// These, and where they say nothing others.
-    pub(super) fn or(mut self, others: &Self) -> Self {
-        others.numbers.iter().for_each(|(name, number)| {
+    /// Fills in unset values from `defaults`.
+    pub(super) fn or(mut self, defaults: &Self) -> Self {
+        defaults.numbers.iter().for_each(|(name, number)| {
             self.numbers.entry(name).or_insert(*number);
         });
-        self.reset = self.reset.or(others.reset);
+        self.reset = self.reset.or(defaults.reset);
         self
     }
 
@@ -88,7 +90,7 @@ impl Overrides {
         self.numbers.get(name).into_iter().for_each(|millis| *to = Duration::from_millis(*millis));
     }
 
-    /// Has a client behave so.
+    /// Applies the overrides to a client configuration.
     pub(super) fn apply(&self, client: &mut client::Config) {
         self.set("producer.batch.size", &mut client.batch_bytes);
         self.millis("producer.linger.ms", &mut client.linger);
@@ -98,17 +100,17 @@ impl Overrides {
         self.set("consumer.max.partition.fetch.bytes", &mut client.fetch_partition_max_bytes);
     }
 
-    /// Has a member of a group behave so.
+    /// Applies the overrides to a consumer group configuration.
     pub(super) fn apply_to_group(&self, group: &mut client::GroupConfig) {
         self.millis("consumer.session.timeout.ms", &mut group.session);
         group.heartbeat = group.heartbeat.min(Duration(group.session.0 / 3));
         self.reset.into_iter().for_each(|reset| group.reset = reset);
     }
 
-    /// The most records that are put at a time, if so many are wanted.
-    pub(super) fn portion(&self, usual: usize) -> usize {
-        let mut wanted = usual;
-        self.set("consumer.max.poll.records", &mut wanted);
-        wanted.min(usual)
+    /// Returns the maximum number of records per `Put`: the connector's limit, or `max.poll.records` if that is lower.
+    pub(super) fn max_put_records(&self, connector_max: usize) -> usize {
+        let mut limit = connector_max;
+        self.set("consumer.max.poll.records", &mut limit);
+        limit.min(connector_max)
     }
 }

@@ -1,117 +1,123 @@
-//! The worker: which connectors there are, how their tasks are, and how far sources were read. It sees no record.
+//! The worker state machine. It manages connectors and tasks, serves the REST API and stores source offsets.
 
 use std::collections::BTreeSet;
 
 use super::api::{WorkerEffect, WorkerInput};
-use super::clerk::Clerk;
 use super::config::{ConnectorConfig, WorkerConfig};
 use super::connectors::{Connectors, TargetState};
-use super::offsets::{Offsets, Saver};
+use super::offset_admin::OffsetAdmin;
+use super::offsets::{OffsetWriter, Offsets};
 use super::rest::{self, Reply};
 use super::{FromTask, Reference, Settings, State, TaskId};
 use crate::client;
 use crate::time::{Instant, Now};
 
-/// See the module.
+/// A standalone Connect worker. The host drives it with [`Worker::step`].
 #[derive(Debug)]
 pub struct Worker {
-    /// Where it is reached, for people.
+    /// The `worker_id` in status responses.
     name: String,
     connectors: Connectors,
-    saver: Saver,
-    clerk: Clerk,
-    /// When it asked to be woken.
+    offset_writer: OffsetWriter,
+    offset_admin: OffsetAdmin,
+    /// The last requested wake-up time.
     alarm: Option<Instant>,
     notes: Vec<String>,
     halted: bool,
 }
 
 impl Worker {
-    /// A worker with these connectors, each with a name of its own, and what is wanted of them at first. `positions` is its file of positions,
-    /// or what is there of it; `client` how the Kafka clients of tasks behave; `name` where it is reached, for people.
+    /// Creates a worker.
+    ///
+    /// - `connectors` are the initial connectors with their target states. Their names must be unique.
+    /// - `offsets_file` is the contents of the offsets file, which may be empty or torn.
+    /// - `client` is the base configuration of the tasks' Kafka clients.
+    /// - `name` is the `worker_id` in status responses, usually the address of the REST API.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if the offsets file has an unknown format or version.
     pub fn new(
         config: &WorkerConfig,
         connectors: &[(ConnectorConfig, TargetState)],
-        positions: &[u8],
+        offsets_file: &[u8],
         client: &client::Config,
         name: &str,
     ) -> Result<Self, String> {
-        let (offsets, anew, notes) = Offsets::read(positions, client.seed)
+        let (offsets, rewrite, notes) = Offsets::read(offsets_file, client.seed)
             .map_err(|why| format!("the file of positions cannot be used: {why}"))?;
         let mut all = Connectors::new(config.clone(), client.clone());
         connectors.iter().for_each(|(connector, target)| all.put(connector.clone(), Some(*target)));
-        let saver = Saver::new(offsets, anew);
-        let (name, clerk) = (name.to_owned(), Clerk::new(client));
-        Ok(Self { name, connectors: all, saver, clerk, alarm: None, notes, halted: false })
+        let offset_writer = OffsetWriter::new(offsets, rewrite);
+        let (name, offset_admin) = (name.to_owned(), OffsetAdmin::new(client));
+        Ok(Self { name, connectors: all, offset_writer, offset_admin, alarm: None, notes, halted: false })
     }
 
-    /// Takes one input and appends what is to be done about it, in order.
+    /// Handles one input and appends the resulting effects to `out`, in order.
     pub fn step(&mut self, now: Now, input: WorkerInput, out: &mut Vec<WorkerEffect>) {
         match input {
             WorkerInput::Begin => out.extend(self.notes.drain(..).map(WorkerEffect::Note)),
-            WorkerInput::Wake => self.saver.wake(now.mono),
-            WorkerInput::Task(task, said) => self.hear(now.mono, task, said, out),
-            WorkerInput::Saved(result) => self.saver.saved(now.mono, result, out),
-            WorkerInput::Net(input) => self.clerk.step(now, input, out),
+            WorkerInput::Wake => self.offset_writer.wake(now.mono),
+            WorkerInput::Task(task, message) => self.on_task_message(now.mono, task, message, out),
+            WorkerInput::Saved(result) => self.offset_writer.saved(now.mono, result, out),
+            WorkerInput::Net(input) => self.offset_admin.step(now, input, out),
             WorkerInput::Ask { id, request, found } => {
-                self.connectors.learn(found);
+                self.connectors.set_values(found);
                 let mut notes = Vec::new();
-                let about = (&request, self.name.as_str(), now.mono);
-                match rest::answer(about, &mut self.connectors, self.saver.offsets(), &mut notes) {
-                    Reply::Now(answer) => out.push(WorkerEffect::Answer { id, answer }),
-                    Reply::Later(connector, wish) => self.clerk.take(now.mono, id, connector, wish),
+                let context = (&request, self.name.as_str(), now.mono);
+                match rest::handle(context, &mut self.connectors, self.offset_writer.offsets(), &mut notes) {
+                    Reply::Now(response) => out.push(WorkerEffect::Answer { id, answer: response }),
+                    Reply::Later(connector, kind) => self.offset_admin.submit(now.mono, id, connector, kind),
                 }
                 out.extend(notes.into_iter().map(WorkerEffect::Note));
             }
-            WorkerInput::Stop => self.connectors.end(),
+            WorkerInput::Stop => self.connectors.shut_down(),
         }
-        self.clerk.drive(now, &self.connectors, &mut self.saver, out);
-        self.connectors.settle(now.mono, &self.saver, out);
-        self.saver.save(out);
-        if self.connectors.is_over() && !self.saver.is_busy() && !std::mem::replace(&mut self.halted, true) {
+        self.offset_admin.drive(now, &self.connectors, &mut self.offset_writer, out);
+        self.connectors.reconcile(now.mono, &self.offset_writer, out);
+        self.offset_writer.save(out);
+        if self.connectors.is_finished() && !self.offset_writer.is_busy() && !std::mem::replace(&mut self.halted, true)
+        {
             out.push(WorkerEffect::Halt);
         }
-        self.ask_wake(now.mono, out);
+        self.schedule_wake(now.mono, out);
     }
 
-    /// Where values stand that a request with this body may need: what is found there goes with it.
+    /// Returns the config provider references that a request with this body may need. The host must look them up and
+    /// pass the values in [`WorkerInput::Ask`].
     pub fn references(&self, body: &[u8]) -> BTreeSet<Reference> {
-        let asked = std::str::from_utf8(body).ok().and_then(|text| Settings::read(text).ok());
-        let known = self.connectors.all().values().map(|connector| &connector.config.settings);
-        known.chain(&asked).flat_map(|settings| settings.references(self.connectors.providers())).collect()
+        let submitted = std::str::from_utf8(body).ok().and_then(|text| Settings::read(text).ok());
+        let existing = self.connectors.all().values().map(|connector| &connector.config.settings);
+        existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect()
     }
 
-    fn ask_wake(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
-        let next = self.saver.deadline().into_iter().chain(self.clerk.deadline()).min();
+    fn schedule_wake(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
+        let next = self.offset_writer.deadline().into_iter().chain(self.offset_admin.deadline()).min();
         if let Some(at) = next
-            && self.alarm.is_none_or(|asked| asked != at || asked <= now)
+            && self.alarm.is_none_or(|scheduled| scheduled != at || scheduled <= now)
         {
             self.alarm = Some(at);
             out.push(WorkerEffect::WakeAt(at));
         }
     }
 
-    fn hear(&mut self, now: Instant, task: TaskId, said: FromTask, out: &mut Vec<WorkerEffect>) {
-        // What stands elsewhere is in no sentence.
-        let known = self.connectors.settings(&task);
-        let discreet = |text: String| match known {
-            Some(known) => known.discreet(text),
+    fn on_task_message(&mut self, now: Instant, task: TaskId, message: FromTask, out: &mut Vec<WorkerEffect>) {
+        // Values from config providers must not appear in logs or status responses.
+        let existing = self.connectors.settings(&task);
+        let redact = |text: String| match existing {
+            Some(existing) => existing.redact(text),
             None => "it is gone".to_owned(),
         };
-        let said = match said {
+        let message = match message {
             FromTask::Is(State::Restarting { why, pause }) => {
-                FromTask::Is(State::Restarting { why: discreet(why), pause })
+                FromTask::Is(State::Restarting { why: redact(why), pause })
             }
-            FromTask::Is(State::Waiting { why }) => FromTask::Is(State::Waiting { why: discreet(why) }),
-            FromTask::Is(State::Failed { why }) => FromTask::Is(State::Failed { why: discreet(why) }),
-            FromTask::Note(text) => FromTask::Note(discreet(text)),
-            said => said,
+            FromTask::Is(State::Waiting { why }) => FromTask::Is(State::Waiting { why: redact(why) }),
+            FromTask::Is(State::Failed { why }) => FromTask::Is(State::Failed { why: redact(why) }),
+            FromTask::Note(text) => FromTask::Note(redact(text)),
+            message => message,
         };
-        let effect = match said {
+        let effect = match message {
             FromTask::Is(state) => {
                 let effect = match &state {
                     State::Running => WorkerEffect::Note(format!("{task} runs")),
@@ -127,12 +133,12 @@ impl Worker {
                         WorkerEffect::Warning(format!("{task} FAILED, and stays so until it is restarted: {why}"))
                     }
                 };
-                self.connectors.is(now, &task, state);
+                self.connectors.set_state(now, &task, state);
                 effect
             }
             FromTask::Note(text) => WorkerEffect::Note(format!("{task}: {text}")),
             FromTask::Save { attempt, through, positions } => {
-                return self.saver.add(task, attempt, through, positions);
+                return self.offset_writer.add(task, attempt, through, positions);
             }
             FromTask::Stopped => return self.connectors.stopped(&task),
         };

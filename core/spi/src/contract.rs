@@ -1,7 +1,8 @@
-//! The messages between one attempt of a connector's task and the machine that runs it.
+//! The messages between one attempt of a connector task and the runtime.
 //!
-//! Numbers of records start at 0 with each attempt. A source learns what upstream may forget from [`ToConnector::Committed`] alone: what is only sent
-//! may have to be sent again. A sink is told offsets as committed once it said that everything before them is durable outside.
+//! Source records are numbered from 0 in each attempt. A source may acknowledge a record to the external system only
+//! after [`ToConnector::Committed`] covers it; until then, the record may have to be sent again. A sink's offsets are
+//! committed only after the sink has confirmed that all earlier records are durable in the external system.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,30 +12,31 @@ use serde_json::Value as Json;
 
 use crate::data::{Datum, Value};
 
-/// Which part of the outside a position is about, for example `{"filename": "test.txt"}`.
+/// Identifies a partition of the external system, for example `{"filename": "test.txt"}`.
 pub type SourcePartition = BTreeMap<String, Json>;
-/// How far a source has read there, for example `{"position": 12}`.
+/// The read position within a [`SourcePartition`], for example `{"position": 12}`.
 pub type SourceOffset = BTreeMap<String, Json>;
 
-/// A record on its way from outside.
+/// A record that a source has read from the external system.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct SourceRecord {
-    /// Where it comes from.
+    /// The source partition that the record was read from.
     pub source: Arc<SourcePartition>,
-    /// How far that is read once this record, and all before it, are in the log. None if the next records belong to it: they are repeated together.
-    /// One that is empty is not remembered: the source, as that of a queue, knows itself what it has to send again.
+    /// The offset to resume from once this record and all earlier ones are acknowledged. `None` ties the record to the
+    /// next one that has an offset, so a restart replays them together. An empty offset is not stored: use it for a
+    /// source, such as a queue, that tracks redelivery itself.
     pub offset: Option<Arc<SourceOffset>>,
-    /// The topic it goes to.
+    /// The destination topic.
     pub topic: Arc<str>,
-    /// Its partition; none if the key decides.
+    /// The destination partition, or `None` to partition by key.
     pub partition: Option<i32>,
-    /// Its key.
+    /// The record key.
     pub key: Datum,
-    /// Its value.
+    /// The record value.
     pub value: Datum,
-    /// Its headers, in their order.
+    /// The record headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// Milliseconds since 1970; none is now.
+    /// Milliseconds since the Unix epoch, or `None` for the current time.
     pub timestamp: Option<i64>,
 }
 
@@ -50,126 +52,132 @@ pub struct TopicPartition {
 #[doc(hidden)]
 pub use TopicPartition as Place;
 
-/// A record on its way out.
+/// A record for a sink to write to the external system.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SinkRecord {
-    /// Where it stands in the log.
+    /// The partition that the record was consumed from.
     pub place: TopicPartition,
-    /// At which offset.
+    /// The record's offset in that partition.
     pub offset: i64,
-    /// What its topic is called by now: a transform may have changed that.
+    /// The topic name after transforms, which may differ from the original one.
     pub topic: Arc<str>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// Its key.
+    /// The record key.
     pub key: Datum,
-    /// Its value.
+    /// The record value.
     pub value: Datum,
-    /// Its headers, in their order.
+    /// The record headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
-/// A record that the outside does not take, and never will.
+/// A record that the external system has rejected permanently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refused {
-    /// Where it stands in the log.
+    /// The partition that the record was consumed from.
     pub place: TopicPartition,
-    /// At which offset.
+    /// The record's offset in that partition.
     pub offset: i64,
-    /// Why.
+    /// The reason for the rejection.
     pub why: String,
 }
 
-/// What a connector is told.
+/// A message from the runtime to a connector.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ToConnector {
-    /// Begin. Comes first, once.
+    /// Starts the attempt. Always the first message, and sent only once.
     Open {
-        /// How far a source was read: all that is known of its connector. Empty for sinks.
+        /// All stored source offsets of this connector. Empty for sinks.
         offsets: Vec<(SourcePartition, SourceOffset)>,
     },
-    /// What a source may have sent since it began. Never less than before; one that is lost or doubled does no harm.
+    /// Flow control: the total that a source may send in this attempt. The totals never decrease, so a lost or
+    /// duplicated message is harmless.
     Credit {
-        /// So many records.
+        /// The limit in records.
         records: u64,
-        /// Keys, values and headers of so many bytes. A batch that begins within both may end beyond them.
+        /// The limit in bytes of keys, values and headers. A batch that starts within both limits may exceed them.
         bytes: u64,
     },
-    /// All records before this number are in the log, and the positions that cover them are durable: upstream may forget them.
+    /// All records before `through` are acknowledged and their source offsets are durable. The external system may
+    /// discard them.
     Committed {
-        /// The first that is not.
+        /// The number of the first uncommitted record.
         through: u64,
     },
-    /// Write these. In the order of their offsets in each partition; answered by [`FromConnector::Accepted`].
+    /// Delivers records to a sink, in offset order within each partition. The sink replies with
+    /// [`FromConnector::Accepted`].
     Put {
-        /// Ascending.
+        /// Identifies this delivery. Increases with each `Put`.
         id: u64,
-        /// The records.
+        /// The records to write.
         records: Vec<SinkRecord>,
     },
-    /// Make everything that was put durable; answered by [`FromConnector::Flushed`].
+    /// Requests that all delivered records be made durable. The sink replies with [`FromConnector::Flushed`].
     Flush,
-    /// End: a source sends nothing more, a sink lets go of what it holds; answered by [`FromConnector::Closed`]. What is committed after that answer
-    /// the source is not told: it may wait for it, up to its last record with an offset.
+    /// Ends the attempt: a source stops sending, and a sink releases its resources. The connector replies with
+    /// [`FromConnector::Closed`].
+    ///
+    /// A source is not notified of commits after that reply. It may delay the reply until its last record with an
+    /// offset is committed.
     Close,
 }
 
-/// What a connector says.
+/// A message from a connector to the runtime.
 #[derive(Clone, PartialEq, Debug)]
 pub enum FromConnector {
-    /// It has begun.
+    /// The connector has started.
     Opened,
-    /// Records from outside.
+    /// Records that a source has read.
     Batch {
-        /// The number of the first; they have no gaps.
+        /// The number of the first record. Numbers are consecutive across batches.
         first: u64,
         /// The records.
         records: Vec<SourceRecord>,
     },
-    /// It has taken over what was put, which is not yet durable, but for some that the outside refuses for good.
+    /// The sink has accepted a [`ToConnector::Put`]. The records are not necessarily durable yet.
     Accepted {
-        /// Which.
+        /// The id of the `Put`.
         id: u64,
-        /// In the order of their offsets in each partition.
+        /// The records that were rejected permanently, in offset order within each partition.
         refused: Vec<Refused>,
     },
-    /// What was put before it was told to flush is durable outside.
+    /// All records delivered before [`ToConnector::Flush`] are durable in the external system.
     Flushed,
-    /// Something people may want to know; it goes on.
+    /// A message for the worker's log. The connector keeps running.
     Note(String),
-    /// It can not go on. Its attempt is over.
+    /// The connector has failed, which ends the attempt.
     Failed {
-        /// What kind of failure it is, which decides when to try again.
+        /// The kind of failure, which determines the restart policy.
         class: Class,
-        /// One sentence, with cause and cure.
+        /// A one-line message with the cause and, if possible, the fix.
         why: String,
     },
-    /// It has ended as it was told.
+    /// The reply to [`ToConnector::Close`].
     Closed,
 }
 
-/// What kind of failure ended an attempt.
+/// The kind of failure that ended an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Class {
-    /// The outside does not work right now: it is tried for ever.
+    /// The external system is temporarily unavailable. The task is restarted indefinitely.
     Retriable,
-    /// Somebody has to change something outside, or in the configuration.
+    /// An operator must change the configuration or the external system.
     Config,
-    /// A record cannot be taken as it is.
+    /// A record is invalid.
     Data,
-    /// The connector broke a promise of this module.
+    /// The protocol of this module was violated.
     Bug,
 }
 
 impl SourceRecord {
-    /// What it counts for in [`ToConnector::Credit`].
+    /// Returns the size that counts against [`ToConnector::Credit`].
     pub fn bytes(&self) -> u64 {
         let headers = self.headers.iter().map(|(name, value)| name.len() + value.as_ref().map_or(0, Bytes::len));
         size(&self.key.value) + size(&self.value.value) + headers.sum::<usize>() as u64
     }
 }
 
-/// About how many bytes a value takes.
+/// Estimates the size of a value in bytes.
 fn size(value: &Value) -> u64 {
     match value {
         Value::String(text) => text.as_bytes().len() as u64,

@@ -1,6 +1,6 @@
-//! Values with schemas, as Kafka Connect has them (`org.apache.kafka.connect.data`).
+//! Kafka Connect's data model of values and schemas (`org.apache.kafka.connect.data`).
 //!
-//! Logical types (dates, decimals) travel as what they are made of; the name of their schema says what they mean.
+//! Logical types such as dates and decimals are stored as their underlying type and identified by the schema name.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A string that is shared, not copied. UTF-8 as far as its source wrote UTF-8: what is not is kept, and read as U+FFFD.
+/// A reference-counted string. Invalid UTF-8 is preserved, and [`Text::to_str`] replaces it with U+FFFD.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub struct Text(Bytes);
 
 impl Text {
-    /// The bytes as they came.
+    /// Returns the original bytes.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// The string.
+    /// Returns the string, with invalid UTF-8 replaced by U+FFFD.
     pub fn to_str(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.0)
     }
@@ -42,39 +42,39 @@ impl From<&str> for Text {
     }
 }
 
-/// A value.
+/// A key, a value or a header value in Connect's data model.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Value {
-    /// Nothing.
+    /// The null value.
     #[default]
     Null,
-    /// True or false.
+    /// A boolean.
     Boolean(bool),
-    /// 8 bits.
+    /// An 8-bit signed integer.
     Int8(i8),
-    /// 16 bits.
+    /// A 16-bit signed integer.
     Int16(i16),
-    /// 32 bits.
+    /// A 32-bit signed integer.
     Int32(i32),
-    /// 64 bits.
+    /// A 64-bit signed integer.
     Int64(i64),
-    /// 32 bits, IEEE 754.
+    /// A 32-bit IEEE 754 float.
     Float32(f32),
-    /// 64 bits, IEEE 754.
+    /// A 64-bit IEEE 754 float.
     Float64(f64),
     /// A string.
     String(Text),
-    /// Bytes.
+    /// A byte array.
     Bytes(Bytes),
-    /// Values one after the other.
+    /// An ordered list of values.
     Array(Vec<Value>),
-    /// Keys and their values, in the order they came.
+    /// Key-value pairs in insertion order.
     Map(Vec<(Value, Value)>),
-    /// The fields of a schema of the kind [`Kind::Struct`], in its order.
+    /// A [`Kind::Struct`] schema and the values of its fields, in schema order.
     Struct(Arc<Schema>, Vec<Value>),
 }
 
-/// What values of a schema are.
+/// The type of a schema.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Kind {
     /// [`Value::Boolean`]
@@ -95,55 +95,55 @@ pub enum Kind {
     String,
     /// [`Value::Bytes`]
     Bytes,
-    /// [`Value::Array`] of such.
+    /// [`Value::Array`], with the element schema.
     Array(Arc<Schema>),
-    /// [`Value::Map`] of such keys and such values.
+    /// [`Value::Map`], with the key schema and the value schema.
     Map(Arc<Schema>, Arc<Schema>),
-    /// [`Value::Struct`] of these fields.
+    /// [`Value::Struct`], with its fields.
     Struct(Vec<Field>),
 }
 
 /// A field of a struct.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Field {
-    /// Its name.
+    /// The field name.
     pub name: String,
-    /// What it holds.
+    /// The schema of the field's values.
     pub schema: Arc<Schema>,
 }
 
-/// A schema.
+/// Describes the type and metadata of a [`Value`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct Schema {
-    /// What its values are.
+    /// The type.
     pub kind: Kind,
-    /// Whether a value may be missing.
+    /// Whether the value may be null.
     pub optional: bool,
-    /// What it is called; of a logical type, which.
+    /// The schema name, which also identifies a logical type.
     pub name: Option<String>,
-    /// The version of what it is called.
+    /// The schema version.
     pub version: Option<i32>,
-    /// What people are told of it.
+    /// The documentation string.
     pub doc: Option<String>,
-    /// What else belongs to it, in its order.
+    /// Additional metadata, such as the scale of a decimal, in insertion order.
     pub parameters: Vec<(String, String)>,
-    /// What stands for a value that is missing.
+    /// The value that replaces null.
     pub default: Option<Value>,
 }
 
 impl Schema {
-    /// A schema without a name, whose values are never missing.
+    /// Creates a required, unnamed schema.
     pub fn new(kind: Kind) -> Self {
         Self { kind, optional: false, name: None, version: None, doc: None, parameters: Vec::new(), default: None }
     }
 
-    /// The same, but that values may be missing.
+    /// Makes the schema optional.
     #[must_use]
     pub fn optional(self) -> Self {
         Self { optional: true, ..self }
     }
 
-    /// A value, or what stands for it if it is missing.
+    /// Returns `value`, or the schema's default if `value` is null and there is a default.
     pub fn or_default<'a>(&'a self, value: &'a Value) -> &'a Value {
         match (value, &self.default) {
             (Value::Null, Some(default)) => default,
@@ -152,17 +152,18 @@ impl Schema {
     }
 }
 
-/// A value, and its schema if it has one.
+/// A value with an optional schema, like Kafka's `SchemaAndValue`.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Datum {
-    /// None if the value speaks for itself.
+    /// The schema, or `None` for schemaless data.
     pub schema: Option<Arc<Schema>>,
     /// The value.
     pub value: Value,
 }
 
 impl Value {
-    /// Appends it as Java's `toString` of the same value has it, but for bytes, which are taken as they are. A map keeps the order in which it came.
+    /// Appends the value as Java's `toString` would format it, except that bytes are copied unchanged and maps keep
+    /// their insertion order.
     pub fn write_text(&self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.extend_from_slice(b"null"),
@@ -190,8 +191,8 @@ impl Value {
             Self::Struct(schema, values) => {
                 let Kind::Struct(fields) = &schema.kind else { return };
                 out.extend_from_slice(b"Struct{");
-                let there = fields.iter().zip(values).filter(|(_, value)| **value != Self::Null);
-                list(out, there, b",", |out, (field, value)| {
+                let present = fields.iter().zip(values).filter(|(_, value)| **value != Self::Null);
+                list(out, present, b",", |out, (field, value)| {
                     out.extend_from_slice(field.name.as_bytes());
                     out.push(b'=');
                     value.write_text(out);
@@ -201,7 +202,7 @@ impl Value {
         }
     }
 
-    /// A whole number of any width.
+    /// Returns an integer of any width as `i64`, or `None` for other types.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Self::Int8(value) => Some((*value).into()),
@@ -213,22 +214,23 @@ impl Value {
     }
 }
 
-/// Writes one after the other.
+/// Writes `items` with a separator between them.
 pub(crate) fn list<T>(
     out: &mut Vec<u8>,
     items: impl IntoIterator<Item = T>,
-    between: &[u8],
+    separator: &[u8],
     mut write: impl FnMut(&mut Vec<u8>, T),
 ) {
     for (nth, item) in items.into_iter().enumerate() {
         if nth > 0 {
-            out.extend_from_slice(between);
+            out.extend_from_slice(separator);
         }
         write(out, item);
     }
 }
 
-/// A number as Java writes it, from its shortest digits as Rust does (`1.25e-7`): plain from a thousandth to ten million, else with an exponent.
+/// Formats a float as Java does: plain from 10^-3 up to 10^7, and in scientific notation otherwise. `digits` is Rust's
+/// shortest `{:e}` form of `value`, such as `1.25e-7`.
 pub(crate) fn float(digits: &str, value: f64) -> String {
     if value.is_nan() {
         return "NaN".to_owned();
@@ -239,14 +241,14 @@ pub(crate) fn float(digits: &str, value: f64) -> String {
     let (mantissa, exponent) = digits.split_once('e').unwrap_or((digits, "0"));
     let (sign, mantissa) = mantissa.strip_prefix('-').map_or(("", mantissa), |rest| ("-", rest));
     let exponent: i32 = exponent.parse().unwrap_or_default();
-    let (whole, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let (integer, rest) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let mut text = sign.to_owned();
     if value != 0.0 && !(-3..7).contains(&exponent) {
         let rest = if rest.is_empty() { "0" } else { rest };
-        write!(text, "{whole}.{rest}E{exponent}").expect("strings take everything");
+        write!(text, "{integer}.{rest}E{exponent}").expect("strings take everything");
         return text;
     }
-    let digits = format!("{whole}{rest}");
+    let digits = format!("{integer}{rest}");
     if exponent < 0 {
         text.push_str("0.");
         text.extend(std::iter::repeat_n('0', exponent.unsigned_abs() as usize - 1));

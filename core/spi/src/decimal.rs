@@ -1,40 +1,42 @@
-//! Decimal numbers of any length, as `java.math.BigDecimal` has them.
+//! Arbitrary-precision decimals, compatible with `java.math.BigDecimal`.
 //!
-//! Promises the same text, and the same bytes as `org.apache.kafka.connect.data.Decimal`. Does not calculate.
+//! The text form matches `BigDecimal`, and the binary form matches `org.apache.kafka.connect.data.Decimal`. Arithmetic
+//! is not supported.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::data::{Kind, Schema, Value};
 
-/// The name of their schema.
+/// The schema name of the Decimal logical type.
 pub const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
-/// The parameter of the schema that has the scale.
+/// The schema parameter that holds the scale.
 const SCALE: &str = "scale";
-/// Longer ones are refused: their digits are counted in quadratic time.
+/// Longer numbers are rejected, because base conversion takes quadratic time.
 const DIGITS_MAX: usize = 4_096;
-/// Ten to this is a multiple of two to the same.
+/// 10^64 is a multiple of 2^64, so further trailing zeros do not change the low 64 bits.
 const BITS: u32 = 64;
 
-/// A whole number, divided by ten as often as its scale says.
+/// The number `unscaled * 10^-scale`, where `unscaled` is an integer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decimal {
     negative: bool,
-    /// Of the whole number, in ASCII, without zeros before it.
+    /// The unscaled value in ASCII digits, without leading zeros.
     digits: String,
     scale: i32,
 }
 
 impl Decimal {
-    /// Reads digits with an optional sign, point and exponent. None if it is something else, or longer than 4,096 digits.
+    /// Parses digits with an optional sign, decimal point and exponent. Returns `None` if the text is malformed or has
+    /// more than 4,096 digits.
     pub fn parse(text: &str) -> Option<Self> {
         let (mantissa, exponent) = match text.split_once(['e', 'E']) {
             Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
             None => (text, 0),
         };
         let unsigned = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa);
-        let (whole, rest) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let digits = format!("{whole}{rest}");
+        let (integer, rest) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let digits = format!("{integer}{rest}");
         if digits.is_empty() || digits.len() > DIGITS_MAX || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
             return None;
         }
@@ -48,11 +50,11 @@ impl Decimal {
         Self { negative: negative && digits != "0", digits: digits.to_owned(), scale }
     }
 
-    /// Reads what is in a record: a whole number, its highest byte first, in two's complement.
+    /// Decodes the binary form: the unscaled value in big-endian two's complement.
     ///
     /// # Errors
     ///
-    /// That it is none, or has more than 4,096 digits.
+    /// Fails if `bytes` is empty or longer than 1,365 bytes, which keeps the number below 4,096 digits.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Result<Self, String> {
         if bytes.is_empty() || bytes.len() > DIGITS_MAX / 3 {
             return Err(format!(
@@ -68,21 +70,21 @@ impl Decimal {
         }
         let mut digits = Vec::new();
         while rest.iter().any(|byte| *byte != 0) {
-            let mut left = 0;
+            let mut remainder = 0;
             for byte in &mut rest {
-                let value = left << 8 | u32::from(*byte);
+                let value = remainder << 8 | u32::from(*byte);
                 *byte = (value / 10) as u8;
-                left = value % 10;
+                remainder = value % 10;
             }
-            digits.push(b'0' + left as u8);
+            digits.push(b'0' + remainder as u8);
         }
         digits.reverse();
         Ok(Self::new(negative, &String::from_utf8_lossy(&digits), scale))
     }
 
-    /// The shortest bytes that [`Decimal::from_bytes`] reads.
+    /// Returns the shortest encoding that [`Decimal::from_bytes`] accepts.
     pub fn to_bytes(&self) -> Vec<u8> {
-        // Lowest first.
+        // Little-endian until it is reversed below.
         let mut bytes: Vec<u8> = Vec::new();
         for digit in self.digits.bytes() {
             let mut carry = u32::from(digit - b'0');
@@ -100,12 +102,12 @@ impl Decimal {
         if self.negative {
             negate(&mut bytes);
         }
-        let spare = |pair: &[u8]| matches!((pair[0], pair[1] >= 0x80), (0, false) | (0xff, true));
-        let first = bytes.windows(2).take_while(|pair| spare(pair)).count();
+        let is_redundant = |pair: &[u8]| matches!((pair[0], pair[1] >= 0x80), (0, false) | (0xff, true));
+        let first = bytes.windows(2).take_while(|pair| is_redundant(pair)).count();
         bytes.split_off(first)
     }
 
-    /// The same number with another scale; none if it would have to be rounded.
+    /// Rescales the number. Returns `None` if that would need rounding or more than 4,096 digits.
     #[must_use]
     pub fn with_scale(&self, scale: i32) -> Option<Self> {
         let more = i64::from(scale) - i64::from(self.scale);
@@ -122,33 +124,33 @@ impl Decimal {
         Some(Self { negative: self.negative, digits, scale })
     }
 
-    /// What stands before the point, its lowest 64 bits: as `BigDecimal.longValue`.
+    /// Returns the low 64 bits of the integer part, like `BigDecimal.longValue`.
     pub fn low_bits(&self) -> i64 {
-        let whole = (self.digits.len() as i64 - i64::from(self.scale.max(0))).max(0) as usize;
+        let integer = (self.digits.len() as i64 - i64::from(self.scale.max(0))).max(0) as usize;
         let add = |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
-        let number = self.digits.bytes().take(whole).fold(0, add);
+        let number = self.digits.bytes().take(integer).fold(0, add);
         let zeros = self.scale.min(0).unsigned_abs().min(BITS);
         let number = (0..zeros).fold(number, |sum, _| sum.wrapping_mul(10));
         if self.negative { number.wrapping_neg() } else { number }
     }
 
-    /// The whole number that it is, if it is one of 64 bits.
+    /// Returns the number if it is an integer that fits in `i64`.
     pub fn as_i64(&self) -> Option<i64> {
-        let whole = self.with_scale(0)?;
-        format!("{}{}", if self.negative { "-" } else { "" }, whole.digits).parse().ok()
+        let integer = self.with_scale(0)?;
+        format!("{}{}", if self.negative { "-" } else { "" }, integer.digits).parse().ok()
     }
 
-    /// How many digits stand behind the point; below zero, how many zeros are left out before it.
+    /// Returns the number of digits after the decimal point. A negative scale counts implied trailing zeros.
     pub fn scale(&self) -> i32 {
         self.scale
     }
 
-    /// The nearest of 32 bits, or infinity.
+    /// Returns the nearest `f32`, or infinity on overflow.
     pub fn to_f32(&self) -> f32 {
         self.scientific().parse().unwrap_or(f32::NAN)
     }
 
-    /// The nearest of 64 bits, or infinity.
+    /// Returns the nearest `f64`, or infinity on overflow.
     pub fn to_f64(&self) -> f64 {
         self.scientific().parse().unwrap_or(f64::NAN)
     }
@@ -157,7 +159,7 @@ impl Decimal {
         format!("{}{}e{}", if self.negative { "-" } else { "" }, self.digits, -i64::from(self.scale))
     }
 
-    /// The schema of its kind: `Decimal.schema` with its scale.
+    /// Returns the schema for this number's scale, like `Decimal.schema`.
     pub fn schema(&self) -> Schema {
         Schema {
             name: Some(DECIMAL.to_owned()),
@@ -168,13 +170,13 @@ impl Decimal {
     }
 }
 
-/// The scale of a schema of decimals; none if it is another.
+/// Returns the scale of a Decimal schema, or `None` for any other schema.
 pub fn scale(schema: &Schema) -> Option<i32> {
     let parameter = schema.parameters.iter().find(|(key, _)| key == SCALE);
     (schema.name.as_deref() == Some(DECIMAL)).then(|| parameter?.1.parse().ok()).flatten()
 }
 
-/// Two's complement, highest byte first.
+/// Negates a big-endian two's complement integer in place.
 fn negate(bytes: &mut [u8]) {
     let mut carry = true;
     for byte in bytes.iter_mut().rev() {
@@ -183,7 +185,7 @@ fn negate(bytes: &mut [u8]) {
     }
 }
 
-/// As `BigDecimal.toString`: plain, or with an exponent if it has zeros to leave out or is below a millionth.
+/// Formats like `BigDecimal.toString`: with an exponent if the scale is negative or the magnitude is below 10^-6.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.negative {
@@ -197,13 +199,13 @@ impl fmt::Display for Decimal {
         };
         match self.digits.len().checked_sub(scale) {
             _ if scale == 0 => f.write_str(&self.digits),
-            Some(whole @ 1..) => write!(f, "{}.{}", &self.digits[..whole], &self.digits[whole..]),
+            Some(integer @ 1..) => write!(f, "{}.{}", &self.digits[..integer], &self.digits[integer..]),
             _ => write!(f, "0.{:0>scale$}", self.digits),
         }
     }
 }
 
-/// The same value with its decimals as numbers of 64 bits; none if it has no decimals.
+/// Replaces every decimal in `value` with a [`Value::Float64`]. Returns `None` if there are no decimals.
 pub fn as_numbers(value: &Value, schema: Option<&Schema>) -> Option<Value> {
     match value {
         Value::Bytes(bytes) => {
@@ -212,25 +214,25 @@ pub fn as_numbers(value: &Value, schema: Option<&Schema>) -> Option<Value> {
         }
         Value::Array(values) => {
             let Kind::Array(items) = &schema?.kind else { return None };
-            each(values, |value| as_numbers(value, Some(items))).map(Value::Array)
+            map_if_changed(values, |value| as_numbers(value, Some(items))).map(Value::Array)
         }
         Value::Map(entries) => {
             let Kind::Map(_, values) = &schema?.kind else { return None };
             let changed = |(key, value): &(Value, Value)| Some((key.clone(), as_numbers(value, Some(values))?));
-            each(entries, changed).map(Value::Map)
+            map_if_changed(entries, changed).map(Value::Map)
         }
         Value::Struct(schema, values) => {
             let Kind::Struct(fields) = &schema.kind else { return None };
             let mut fields = fields.iter();
             let changed = |value: &Value| as_numbers(value, fields.next().map(|field| &*field.schema));
-            each(values, changed).map(|values| Value::Struct(Arc::clone(schema), values))
+            map_if_changed(values, changed).map(|values| Value::Struct(Arc::clone(schema), values))
         }
         _ => None,
     }
 }
 
-/// All items, as they are changed; none if none is.
-fn each<T: Clone>(items: &[T], mut change: impl FnMut(&T) -> Option<T>) -> Option<Vec<T>> {
+/// Applies `change` to each item, keeping the items for which it returns `None`. Returns `None` if nothing changed.
+fn map_if_changed<T: Clone>(items: &[T], mut change: impl FnMut(&T) -> Option<T>) -> Option<Vec<T>> {
     let changed: Vec<Option<T>> = items.iter().map(&mut change).collect();
     if changed.iter().all(Option::is_none) {
         return None;

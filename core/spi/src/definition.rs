@@ -1,105 +1,112 @@
-//! What a connector, a converter or a transform can be told: one [`Key`] for each.
+//! Definitions of the settings of connectors, converters and transforms, like Kafka's `ConfigDef`.
 //!
-//! Tables of them stand beside the code that heeds them. They say what is missing, wrong or unknown in a configuration, and what people are shown who
-//! ask what there is.
+//! Each plugin keeps a table of [`Key`]s next to its code. The tables are used to detect missing, invalid and unknown
+//! settings, and to describe the plugin in the REST API.
 
-/// What a value is.
+/// The type of a setting's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Type {
     /// `true` or `false`.
     Boolean,
-    /// Text.
+    /// A string.
     String,
-    /// A whole number of 16 bits.
+    /// A 16-bit integer.
     Short,
-    /// One of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// One of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// Values between commas.
+    /// A comma-separated list.
     List,
-    /// The name of a class.
+    /// A class name.
     Class,
-    /// Text that nobody is shown.
+    /// A secret string, which is hidden in REST responses.
     Password,
 }
 
-/// How many people need a key.
+/// How important a setting is to users.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
-    /// Most.
+    /// Most users need it.
     High,
-    /// Some.
+    /// Some users need it.
     Medium,
-    /// Few.
+    /// Few users need it.
     Low,
 }
 
-/// What counts where a key is missing.
+/// The behaviour when a setting is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Absent {
-    /// It has to be there.
+    /// The setting is required.
     Refused,
-    /// It means nothing.
+    /// The setting is optional and has no default.
     Nothing,
-    /// It is as if this stood there.
+    /// The setting has this default.
     Is(&'static str),
 }
 
-/// One key of a configuration.
+/// The definition of one setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Key {
-    /// Its name.
+    /// The name used in configurations.
     pub name: &'static str,
-    /// What its value is.
+    /// The type of the value.
     pub kind: Type,
-    /// What counts without it.
+    /// Whether the setting is required, or its default.
     pub absent: Absent,
-    /// How many people need it.
+    /// How important the setting is to users.
     pub importance: Importance,
-    /// What it does, in a sentence or two.
+    /// The documentation, in one or two sentences.
     pub about: &'static str,
-    /// The heading that it stands under, if it has one.
+    /// The group that user interfaces list the setting under.
     pub group: Option<&'static str>,
-    /// What people call it.
+    /// The display name.
     pub title: &'static str,
 }
 
 impl Key {
-    /// A key that may be missing, under no heading, and that is called what it is named.
+    /// Defines an optional setting with no default and no group. The display name is `name`.
     pub const fn new(name: &'static str, kind: Type, importance: Importance, about: &'static str) -> Self {
         Self { name, kind, absent: Absent::Nothing, importance, about, group: None, title: name }
     }
 
-    /// The same, which has to be there.
+    /// Makes the setting required.
     #[must_use]
     pub const fn required(self) -> Self {
         Self { absent: Absent::Refused, ..self }
     }
 
-    /// The same, with what counts where it is missing.
+    /// Sets the default.
     #[must_use]
     pub const fn or(self, default: &'static str) -> Self {
         Self { absent: Absent::Is(default), ..self }
     }
 
-    /// The same, under a heading, and by the name that people use.
+    /// Sets the group and the display name.
+    #[must_use]
+    pub const fn in_group(self, group: &'static str, title: &'static str) -> Self {
+        Self { group: Some(group), title, ..self }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `in_group`")]
     #[must_use]
     pub const fn called(self, group: &'static str, title: &'static str) -> Self {
-        Self { group: Some(group), title, ..self }
+        self.in_group(group, title)
     }
 }
 
-/// So many letters may be wrong, missing or too many for a word to be what somebody meant.
-const MISTAKES_MAX: usize = 2;
+/// The largest edit distance at which a name is treated as a typo.
+const EDIT_DISTANCE_MAX: usize = 2;
 
-/// Of what is known, what is nearest, if it is near.
-pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
-    let near = known.iter().map(|known| (distance(word, known), *known));
-    near.filter(|(distance, _)| *distance <= MISTAKES_MAX).min().map(|(_, known)| known)
+/// Returns the entry of `known` that is most similar to `name`, if it is close enough to suggest.
+pub fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
+    let near = known.iter().map(|known| (distance(name, known), *known));
+    near.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, known)| known)
 }
 
-/// How many letters have to be changed, added or left out (Levenshtein).
+/// Returns the Levenshtein distance.
 fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();
     let mut row: Vec<usize> = (0..=to.len()).collect();
@@ -119,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_near_and_another_word_is_not() {
+    fn nearest_matches_typos_but_not_unrelated_names() {
         let known = ["topic", "file", "batch.size"];
         assert_eq!(nearest("topics", &known), Some("topic"));
         assert_eq!(nearest("btach.size", &known), Some("batch.size"));

@@ -1,7 +1,8 @@
-//! Headers as text, and back, as Kafka's `SimpleHeaderConverter` has them: what a value is, is inferred from its text
-//! (`org.apache.kafka.connect.data.Values`).
+//! Converts header values to and from text, like Kafka's `SimpleHeaderConverter`. The type of a value is inferred from
+//! its text (`org.apache.kafka.connect.data.Values`).
 //!
-//! Lists whose items have nothing in common have no schema here. What would need one to be understood, like dates in such a list, stays text.
+//! A list with elements of mixed types gets no schema. If such a list contains a logical type, such as a date, the
+//! whole header is read as a string.
 
 mod common;
 mod infer;
@@ -16,11 +17,11 @@ use crate::data::{Datum, Kind, Schema, Value};
 use crate::decimal::{self, Decimal};
 use crate::time_format::TimeFormat;
 
-/// The name of the schema of days since 1970.
+/// The schema name of the Date logical type: days since the Unix epoch.
 pub const DATE: &str = "org.apache.kafka.connect.data.Date";
-/// The name of the schema of milliseconds since midnight.
+/// The schema name of the Time logical type: milliseconds since midnight.
 pub const TIME: &str = "org.apache.kafka.connect.data.Time";
-/// The name of the schema of milliseconds since 1970.
+/// The schema name of the Timestamp logical type: milliseconds since the Unix epoch.
 pub const TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
 
 const DAY: i64 = 86_400_000;
@@ -31,7 +32,7 @@ struct Formats {
     timestamp: TimeFormat,
 }
 
-/// How times are written in ISO 8601.
+/// The ISO 8601 formats of the logical time types.
 static FORMATS: LazyLock<Formats> = LazyLock::new(|| {
     let format = |pattern| TimeFormat::new(pattern).expect("a pattern of ours");
     Formats {
@@ -41,16 +42,16 @@ static FORMATS: LazyLock<Formats> = LazyLock::new(|| {
     }
 });
 
-/// What the bytes of a header say. Without bytes, or if they say `null`, it is nothing.
+/// Parses a header value and infers its schema. A missing value and the text `null` both yield null.
 pub fn read(bytes: Option<&Bytes>) -> Datum {
     bytes.map_or_else(Datum::default, infer::infer)
 }
 
-/// The text of a header; none of nothing.
+/// Formats a header value as text. Returns `None` for null.
 ///
 /// # Errors
 ///
-/// That a decimal is none.
+/// Fails if the value contains an invalid decimal, or a struct whose schema is not a struct schema.
 pub fn write(datum: &Datum) -> Result<Option<Bytes>, String> {
     if let Value::Null = datum.value {
         return Ok(None);
@@ -63,7 +64,7 @@ pub fn write(datum: &Datum) -> Result<Option<Bytes>, String> {
     Ok(Some(Bytes::from(out)))
 }
 
-/// Milliseconds since 1970 of what a schema says is a time; none if it is something else.
+/// Converts a Date, Time or Timestamp to milliseconds since the Unix epoch. Returns `None` for any other schema.
 pub fn as_millis(value: &Value, schema: Option<&Schema>) -> Option<i64> {
     match (schema?.name.as_deref()?, value) {
         (DATE, Value::Int32(days)) => Some(i64::from(*days) * DAY),
@@ -73,7 +74,8 @@ pub fn as_millis(value: &Value, schema: Option<&Schema>) -> Option<i64> {
     }
 }
 
-/// A time in ISO 8601: its date if it is midnight, its time of day on the first of January 1970 and before.
+/// Formats a timestamp in ISO 8601: as a time of day if it is before 2 January 1970, as a date if it falls on midnight,
+/// and in full otherwise.
 pub fn iso(millis: i64) -> String {
     let format = match millis {
         ..DAY => &FORMATS.time,
@@ -83,12 +85,12 @@ pub fn iso(millis: i64) -> String {
     format.write(millis)
 }
 
-fn append(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>, inner: bool) -> Result<(), String> {
+fn append(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>, nested: bool) -> Result<(), String> {
     if let Some(millis) = as_millis(value, schema) {
         out.extend_from_slice(iso(millis).as_bytes());
         return Ok(());
     }
-    let quote = |out: &mut Vec<u8>| out.extend(inner.then_some(b'"'));
+    let quote = |out: &mut Vec<u8>| out.extend(nested.then_some(b'"'));
     match value {
         Value::String(text) => {
             quote(out);
@@ -139,7 +141,7 @@ fn append(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>, inner: bool
     Ok(())
 }
 
-/// Writes one after the other, with commas between and brackets around them.
+/// Writes comma-separated items between a pair of brackets.
 fn entries<T>(
     out: &mut Vec<u8>,
     [open, close]: [u8; 2],

@@ -1,6 +1,7 @@
-//! Data as JSON, byte for byte as Kafka's `JsonConverter` writes it, and read by its rules.
+//! JSON conversion that is byte-for-byte compatible with Kafka's `JsonConverter`.
 //!
-//! A value that does not fit its schema is an error here; Java makes a zero or another number of some.
+//! One difference: a value that does not match its schema is an error here, whereas Java coerces some such values to
+//! zero or another number.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,39 +14,40 @@ use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
 use crate::data::{Datum, Field, Kind, Schema, Text, Value, float, list};
 use crate::decimal::{self, Decimal};
 
-/// Bytes as text, as JSON has them (RFC 4648).
+/// Encodes bytes as base64 (RFC 4648), which is how they appear in JSON.
 pub fn base64(bytes: &[u8]) -> String {
     BASE64.encode(bytes)
 }
 
-/// What an envelope has to be, and what to do about one that is not.
+/// The error for input that is not a schema envelope.
 const NO_ENVELOPE: &str = "it is no object of \"schema\" and \"payload\" alone, which schemas.enable=true wants: set schemas.enable=false in the \
     configuration of the converter for plain JSON";
 
-/// What Kafka's converter can be told about values.
+/// The options of `JsonConverter` that affect values.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Style {
-    /// Decimals are numbers, not their bytes as text (`decimal.format=NUMERIC`, KIP-481). Both are read.
+    /// Writes decimals as numbers instead of base64 (`decimal.format=NUMERIC`, KIP-481). Both forms are always
+    /// readable.
     pub numbers: bool,
-    /// What is missing stays so, also if its schema has a default (`replace.null.with.default=false`, KIP-581).
+    /// Keeps nulls even if the schema has a default (`replace.null.with.default=false`, KIP-581).
     pub nulls: bool,
 }
 
-/// Appends a value as Kafka does unless told otherwise, without its schema.
+/// Appends a value without its schema, using Kafka's default options.
 ///
 /// # Errors
 ///
-/// That a value is missing which its schema wants.
+/// Fails if the value does not match its schema, for example if a required value is null.
 pub fn write(value: &Value, schema: Option<&Schema>, out: &mut Vec<u8>) -> Result<(), String> {
     Style::default().write(value, schema, out)
 }
 
 impl Style {
-    /// Appends a value, without its schema.
+    /// Appends a value without its schema.
     ///
     /// # Errors
     ///
-    /// That a value is missing which its schema wants.
+    /// Fails if the value does not match its schema, for example if a required value is null.
     pub fn write(self, value: &Value, schema: Option<&Schema>, out: &mut Vec<u8>) -> Result<(), String> {
         write_value(value, schema, self, out)
     }
@@ -110,7 +112,7 @@ fn write_value(value: &Value, schema: Option<&Schema>, style: Style, out: &mut V
     result
 }
 
-/// Appends a map: an object if its keys are strings, else pairs.
+/// Appends a map as an object if its keys are strings, and as an array of pairs otherwise.
 fn write_map(
     entries: &[(Value, Value)],
     schema: Option<&Schema>,
@@ -143,7 +145,8 @@ fn write_map(
     Ok(())
 }
 
-/// Appends a string as Jackson does: in quotes, control characters and those beyond 16 bits as `\u` in capitals.
+/// Appends a quoted string as Jackson does. Control characters and characters outside the Basic Multilingual Plane
+/// become upper-case `\u` escapes.
 fn string(out: &mut Vec<u8>, text: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let unit = |out: &mut Vec<u8>, unit: u16| {
@@ -174,7 +177,7 @@ fn string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// Appends a schema, as that of a field if it has a name there.
+/// Appends a schema. `field` is the field name if the schema belongs to a struct field.
 fn write_schema(schema: &Schema, field: Option<&str>, style: Style, out: &mut Vec<u8>) -> Result<(), String> {
     let kind = match &schema.kind {
         Kind::Boolean => "boolean",
@@ -245,11 +248,11 @@ fn write_schema(schema: &Schema, field: Option<&str>, style: Style, out: &mut Ve
     Ok(())
 }
 
-/// Reads a value that has no schema: numbers are whole ones of 64 bits, or doubles; strings are parts of `bytes`.
+/// Parses schemaless JSON. Numbers become `Int64` or `Float64`, and strings without escapes share memory with `bytes`.
 ///
 /// # Errors
 ///
-/// That it is no JSON.
+/// Fails if `bytes` is not valid JSON.
 pub fn read(bytes: &Bytes) -> Result<Value, String> {
     let mut reader = serde_json::Deserializer::from_slice(bytes);
     let value = Seed(bytes).deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
@@ -322,7 +325,8 @@ impl<'de> Visitor<'de> for Seed<'de> {
     }
 }
 
-/// Writes and reads `{"schema":...,"payload":...}`. Remembers the last schema each way, since most records of a topic have the same.
+/// Writes and reads `{"schema":...,"payload":...}`. Caches the last schema in each direction, because most records of a
+/// topic share one.
 #[derive(Clone, Debug, Default)]
 pub struct Envelope {
     style: Style,
@@ -331,7 +335,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Envelopes with values of this style.
+    /// Creates an envelope codec with the given options.
     pub fn new(style: Style) -> Self {
         Self { style, ..Self::default() }
     }
@@ -340,15 +344,15 @@ impl Envelope {
     ///
     /// # Errors
     ///
-    /// As [`write()`].
+    /// Fails in the same cases as [`write()`].
     pub fn write(&mut self, datum: &Datum, out: &mut Vec<u8>) -> Result<(), String> {
         match &datum.schema {
             None => out.extend_from_slice(b"{\"schema\":null,\"payload\":"),
             Some(schema) => {
                 if self.written.as_ref().is_none_or(|(last, _)| !Arc::ptr_eq(last, schema)) {
-                    self.written = Some((Arc::clone(schema), beginning(schema, self.style)?));
+                    self.written = Some((Arc::clone(schema), envelope_prefix(schema, self.style)?));
                 }
-                out.extend_from_slice(self.written.as_ref().map_or(&[][..], |(_, beginning)| beginning));
+                out.extend_from_slice(self.written.as_ref().map_or(&[][..], |(_, envelope_prefix)| envelope_prefix));
             }
         }
         self.style.write(&datum.value, datum.schema.as_deref(), out)?;
@@ -360,13 +364,13 @@ impl Envelope {
     ///
     /// # Errors
     ///
-    /// That it is no JSON, no envelope, or that the value does not fit its schema.
+    /// Fails if the input is not valid JSON or not an envelope, or if the payload does not match the schema.
     pub fn read(&mut self, bytes: &Bytes) -> Result<Datum, String> {
-        if let Some((schema, beginning)) = &self.read
-            && bytes.starts_with(beginning)
+        if let Some((schema, envelope_prefix)) = &self.read
+            && bytes.starts_with(envelope_prefix)
             && bytes.ends_with(b"}")
-            // What ends otherwise than such an envelope is no JSON without its last bracket.
-            && let Ok(payload) = read(&bytes.slice(beginning.len()..bytes.len() - 1))
+            // If more fields follow the payload, this slice is not valid JSON and the slow path below runs.
+            && let Ok(payload) = read(&bytes.slice(envelope_prefix.len()..bytes.len() - 1))
         {
             return Ok(Datum { value: conform(payload, schema, self.style)?, schema: Some(Arc::clone(schema)) });
         }
@@ -384,13 +388,13 @@ impl Envelope {
             return Ok(Datum { schema: None, value: payload.clone() });
         }
         let schema = Arc::new(read_schema(schema)?);
-        self.read = Some((Arc::clone(&schema), beginning(&schema, self.style)?));
+        self.read = Some((Arc::clone(&schema), envelope_prefix(&schema, self.style)?));
         Ok(Datum { value: conform(payload.clone(), &schema, self.style)?, schema: Some(schema) })
     }
 }
 
-/// What stands before the value in each envelope of a schema.
-fn beginning(schema: &Schema, style: Style) -> Result<Vec<u8>, String> {
+/// Returns the bytes that precede the payload in every envelope with this schema.
+fn envelope_prefix(schema: &Schema, style: Style) -> Result<Vec<u8>, String> {
     let mut out = b"{\"schema\":".to_vec();
     write_schema(schema, None, style, &mut out)?;
     out.extend_from_slice(b",\"payload\":");
@@ -457,7 +461,7 @@ fn read_schema(json: &Value) -> Result<Schema, String> {
     Ok(schema)
 }
 
-/// A number with a point, or one of those that JSON has only as text.
+/// Reads a float from a number, or from one of the strings that encode non-finite values.
 fn double(json: &Value) -> Option<f64> {
     match json {
         Value::Int64(number) => Some(*number as f64),
@@ -472,15 +476,15 @@ fn double(json: &Value) -> Option<f64> {
     }
 }
 
-/// Makes what JSON has of a value what its schema says.
+/// Converts a schemaless JSON value to the types of `schema`.
 fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, String> {
-    let misfit = |json: &Value| {
+    let mismatch = |json: &Value| {
         let mut text = Vec::new();
         json.write_text(&mut text);
         text.truncate(80);
         format!("{} does not fit its schema, which wants {:?}", String::from_utf8_lossy(&text), schema.kind)
     };
-    let whole = |json: &Value| match json {
+    let integer = |json: &Value| match json {
         Value::Int64(number) => Some(*number),
         _ => None,
     };
@@ -493,10 +497,10 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
             };
         }
         (json @ Value::Boolean(_), Kind::Boolean) | (json @ Value::String(_), Kind::String) => Ok(json),
-        (json, Kind::Int8) => whole(&json).and_then(|it| it.try_into().ok()).map(Value::Int8).ok_or(json),
-        (json, Kind::Int16) => whole(&json).and_then(|it| it.try_into().ok()).map(Value::Int16).ok_or(json),
-        (json, Kind::Int32) => whole(&json).and_then(|it| it.try_into().ok()).map(Value::Int32).ok_or(json),
-        (json, Kind::Int64) => whole(&json).map(Value::Int64).ok_or(json),
+        (json, Kind::Int8) => integer(&json).and_then(|it| it.try_into().ok()).map(Value::Int8).ok_or(json),
+        (json, Kind::Int16) => integer(&json).and_then(|it| it.try_into().ok()).map(Value::Int16).ok_or(json),
+        (json, Kind::Int32) => integer(&json).and_then(|it| it.try_into().ok()).map(Value::Int32).ok_or(json),
+        (json, Kind::Int64) => integer(&json).map(Value::Int64).ok_or(json),
         (json, Kind::Float32) => double(&json).map(|it| Value::Float32(it as f32)).ok_or(json),
         (json, Kind::Float64) => double(&json).map(Value::Float64).ok_or(json),
         (Value::String(text), Kind::Bytes) => {
@@ -504,7 +508,7 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
             bytes.map(|bytes| Value::Bytes(Bytes::from(bytes))).map_err(|_| Value::String(text))
         }
         (json @ (Value::Int64(_) | Value::Float64(_)), Kind::Bytes) => {
-            decimal::scale(schema).and_then(|scale| exactly(&json, scale)).map(Value::Bytes).ok_or(json)
+            decimal::scale(schema).and_then(|scale| exact_decimal(&json, scale)).map(Value::Bytes).ok_or(json)
         }
         (Value::Array(values), Kind::Array(items)) => {
             let values = values.into_iter().map(|value| conform(value, items, style));
@@ -520,9 +524,9 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
             let pair = |pair: Value| match pair {
                 Value::Array(pair) => match <[Value; 2]>::try_from(pair) {
                     Ok([key, value]) => Ok((conform(key, keys, style)?, conform(value, values, style)?)),
-                    Err(pair) => Err(misfit(&Value::Array(pair))),
+                    Err(pair) => Err(mismatch(&Value::Array(pair))),
                 },
-                other => Err(misfit(&other)),
+                other => Err(mismatch(&other)),
             };
             Ok(Value::Map(pairs.into_iter().map(pair).collect::<Result<_, String>>()?))
         }
@@ -537,11 +541,12 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
         }
         (json, _) => Err(json),
     };
-    value.map_err(|json| misfit(&json))
+    value.map_err(|json| mismatch(&json))
 }
 
-/// The bytes of a decimal of this scale that was written as a number. None if it does not fit, or has more digits than a number of 64 bits can tell.
-fn exactly(json: &Value, scale: i32) -> Option<Bytes> {
+/// Encodes a JSON number as a decimal of the given scale. Returns `None` if that needs rounding, or if parsing the
+/// number as `f64` may have lost digits.
+fn exact_decimal(json: &Value, scale: i32) -> Option<Bytes> {
     const DOUBLE_EXACT_BELOW: i64 = 1_000_000_000_000_000;
     let (text, is_exact) = match json {
         Value::Int64(number) => (number.to_string(), true),
@@ -549,8 +554,8 @@ fn exactly(json: &Value, scale: i32) -> Option<Bytes> {
         _ => return None,
     };
     let decimal = Decimal::parse(&text)?.with_scale(scale)?;
-    // The whole number that is written, whatever its scale.
-    let whole = Decimal::from_bytes(&decimal.to_bytes(), 0).ok()?.as_i64();
-    let fits = is_exact || whole.is_some_and(|whole| whole.abs() < DOUBLE_EXACT_BELOW);
+    // The unscaled value.
+    let integer = Decimal::from_bytes(&decimal.to_bytes(), 0).ok()?.as_i64();
+    let fits = is_exact || integer.is_some_and(|integer| integer.abs() < DOUBLE_EXACT_BELOW);
     fits.then(|| decimal.to_bytes().into())
 }

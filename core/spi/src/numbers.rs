@@ -1,4 +1,4 @@
-//! Numbers and truth values as bytes, as Kafka's converters of them write and read them (`org.apache.kafka.connect.converters`).
+//! Kafka's binary converters for numbers and booleans (`org.apache.kafka.connect.converters`).
 
 use std::sync::Arc;
 
@@ -6,16 +6,16 @@ use bytes::Bytes;
 
 use crate::data::{Datum, Kind, Schema, Value};
 
-/// One of the converters.
+/// A converter for one primitive type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Number {
     /// `BooleanConverter`: one byte, 0 or 1.
     Boolean,
-    /// `ShortConverter`: 16 bits, the highest first.
+    /// `ShortConverter`: 16 bits, big-endian.
     Short,
-    /// `IntegerConverter`: 32 bits, the highest first.
+    /// `IntegerConverter`: 32 bits, big-endian.
     Integer,
-    /// `LongConverter`: 64 bits, the highest first.
+    /// `LongConverter`: 64 bits, big-endian.
     Long,
     /// `FloatConverter`: 32 bits, IEEE 754.
     Float,
@@ -24,7 +24,7 @@ pub enum Number {
 }
 
 impl Number {
-    /// By the name of Kafka's class, with its package or without.
+    /// Looks up a converter by its Kafka class name, with or without the package.
     pub fn named(class: &str) -> Option<Self> {
         match class.rsplit('.').next().unwrap_or(class) {
             "BooleanConverter" => Some(Self::Boolean),
@@ -48,11 +48,11 @@ impl Number {
         }
     }
 
-    /// The bytes of a value; none of nothing.
+    /// Serializes a value. Returns `None` for null.
     ///
     /// # Errors
     ///
-    /// That the value is of another kind: nothing is converted.
+    /// Fails if the value has a different type. Values are never cast.
     pub fn write(self, value: &Value) -> Result<Option<Bytes>, String> {
         Ok(Some(match (self, value) {
             (_, Value::Null) => return Ok(None),
@@ -71,11 +71,11 @@ impl Number {
         }))
     }
 
-    /// The value of bytes, under a schema that lets it be missing.
+    /// Deserializes a value. The returned schema is optional.
     ///
     /// # Errors
     ///
-    /// That there are more or fewer bytes than it takes.
+    /// Fails if `bytes` has the wrong length, or if a boolean is neither 0 nor 1.
     pub fn read(self, bytes: Option<&Bytes>) -> Result<Datum, String> {
         let schema = Some(Arc::new(Schema::new(self.kind()).optional()));
         let Some(bytes) = bytes else { return Ok(Datum { schema, value: Value::Null }) };
@@ -91,7 +91,7 @@ impl Number {
             Self::Float => bytes[..].try_into().ok().map(|bytes| Value::Float32(f32::from_be_bytes(bytes))),
             Self::Double => bytes[..].try_into().ok().map(|bytes| Value::Float64(f64::from_be_bytes(bytes))),
         };
-        let misfit = || format!("{} bytes are nothing that {self:?}Converter has written: use another", bytes.len());
-        Ok(Datum { schema, value: value.ok_or_else(misfit)? })
+        let invalid = || format!("{} bytes are nothing that {self:?}Converter has written: use another", bytes.len());
+        Ok(Datum { schema, value: value.ok_or_else(invalid)? })
     }
 }

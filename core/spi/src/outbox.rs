@@ -1,81 +1,107 @@
-//! What every source does with what it is told: it numbers its records, and sends no more than it has leave to.
+//! The bookkeeping that every source needs: record numbering and flow control.
 
 use crate::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 
-/// Records on their way out of one attempt of a source.
+/// Numbers the records of one source attempt and tracks its credit.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Outbox {
-    sent: Reach,
-    leave: Reach,
+    sent: Totals,
+    credit: Totals,
     committed: u64,
-    closes: bool,
+    is_closing: bool,
     failed: bool,
 }
 
-/// So many records, and bytes of them.
+/// A count of records and their size in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-struct Reach {
+struct Totals {
     records: u64,
     bytes: u64,
 }
 
 impl Outbox {
-    /// Takes what the source was told. Gives the offsets with which it begins, once; it answers with [`FromConnector::Opened`]. What is nothing for a
-    /// source ends it with a failure.
-    pub fn hear(
+    /// Applies messages from the runtime.
+    ///
+    /// Returns the stored source offsets if the messages include [`ToConnector::Open`]; the source must then reply with
+    /// [`FromConnector::Opened`]. A message that is meant for sinks fails the attempt.
+    pub fn handle(
         &mut self,
-        told: Vec<ToConnector>,
+        messages: Vec<ToConnector>,
         out: &mut Vec<FromConnector>,
     ) -> Option<Vec<(SourcePartition, SourceOffset)>> {
-        let mut opens = None;
-        for message in told {
+        let mut opened = None;
+        for message in messages {
             match message {
-                ToConnector::Open { offsets } => opens = Some(offsets),
-                ToConnector::Credit { records, bytes } => self.leave = Reach { records, bytes },
+                ToConnector::Open { offsets } => opened = Some(offsets),
+                ToConnector::Credit { records, bytes } => self.credit = Totals { records, bytes },
                 ToConnector::Committed { through } => self.committed = self.committed.max(through),
-                ToConnector::Close => self.closes = true,
+                ToConnector::Close => self.is_closing = true,
                 ToConnector::Put { .. } | ToConnector::Flush => {
                     let why = "a source was told to write".to_owned();
                     out.push(FromConnector::Failed { class: Class::Bug, why });
-                    (self.closes, self.failed) = (true, true);
+                    (self.is_closing, self.failed) = (true, true);
                 }
             }
         }
-        opens
+        opened
     }
 
-    /// Whether it is to end, by [`Outbox::close`]: it sends nothing more. It may wait until what it sent is committed first, up to the last
-    /// record with an offset; what is committed later it is not told.
+    #[doc(hidden)]
+    #[deprecated(note = "use `handle`")]
+    pub fn hear(
+        &mut self,
+        messages: Vec<ToConnector>,
+        out: &mut Vec<FromConnector>,
+    ) -> Option<Vec<(SourcePartition, SourceOffset)>> {
+        self.handle(messages, out)
+    }
+
+    /// Returns whether the source must stop sending and call [`Outbox::close`].
+    ///
+    /// The source may first wait until its last record with an offset is committed. It is not notified of commits after
+    /// it has closed.
+    pub fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_closing`")]
     pub fn closes(&self) -> bool {
-        self.closes
+        self.is_closing()
     }
 
-    /// Says that it has ended.
+    /// Appends [`FromConnector::Closed`], unless the attempt has already failed.
     pub fn close(&self, out: &mut Vec<FromConnector>) {
         if !self.failed {
             out.push(FromConnector::Closed);
         }
     }
 
-    /// How many records it may send now. The last of them may go beyond the bytes that it has leave for.
-    pub fn leave(&self) -> u64 {
-        if self.closes || self.sent.bytes >= self.leave.bytes {
+    /// Returns how many records the source may send now. They may exceed the byte limit.
+    pub fn credit(&self) -> u64 {
+        if self.is_closing || self.sent.bytes >= self.credit.bytes {
             return 0;
         }
-        self.leave.records.saturating_sub(self.sent.records)
+        self.credit.records.saturating_sub(self.sent.records)
     }
 
-    /// How many it has sent.
+    #[doc(hidden)]
+    #[deprecated(note = "use `credit`")]
+    pub fn leave(&self) -> u64 {
+        self.credit()
+    }
+
+    /// Returns how many records have been sent.
     pub fn sent(&self) -> u64 {
         self.sent.records
     }
 
-    /// So many of them upstream may forget.
+    /// Returns how many records are committed. The external system may discard those.
     pub fn committed(&self) -> u64 {
         self.committed
     }
 
-    /// Numbers these records.
+    /// Numbers `records` and returns the message that carries them.
     pub fn send(&mut self, records: Vec<SourceRecord>) -> FromConnector {
         let first = self.sent.records;
         self.sent.records += records.len() as u64;
@@ -89,26 +115,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_sent_without_leave() {
-        let (mut outbox, mut said) = (Outbox::default(), Vec::new());
-        let mut hear = |outbox: &mut Outbox, message| outbox.hear(vec![message], &mut said);
-        assert_eq!(hear(&mut outbox, ToConnector::Open { offsets: Vec::new() }), Some(Vec::new()));
-        assert_eq!(outbox.leave(), 0);
-        assert_eq!(hear(&mut outbox, ToConnector::Credit { records: 3, bytes: 1 }), None);
-        assert_eq!(outbox.leave(), 3);
+    fn nothing_is_sent_without_credit() {
+        let (mut outbox, mut replies) = (Outbox::default(), Vec::new());
+        let mut handle = |outbox: &mut Outbox, message| outbox.handle(vec![message], &mut replies);
+        assert_eq!(handle(&mut outbox, ToConnector::Open { offsets: Vec::new() }), Some(Vec::new()));
+        assert_eq!(outbox.credit(), 0);
+        assert_eq!(handle(&mut outbox, ToConnector::Credit { records: 3, bytes: 1 }), None);
+        assert_eq!(outbox.credit(), 3);
         let record = SourceRecord { headers: vec![("much".to_owned(), None)], ..SourceRecord::default() };
         assert!(matches!(outbox.send(vec![record.clone()]), FromConnector::Batch { first: 0, .. }));
-        assert_eq!(outbox.leave(), 0, "it has no leave for more bytes");
-        hear(&mut outbox, ToConnector::Credit { records: 3, bytes: 1_000 });
-        assert_eq!(outbox.leave(), 2);
+        assert_eq!(outbox.credit(), 0, "it has no leave for more bytes");
+        handle(&mut outbox, ToConnector::Credit { records: 3, bytes: 1_000 });
+        assert_eq!(outbox.credit(), 2);
         assert!(matches!(outbox.send(vec![record]), FromConnector::Batch { first: 1, .. }));
-        hear(&mut outbox, ToConnector::Committed { through: 2 });
-        hear(&mut outbox, ToConnector::Close);
-        assert_eq!((outbox.sent(), outbox.committed(), outbox.closes(), outbox.leave()), (2, 2, true, 0));
+        handle(&mut outbox, ToConnector::Committed { through: 2 });
+        handle(&mut outbox, ToConnector::Close);
+        assert_eq!((outbox.sent(), outbox.committed(), outbox.is_closing(), outbox.credit()), (2, 2, true, 0));
         let mut other = Outbox::default();
-        hear(&mut other, ToConnector::Flush);
-        assert!(other.closes());
-        other.close(&mut said);
-        assert!(matches!(said[..], [FromConnector::Failed { class: Class::Bug, .. }]), "{said:?}");
+        handle(&mut other, ToConnector::Flush);
+        assert!(other.is_closing());
+        other.close(&mut replies);
+        assert!(matches!(replies[..], [FromConnector::Failed { class: Class::Bug, .. }]), "{replies:?}");
     }
 }

@@ -1,8 +1,11 @@
-//! Times as text by the patterns of `java.text.SimpleDateFormat`, in UTC and English.
+//! Formats and parses times with `java.text.SimpleDateFormat` patterns, in UTC and English.
 //!
-//! Promises what Java writes and reads, its leniency included: what stands behind the text does not matter, and the 32nd of a month is in the next.
-//! Does not know the time: years of two digits are from 1950 to 2049, where Java takes the eighty years before today and the twenty after. Zones have
-//! no names but UTC, GMT and those of North America.
+//! The results match Java's, including its lenient parsing: trailing text is ignored, and day 32 rolls over into the
+//! next month. There are two differences:
+//!
+//! - Two-digit years map to 1950-2049, because this module has no clock. Java uses the 80 years before and the 20 years
+//!   after the current date.
+//! - The only named zones are UTC, GMT and those of North America.
 
 mod calendar;
 mod read;
@@ -25,14 +28,13 @@ const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-/// From Sunday on.
 const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const HALVES: [&str; 2] = ["AM", "PM"];
 const ERAS: [&str; 2] = ["BC", "AD"];
-/// The letters that stand for something.
+/// The supported pattern letters.
 const LETTERS: &str = "GyYMLwWDdFEuaHkKhmsSzZX";
 
-/// A pattern.
+/// A compiled date and time pattern.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TimeFormat {
     parts: Vec<Part>,
@@ -40,18 +42,18 @@ pub struct TimeFormat {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Part {
-    /// It stands there as it is.
+    /// Literal text.
     Text(String),
-    /// A letter, and how often it stands there.
+    /// A pattern letter and its repeat count.
     Field(char, usize),
 }
 
 impl TimeFormat {
-    /// Reads a pattern, like `yyyy-MM-dd'T'HH:mm:ss.SSSXXX`.
+    /// Compiles a pattern such as `yyyy-MM-dd'T'HH:mm:ss.SSSXXX`.
     ///
     /// # Errors
     ///
-    /// What is wrong with it, and what to write instead.
+    /// Fails on an unknown pattern letter, more than three `X`, or an unterminated quote.
     pub fn new(pattern: &str) -> Result<Self, String> {
         let mut parts: Vec<Part> = Vec::new();
         let text = |parts: &mut Vec<Part>, letter: char| match parts.last_mut() {
@@ -86,7 +88,7 @@ impl TimeFormat {
         Ok(Self { parts })
     }
 
-    /// A time as text, from milliseconds since 1970.
+    /// Formats milliseconds since the Unix epoch.
     pub fn write(&self, millis: i64) -> String {
         let moment = Moment::new(millis);
         let mut out = String::new();
@@ -99,13 +101,14 @@ impl TimeFormat {
         out
     }
 
-    /// Milliseconds since 1970; none if the text does not begin as the pattern says. Weeks are written and not read.
+    /// Parses a time into milliseconds since the Unix epoch. Returns `None` if the start of the text does not match the
+    /// pattern. Week fields can be formatted but not parsed.
     pub fn read(&self, text: &str) -> Option<i64> {
         read::read(&self.parts, text)
     }
 }
 
-/// Writes what a letter stands for.
+/// Formats one pattern field.
 fn field(out: &mut String, moment: &Moment, letter: char, count: usize) {
     let name = |name: &str| if count < 4 { name[..3].to_owned() } else { name.to_owned() };
     let year = if moment.year > 0 { moment.year } else { 1 - moment.year };
@@ -137,7 +140,7 @@ fn field(out: &mut String, moment: &Moment, letter: char, count: usize) {
         's' => moment.millis / 1_000 % 60,
         _ => moment.millis % 1_000,
     };
-    // A sign stands before the zeros, and does not count.
+    // The sign precedes the padding and does not count towards the width.
     let sign = if number < 0 { "-" } else { "" };
     write!(out, "{sign}{:0>count$}", number.unsigned_abs()).expect("strings take everything");
 }

@@ -1,18 +1,18 @@
 //! The source that makes records up.
 
-use tidelog_core::connect::builtin::{File, Next, Outside, Web};
+use tidelog_core::connect::builtin::{ConnectorIo, File, HttpClient, Next};
 use tidelog_core::connect::{ConnectorConfig, Providers, Settings};
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::json;
 
 struct Nothing;
 
-impl Outside for Nothing {
+impl ConnectorIo for Nothing {
     fn file(&mut self) -> &mut dyn File {
         panic!("it has no file")
     }
 
-    fn web(&mut self) -> &mut dyn Web {
+    fn web(&mut self) -> &mut dyn HttpClient {
         panic!("it asks nobody")
     }
 }
@@ -23,7 +23,7 @@ fn made(settings: &str, offsets: Vec<(SourcePartition, SourceOffset)>) -> (Vec<S
     let config = ConnectorConfig::read(&Settings::read(&settings).expect("settings"), &Providers::default())
         .expect("a connector")
         .0;
-    let (mut source, mut said) = (config.builtin.begin(), Vec::new());
+    let (mut source, mut said) = (config.builtin.start(), Vec::new());
     let mut told = vec![ToConnector::Open { offsets }, ToConnector::Credit { records: 10_000, bytes: 1 << 30 }];
     let mut rests = 0;
     let end = loop {

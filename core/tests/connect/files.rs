@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Web, Worked, Written};
+use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, HttpClient, Next, OpenedFile};
 use tidelog_spi::contract::{
     Class, FromConnector, SinkRecord, SourceOffset, SourcePartition, ToConnector, TopicPartition,
 };
@@ -27,52 +27,52 @@ impl Names {
     }
 }
 
-impl Outside for Names {
+impl ConnectorIo for Names {
     fn file(&mut self) -> &mut dyn File {
         self
     }
 
-    fn web(&mut self) -> &mut dyn Web {
+    fn web(&mut self) -> &mut dyn HttpClient {
         panic!("it asks nobody")
     }
 }
 
 impl File for Names {
-    fn open(&mut self) -> Worked<Option<u64>> {
+    fn open(&mut self) -> FileResult<Option<u64>> {
         let Some(last) = self.files.len().checked_sub(1) else { return Ok(None) };
         self.open = last;
         Ok(Some(self.files[last].len() as u64))
     }
 
-    fn open_to_write(&mut self) -> Worked<Written> {
+    fn open_to_write(&mut self) -> FileResult<OpenedFile> {
         if self.files.is_empty() {
             self.files.push(Vec::new());
         }
-        Ok(Written { length: self.open()?.unwrap_or_default(), own: self.own })
+        Ok(OpenedFile { length: self.open()?.unwrap_or_default(), own: self.own })
     }
 
-    fn read(&mut self, at: u64, room: usize) -> Worked<Bytes> {
+    fn read(&mut self, at: u64, room: usize) -> FileResult<Bytes> {
         let rest = self.files[self.open].get(at as usize..).unwrap_or_default();
         Ok(Bytes::copy_from_slice(&rest[..rest.len().min(room)]))
     }
 
-    fn is_replaced(&mut self, length: u64) -> Worked<bool> {
+    fn is_replaced(&mut self, length: u64) -> FileResult<bool> {
         let written = self.open + 1 < self.files.len() && !self.files[self.files.len() - 1].is_empty();
         Ok(written || (self.files[self.open].len() as u64) < length)
     }
 
-    fn cut(&mut self, from: u64, to: u64) -> Worked<()> {
+    fn cut(&mut self, from: u64, to: u64) -> FileResult<()> {
         assert_eq!(self.files[self.open].len() as u64, from);
         self.files[self.open].truncate(to as usize);
         Ok(())
     }
 
-    fn append(&mut self, bytes: &[u8]) -> Worked<()> {
+    fn append(&mut self, bytes: &[u8]) -> FileResult<()> {
         self.files[self.open].extend_from_slice(bytes);
         Ok(())
     }
 
-    fn sync(&mut self) -> Worked<()> {
+    fn sync(&mut self) -> FileResult<()> {
         Ok(())
     }
 }
@@ -87,7 +87,7 @@ struct Source {
 
 impl Source {
     fn new(names: Names, offset: Option<(SourcePartition, SourceOffset)>) -> Self {
-        let connector = Builtin::FileSource { file: "in".to_owned(), topic: Arc::from("topic") }.begin();
+        let connector = Builtin::FileSource { file: "in".to_owned(), topic: Arc::from("topic") }.start();
         let mut source = Self { connector, names, offset, notes: 0 };
         let open = ToConnector::Open { offsets: source.offset.clone().into_iter().collect() };
         assert_eq!(source.told(vec![open]), [""; 0], "it has no leave to send");
@@ -200,7 +200,7 @@ fn a_source_sends_no_more_than_it_has_leave_to() {
 /// What is in the file after a record was put.
 fn sunk(own: bool, before: &str) -> String {
     let mut names = Names { own, ..Names::of(before) };
-    let mut sink = Builtin::FileSink { file: Some("out".to_owned()) }.begin();
+    let mut sink = Builtin::FileSink { file: Some("out".to_owned()) }.start();
     let record = SinkRecord {
         place: TopicPartition { topic: Arc::from("topic"), partition: 0 },
         offset: 0,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Request, Response, Web};
+use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next, Request, Response};
 use tidelog_core::connect::{ConnectorConfig, Providers, Settings};
 use tidelog_core::time::Duration;
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
@@ -18,7 +18,7 @@ struct Server {
     asked: Vec<Request>,
 }
 
-impl Web for Server {
+impl HttpClient for Server {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
         self.asked.push(request.clone());
         let (code, body) = self.answers.pop_front().expect("it is asked no more than that")?;
@@ -26,12 +26,12 @@ impl Web for Server {
     }
 }
 
-impl Outside for Server {
+impl ConnectorIo for Server {
     fn file(&mut self) -> &mut dyn File {
         panic!("it has no file")
     }
 
-    fn web(&mut self) -> &mut dyn Web {
+    fn web(&mut self) -> &mut dyn HttpClient {
         self
     }
 }
@@ -58,7 +58,7 @@ fn put(
     records: Vec<SinkRecord>,
     answers: Vec<Result<(u16, String), String>>,
 ) -> (Vec<FromConnector>, Vec<Request>, Vec<Duration>) {
-    let mut connector: Connector = configured(settings).expect("a sink").begin();
+    let mut connector: Connector = configured(settings).expect("a sink").start();
     let mut server = Server { answers: answers.into(), asked: Vec::new() };
     let (mut said, mut pauses) = (Vec::new(), Vec::new());
     let mut told = vec![ToConnector::Open { offsets: Vec::new() }, ToConnector::Put { id: 1, records }];

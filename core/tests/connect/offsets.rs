@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_core::client::{Effect, Input};
 use tidelog_core::connect::{
-    FromTask, RestAnswer, RestRequest, State, TaskId, ToTask, Values, WorkerEffect, WorkerInput,
+    FromTask, ProviderValues, RestRequest, RestResponse, State, TaskId, ToTask, WorkerEffect, WorkerInput,
 };
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{
@@ -29,7 +29,7 @@ struct Office {
     stuck: bool,
     /// What the file of positions was told last.
     saved: String,
-    answers: BTreeMap<u64, RestAnswer>,
+    answers: BTreeMap<u64, RestResponse>,
     readers: BTreeMap<u64, FrameReader>,
     asked: u64,
 }
@@ -64,7 +64,7 @@ impl Office {
             query: String::new(),
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
         };
-        self.settle(WorkerInput::Ask { id: self.asked, request, found: Values::new() });
+        self.settle(WorkerInput::Ask { id: self.asked, request, found: ProviderValues::new() });
         self.asked
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_core::connect::builtin::Builtin;
 use tidelog_core::connect::{
-    ConnectorConfig, Format, Providers, Reference, Settings, TargetState, Values, WorkerConfig,
+    ConnectorConfig, Format, ProviderValues, Providers, Reference, Settings, TargetState, WorkerConfig,
 };
 use tidelog_spi::json::Style;
 
@@ -149,7 +149,7 @@ fn providers(more: &str) -> Providers {
     let text = format!("config.providers=file, dir,env\n{classes}{more}");
     let mut providers = Providers::read(&Settings::read(&text).expect("settings")).expect("providers");
     let in_file = |key: &str| Reference::File { path: "/run/es".to_owned(), key: key.to_owned() };
-    providers.learn(Values::from([
+    providers.set_values(ProviderValues::from([
         (in_file("user"), Ok("ann".to_owned())),
         (in_file("word"), Err("/run/es has no word: add it there".to_owned())),
         (Reference::Directory { path: "/run".to_owned(), name: "topic".to_owned() }, Ok("t\n".to_owned())),

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_core::client::Config;
 use tidelog_core::connect::{
-    FromTask, Reference, RestAnswer, RestRequest, Settings, State, TaskId, ToTask, Values, Worker, WorkerConfig,
-    WorkerEffect, WorkerInput,
+    FromTask, ProviderValues, Reference, RestRequest, RestResponse, Settings, State, TaskId, ToTask, Worker,
+    WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
@@ -14,7 +14,7 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) effects: Vec<WorkerEffect>,
     /// What stands elsewhere.
-    found: Values,
+    found: ProviderValues,
 }
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
             worker,
             now: Now { mono: Instant(0), wall: Timestamp(0) },
             effects: Vec::new(),
-            found: Values::new(),
+            found: ProviderValues::new(),
         };
         world.step(WorkerInput::Begin);
         world
@@ -42,7 +42,7 @@ impl World {
         self.worker.step(self.now, input, &mut self.effects);
     }
 
-    pub(super) fn ask(&mut self, method: &str, path: &str, body: &Json) -> RestAnswer {
+    pub(super) fn ask(&mut self, method: &str, path: &str, body: &Json) -> RestResponse {
         let body = if body.is_null() { Bytes::new() } else { Bytes::from(body.to_string()) };
         let request = RestRequest { method: method.to_owned(), path: path.to_owned(), query: String::new(), body };
         self.step(WorkerInput::Ask { id: 1, request, found: self.found.clone() });
@@ -184,7 +184,8 @@ fn it_halts_once_all_tasks_have_ended_and_nobody_leaves_his_group() {
 #[test]
 fn what_stands_elsewhere_is_in_no_state_and_in_no_note() {
     let mut world = World::of("config.providers=env\nconfig.providers.env.class=EnvVarConfigProvider");
-    world.found = Values::from([(Reference::Environment { name: "OUT".to_owned() }, Ok("/run/hush".to_owned()))]);
+    world.found =
+        ProviderValues::from([(Reference::Environment { name: "OUT".to_owned() }, Ok("/run/hush".to_owned()))]);
     let mut config = sink(1);
     config["file"] = json!("${env:OUT}/lines");
     assert_eq!(world.ask("PUT", "/connectors/s/config", &config).code, 201);

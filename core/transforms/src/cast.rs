@@ -1,4 +1,4 @@
-//! Values as other types.
+//! The `Cast` transform.
 
 use std::sync::Arc;
 
@@ -9,10 +9,9 @@ use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value, header};
 
 use crate::Change;
-use crate::fields::{Fields, Made, fields, get, map, named_as, put, read, set, structure, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, get, map, named_as, put, read, set, structure, with_fields};
 use crate::settings::{DEFAULTS, Settings};
 
-/// Of `Cast`.
 pub(crate) const KEYS: &[Key] = &[
     Key::new(
         "spec",
@@ -24,9 +23,8 @@ pub(crate) const KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-/// What a value can be made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum To {
+enum TargetType {
     Int8,
     Int16,
     Int32,
@@ -37,34 +35,34 @@ enum To {
     String,
 }
 
-const TYPES: [(&str, To); 8] = [
-    ("int8", To::Int8),
-    ("int16", To::Int16),
-    ("int32", To::Int32),
-    ("int64", To::Int64),
-    ("float32", To::Float32),
-    ("float64", To::Float64),
-    ("boolean", To::Boolean),
-    ("string", To::String),
+const TYPES: [(&str, TargetType); 8] = [
+    ("int8", TargetType::Int8),
+    ("int16", TargetType::Int16),
+    ("int32", TargetType::Int32),
+    ("int64", TargetType::Int64),
+    ("float32", TargetType::Float32),
+    ("float64", TargetType::Float64),
+    ("boolean", TargetType::Boolean),
+    ("string", TargetType::String),
 ];
 
 pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    settings.want("spec")?;
-    let wrong = |why: &str| settings.wrong("spec", why);
+    settings.required("spec")?;
+    let invalid = |why: &str| settings.invalid("spec", why);
     let list = settings.list("spec");
-    let (mut fields, mut whole): (Vec<(String, To)>, _) = (Vec::new(), None);
+    let (mut fields, mut whole): (Vec<(String, TargetType)>, _) = (Vec::new(), None);
     for item in &list {
         let (field, name) = item.split_once(':').map_or((None, item.as_str()), |(field, name)| (Some(field), name));
-        // Nothing behind the colon is as if there were none.
+        // A trailing colon is ignored.
         let (field, name) = if name.is_empty() { (None, field.unwrap_or_default()) } else { (field, name) };
         let to = TYPES.iter().find(|(known, _)| name.trim().eq_ignore_ascii_case(known));
         let Some((_, to)) = to else {
             let names = TYPES.map(|(name, _)| name).join(", ");
-            return Err(wrong(&format!("names the type {name:?}, which is none: use one of {names}")));
+            return Err(invalid(&format!("names the type {name:?}, which is none: use one of {names}")));
         };
         match field.map(str::trim) {
             None => whole = Some(*to),
-            // The last one counts.
+            // The last entry for a field wins.
             Some(field) => {
                 fields.retain(|(known, _)| known != field);
                 fields.push((field.to_owned(), *to));
@@ -72,19 +70,19 @@ pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
         }
     }
     match whole {
-        _ if list.is_empty() => Err(wrong("names nothing: name a type, or FIELD:TYPE")),
-        Some(_) if list.len() > 1 => Err(wrong("has a type without a field besides others: name the field of each")),
-        _ => Ok(Box::new(Cast { fields, whole, defaults: settings.defaults()?, made: Made::default() })),
+        _ if list.is_empty() => Err(invalid("names nothing: name a type, or FIELD:TYPE")),
+        Some(_) if list.len() > 1 => Err(invalid("has a type without a field besides others: name the field of each")),
+        _ => Ok(Box::new(Cast { fields, whole, defaults: settings.defaults()?, cache: SchemaCache::default() })),
     }
 }
 
 #[derive(Debug)]
 struct Cast {
-    fields: Vec<(String, To)>,
-    whole: Option<To>,
+    fields: Vec<(String, TargetType)>,
+    whole: Option<TargetType>,
     defaults: bool,
-    /// The schema, and what each of its fields is made, if something else.
-    made: Made<(Arc<Schema>, Vec<Option<To>>)>,
+    /// The output schema, and the target type of each field that is cast.
+    cache: SchemaCache<(Arc<Schema>, Vec<Option<TargetType>>)>,
 }
 
 impl Change for Cast {
@@ -95,9 +93,9 @@ impl Change for Cast {
         if let Some(to) = self.whole {
             let value = convert(&datum.value, datum.schema.as_deref(), to)?;
             let Some(schema) = &datum.schema else { return Ok(Datum { schema: None, value }) };
-            let (schema, _) = self.made.of(schema, |schema| {
-                let made = Schema { optional: schema.optional, ..named_as(schema, to.kind()) };
-                Ok((Arc::new(with_default(made, schema, to)?), Vec::new()))
+            let (schema, _) = self.cache.of(schema, |schema| {
+                let output = Schema { optional: schema.optional, ..named_as(schema, to.kind()) };
+                Ok((Arc::new(with_default(output, schema, to)?), Vec::new()))
             })?;
             return Ok(Datum { schema: Some(Arc::clone(schema)), value });
         }
@@ -110,36 +108,39 @@ impl Change for Cast {
                 Ok(map(entries))
             }
             Fields::Struct(schema, values) => {
-                let (made, casts) = self.made.of(&schema, |schema| cast_schema(schema, &self.fields))?;
-                let value = |(((from, field), to), value): (((&Field, &Field), &Option<To>), Value)| {
+                let (output, casts) = self.cache.of(&schema, |schema| cast_schema(schema, &self.fields))?;
+                let value = |(((from, field), to), value): (((&Field, &Field), &Option<TargetType>), Value)| {
                     let value = read(from, value, self.defaults);
                     put(field, if let Some(to) = to { convert(&value, Some(&from.schema), *to)? } else { value })
                 };
-                let values = fields(&schema).iter().zip(fields(made)).zip(casts).zip(values).map(value);
-                Ok(structure(Arc::clone(made), values.collect::<Result<_, _>>()?))
+                let values = fields(&schema).iter().zip(fields(output)).zip(casts).zip(values).map(value);
+                Ok(structure(Arc::clone(output), values.collect::<Result<_, _>>()?))
             }
         }
     }
 }
 
-fn cast_schema(schema: &Schema, casts: &[(String, To)]) -> Result<(Arc<Schema>, Vec<Option<To>>), String> {
+fn cast_schema(
+    schema: &Schema,
+    casts: &[(String, TargetType)],
+) -> Result<(Arc<Schema>, Vec<Option<TargetType>>), String> {
     let to = |field: &Field| casts.iter().find(|(name, _)| *name == field.name).map(|(_, to)| *to);
-    let casts: Vec<Option<To>> = fields(schema).iter().map(to).collect();
-    let field = |(field, to): (&Field, &Option<To>)| {
+    let casts: Vec<Option<TargetType>> = fields(schema).iter().map(to).collect();
+    let field = |(field, to): (&Field, &Option<TargetType>)| {
         let Some(to) = to else { return Ok(field.clone()) };
-        let made = Schema { optional: field.schema.optional, ..Schema::new(to.kind()) };
-        Ok(Field { name: field.name.clone(), schema: Arc::new(with_default(made, &field.schema, *to)?) })
+        let output = Schema { optional: field.schema.optional, ..Schema::new(to.kind()) };
+        Ok(Field { name: field.name.clone(), schema: Arc::new(with_default(output, &field.schema, *to)?) })
     };
-    let made = fields(schema).iter().zip(&casts).map(field).collect::<Result<_, String>>()?;
-    Ok((Arc::new(Schema { optional: schema.optional, ..with_fields(schema, made)? }), casts))
+    let output = fields(schema).iter().zip(&casts).map(field).collect::<Result<_, String>>()?;
+    Ok((Arc::new(Schema { optional: schema.optional, ..with_fields(schema, output)? }), casts))
 }
 
-fn with_default(made: Schema, from: &Schema, to: To) -> Result<Schema, String> {
+fn with_default(output: Schema, from: &Schema, to: TargetType) -> Result<Schema, String> {
     let default = from.default.as_ref().map(|default| convert(default, Some(from), to)).transpose()?;
-    Ok(Schema { default, ..made })
+    Ok(Schema { default, ..output })
 }
 
-impl To {
+impl TargetType {
     fn kind(self) -> Kind {
         match self {
             Self::Int8 => Kind::Int8,
@@ -153,8 +154,8 @@ impl To {
         }
     }
 
-    /// A whole number, of which the lowest bits are kept.
-    fn whole(self, number: i64) -> Value {
+    /// Casts an integer. Narrowing keeps the low bits.
+    fn integer(self, number: i64) -> Value {
         match self {
             Self::Int8 => Value::Int8(number as i8),
             Self::Int16 => Value::Int16(number as i16),
@@ -167,20 +168,22 @@ impl To {
         }
     }
 
-    /// A number with a fraction, which is cut off; what does not fit is the nearest, by way of 32 bits for less.
+    /// Casts a float as Java does: the fraction is truncated and the result saturates. Narrower integer types are cast
+    /// via `i32`.
     fn double(self, number: f64) -> Value {
         match self {
-            Self::Int8 | Self::Int16 | Self::Int32 => self.whole((number as i32).into()),
-            Self::Int64 | Self::Boolean => self.whole(number as i64),
+            Self::Int8 | Self::Int16 | Self::Int32 => self.integer((number as i32).into()),
+            Self::Int64 | Self::Boolean => self.integer(number as i64),
             Self::Float32 => Value::Float32(number as f32),
             Self::Float64 | Self::String => Value::Float64(number),
         }
     }
 
     fn text(self, text: &str) -> Option<Value> {
-        // What Java reads behind digits, and Rust does not; what Rust reads, and Java does not.
+        // Match Java's float syntax: accept an `f` or `d` suffix, and reject Rust's other spellings of infinity and
+        // NaN.
         let double = || {
-            let text = text.trim_matches(|letter| letter <= ' ');
+            let text = text.trim_matches(|ch| ch <= ' ');
             let plain = text
                 .strip_suffix(['f', 'F', 'd', 'D'])
                 .filter(|text| text.ends_with(|it: char| it.is_ascii_digit() || it == '.'));
@@ -201,9 +204,9 @@ impl To {
     }
 }
 
-/// Makes a value another type, as Java converts numbers.
-fn convert(value: &Value, schema: Option<&Schema>, to: To) -> Result<Value, String> {
-    if to == To::String
+/// Casts a value, following Java's rules for numeric conversion.
+fn convert(value: &Value, schema: Option<&Schema>, to: TargetType) -> Result<Value, String> {
+    if to == TargetType::String
         && let Some(millis) = header::as_millis(value, schema)
     {
         return Ok(Value::String(Text::from(header::iso(millis))));
@@ -211,9 +214,9 @@ fn convert(value: &Value, schema: Option<&Schema>, to: To) -> Result<Value, Stri
     let scale = schema.and_then(decimal::scale);
     Ok(match value {
         Value::Null => Value::Null,
-        Value::Boolean(truth) if to != To::String => to.whole((*truth).into()),
-        Value::Float32(number) if to != To::String => to.double((*number).into()),
-        Value::Float64(number) if to != To::String => to.double(*number),
+        Value::Boolean(flag) if to != TargetType::String => to.integer((*flag).into()),
+        Value::Float32(number) if to != TargetType::String => to.double((*number).into()),
+        Value::Float64(number) if to != TargetType::String => to.double(*number),
         Value::String(text) => {
             let text = text.to_str();
             to.text(&text).ok_or_else(|| format!("the text {text:?} is no {to:?}: correct it, or cast it to string"))?
@@ -221,20 +224,20 @@ fn convert(value: &Value, schema: Option<&Schema>, to: To) -> Result<Value, Stri
         Value::Bytes(bytes) if scale.is_some() => {
             let number = Decimal::from_bytes(bytes, scale.unwrap_or_default())?;
             match to {
-                To::Float32 => Value::Float32(number.to_f32()),
-                To::Float64 => Value::Float64(number.to_f64()),
-                To::String => Value::String(Text::from(number.to_string())),
-                _ => to.whole(number.low_bits()),
+                TargetType::Float32 => Value::Float32(number.to_f32()),
+                TargetType::Float64 => Value::Float64(number.to_f64()),
+                TargetType::String => Value::String(Text::from(number.to_string())),
+                _ => to.integer(number.low_bits()),
             }
         }
-        Value::Bytes(bytes) if to == To::String => Value::String(Text::from(BASE64.encode(bytes))),
+        Value::Bytes(bytes) if to == TargetType::String => Value::String(Text::from(BASE64.encode(bytes))),
         Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(..) => {
             return Err(format!(
                 "bytes, lists, maps and structs are no {to:?}: cast a field that is a number, truth or text"
             ));
         }
         _ => match value.as_i64() {
-            Some(number) => to.whole(number),
+            Some(number) => to.integer(number),
             None => {
                 let mut text = Vec::new();
                 value.write_text(&mut text);

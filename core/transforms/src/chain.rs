@@ -1,4 +1,4 @@
-//! The transforms of a connector, one after the other.
+//! Builds and applies a connector's chain of transforms.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::{Record, Transform};
 const TRANSFORMS: &str = "transforms";
 const PREDICATES: &str = "predicates";
 
-/// What happens to each record of a connector, in order. Remembers the schemas that it has made.
+/// The transforms of a connector, in order. Each one caches its output schemas.
 #[derive(Debug, Default)]
 pub struct Transforms {
     stages: Vec<Stage>,
@@ -23,19 +23,19 @@ pub struct Transforms {
 struct Stage {
     alias: String,
     class: &'static str,
-    /// Which records it is for, and whether it is for the others instead.
+    /// The predicate that selects records, and whether it is negated.
     predicate: Option<(Predicate, bool)>,
     transform: Box<dyn Transform>,
 }
 
-/// A record that a transform cannot take.
+/// The error of a transform that failed on a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failed {
-    /// What the transform is called in the settings.
+    /// The alias of the transform in the configuration.
     pub alias: String,
-    /// Kafka's class.
+    /// The Kafka class name of the transform.
     pub class: &'static str,
-    /// One sentence, with cause and cure.
+    /// A one-line message with the cause and, if possible, the fix.
     pub why: String,
 }
 
@@ -48,49 +48,50 @@ impl fmt::Display for Failed {
 impl std::error::Error for Failed {}
 
 impl Transforms {
-    /// What settings of a connector name under `transforms` and `predicates`, and the keys that it heeds, whether they are there or not.
+    /// Builds the chain from the `transforms*` and `predicates*` settings of a connector. Also returns all keys that
+    /// the chain recognizes, whether or not they are set.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Returns a one-line message that names the missing or invalid setting.
     pub fn read(settings: &BTreeMap<String, String>) -> Result<(Self, Vec<String>), String> {
-        let mut heeded = vec![TRANSFORMS.to_owned(), PREDICATES.to_owned()];
+        let mut recognized = vec![TRANSFORMS.to_owned(), PREDICATES.to_owned()];
         let mut predicates = BTreeMap::new();
         for alias in aliases(settings, PREDICATES)? {
-            let beginning = format!("{PREDICATES}.{alias}.");
-            let settings = Settings { all: settings, beginning: &beginning, keys: &[] };
+            let prefix = format!("{PREDICATES}.{alias}.");
+            let settings = Settings { all: settings, prefix: &prefix, keys: &[] };
             let class = class(&settings, true)?;
             let settings = Settings { keys: class.keys, ..settings };
-            heeded.push(format!("{beginning}{TYPE}"));
-            heeded.extend(class.keys.iter().map(|key| format!("{beginning}{}", key.name)));
+            recognized.push(format!("{prefix}{TYPE}"));
+            recognized.extend(class.keys.iter().map(|key| format!("{prefix}{}", key.name)));
             if let Make::Predicate(make) = class.make {
                 predicates.insert(alias, make(&settings)?);
             }
         }
         let mut stages = Vec::new();
         for alias in aliases(settings, TRANSFORMS)? {
-            let beginning = format!("{TRANSFORMS}.{alias}.");
-            let settings = Settings { all: settings, beginning: &beginning, keys: &[] };
+            let prefix = format!("{TRANSFORMS}.{alias}.");
+            let settings = Settings { all: settings, prefix: &prefix, keys: &[] };
             let class = class(&settings, false)?;
             let transform = classes::make(class, &Settings { keys: class.keys, ..settings })?;
             let predicate = predicate(&settings, &predicates)?;
-            heeded.extend([TYPE, PREDICATE, NEGATE].map(|key| format!("{beginning}{key}")));
-            heeded.extend(class.keys.iter().map(|key| format!("{beginning}{}", key.name)));
+            recognized.extend([TYPE, PREDICATE, NEGATE].map(|key| format!("{prefix}{key}")));
+            recognized.extend(class.keys.iter().map(|key| format!("{prefix}{}", key.name)));
             stages.push(Stage { alias, class: class.name, predicate, transform });
         }
-        Ok((Self { stages }, heeded))
+        Ok((Self { stages }, recognized))
     }
 
-    /// Whether records stay as they are.
+    /// Returns whether the chain has no transforms.
     pub fn is_empty(&self) -> bool {
         self.stages.is_empty()
     }
 
-    /// What becomes of a record; none if it is filtered out.
+    /// Applies the transforms in order. Returns `None` if the record is filtered out.
     ///
     /// # Errors
     ///
-    /// Which transform cannot take it, and why.
+    /// Returns the first transform that fails, and the reason.
     pub fn apply(&mut self, mut record: Record) -> Result<Option<Record>, Failed> {
         for stage in &mut self.stages {
             let failed = |why| Failed { alias: stage.alias.clone(), class: stage.class, why };
@@ -108,31 +109,31 @@ impl Transforms {
     }
 }
 
-/// The names that a list has.
+/// Returns the aliases listed under `key`.
 fn aliases(settings: &BTreeMap<String, String>, key: &'static str) -> Result<Vec<String>, String> {
-    Settings { all: settings, beginning: "", keys: &[] }.different(key)
+    Settings { all: settings, prefix: "", keys: &[] }.distinct(key)
 }
 
-/// What `type` names.
+/// Looks up the class in the `type` setting.
 fn class(settings: &Settings<'_>, predicate: bool) -> Result<&'static classes::Class, String> {
-    let wanted = settings.want(TYPE)?;
-    let fitting = || CLASSES.iter().filter(|class| class.is_predicate() == predicate);
+    let wanted = settings.required(TYPE)?;
+    let candidates = || CLASSES.iter().filter(|class| class.is_predicate() == predicate);
     let short = |class: &classes::Class| class.name.rsplit('.').next().unwrap_or_default();
-    if let Some(class) = fitting().find(|class| class.name == wanted || short(class) == wanted) {
+    if let Some(class) = candidates().find(|class| class.name == wanted || short(class) == wanted) {
         return Ok(class);
     }
-    let both = format!("{wanted}$");
-    if fitting().any(|class| class.name.starts_with(&both) || short(class).starts_with(&both)) {
-        return Err(settings.wrong(TYPE, "does not say of what: add $Key or $Value"));
+    let sided = format!("{wanted}$");
+    if candidates().any(|class| class.name.starts_with(&sided) || short(class).starts_with(&sided)) {
+        return Err(settings.invalid(TYPE, "does not say of what: add $Key or $Value"));
     }
-    let names: Vec<&str> = fitting().flat_map(|class| [class.name, short(class)]).collect();
+    let names: Vec<&str> = candidates().flat_map(|class| [class.name, short(class)]).collect();
     Err(match nearest(wanted, &names) {
-        Some(meant) => settings.wrong(TYPE, &format!("is unknown: did you mean {meant}?")),
-        None => settings.wrong(TYPE, "is not here: use one of org.apache.kafka.connect.transforms"),
+        Some(suggestion) => settings.invalid(TYPE, &format!("is unknown: did you mean {suggestion}?")),
+        None => settings.invalid(TYPE, "is not here: use one of org.apache.kafka.connect.transforms"),
     })
 }
 
-/// Which records a transform is for.
+/// Reads the `predicate` and `negate` settings of a transform.
 fn predicate(
     settings: &Settings<'_>,
     known: &BTreeMap<String, Predicate>,
@@ -140,7 +141,7 @@ fn predicate(
     let negate = settings.flag(NEGATE)?;
     let Some(alias) = settings.get(PREDICATE) else {
         return match settings.get(NEGATE) {
-            Some(_) => Err(settings.wrong(NEGATE, "turns nothing around: add a predicate, or leave it out")),
+            Some(_) => Err(settings.invalid(NEGATE, "turns nothing around: add a predicate, or leave it out")),
             None => Ok(None),
         };
     };
@@ -149,7 +150,7 @@ fn predicate(
     }
     let names: Vec<&str> = known.keys().map(String::as_str).collect();
     Err(match nearest(alias, &names) {
-        Some(meant) => settings.wrong(PREDICATE, &format!("is not in {PREDICATES}: did you mean {meant}?")),
-        None => settings.wrong(PREDICATE, &format!("is not in {PREDICATES}: add it there")),
+        Some(suggestion) => settings.invalid(PREDICATE, &format!("is not in {PREDICATES}: did you mean {suggestion}?")),
+        None => settings.invalid(PREDICATE, &format!("is not in {PREDICATES}: add it there")),
     })
 }

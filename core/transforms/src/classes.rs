@@ -1,4 +1,4 @@
-//! What there is: Kafka's names of transforms and predicates, and what each can be told.
+//! The registry of transform and predicate classes.
 
 use tidelog_spi::definition::Key;
 
@@ -8,29 +8,29 @@ use crate::{
     Change, Record, Side, Transform, cast, extract, flatten, headers, insert, mask, rename, route, schema, timestamp,
 };
 
-/// Names the class.
+/// The setting that selects the class.
 pub(crate) const TYPE: &str = "type";
-/// Names the predicate that says which records a transform is for.
+/// The setting that attaches a predicate to a transform.
 pub(crate) const PREDICATE: &str = "predicate";
-/// Makes it for the others.
+/// The setting that negates the predicate.
 pub(crate) const NEGATE: &str = "negate";
 
-/// A transform or a predicate.
+/// A transform or predicate class.
 #[derive(Clone, Copy, Debug)]
 pub struct Class {
-    /// Kafka's name of it, with its package.
+    /// The fully qualified Kafka class name.
     pub name: &'static str,
-    /// What it can be told.
+    /// The settings of the class.
     pub keys: &'static [Key],
     pub(crate) make: Make,
 }
 
-/// How one is made of its settings.
+/// The constructor of a class.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Make {
     Transform(fn(&Settings<'_>) -> Result<Box<dyn Transform>, String>),
     Change(Side, fn(&Settings<'_>) -> Result<Box<dyn Change>, String>),
-    /// One that takes more of a record than it changes.
+    /// A transform of the key or value that also needs other parts of the record.
     Sided(Side, MakeSided),
     Predicate(fn(&Settings<'_>) -> Result<Predicate, String>),
 }
@@ -38,7 +38,7 @@ pub(crate) enum Make {
 type MakeSided = fn(&Settings<'_>, Side) -> Result<Box<dyn Transform>, String>;
 
 impl Class {
-    /// Whether it says which records a transform is for.
+    /// Returns whether the class is a predicate, as opposed to a transform.
     pub fn is_predicate(&self) -> bool {
         matches!(self.make, Make::Predicate(_))
     }
@@ -50,7 +50,7 @@ macro_rules! class {
     };
 }
 
-/// All of them.
+/// All supported transform and predicate classes.
 pub const CLASSES: &[Class] = &[
     class!("Cast$Key", cast::KEYS, Make::Change(Side::Key, cast::cast)),
     class!("Cast$Value", cast::KEYS, Make::Change(Side::Value, cast::cast)),
@@ -83,24 +83,24 @@ pub const CLASSES: &[Class] = &[
     class!("predicates.TopicNameMatches", predicate::TOPIC_KEYS, Make::Predicate(predicate::topic_name_matches)),
 ];
 
-/// Makes a transform of its settings.
+/// Instantiates a transform from its settings.
 pub(crate) fn make(class: &Class, settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
     match class.make {
         Make::Transform(make) => make(settings),
         Make::Sided(side, make) => make(settings, side),
-        Make::Change(side, make) => Ok(Box::new(Changed { side, change: make(settings)? })),
+        Make::Change(side, make) => Ok(Box::new(SideTransform { side, change: make(settings)? })),
         Make::Predicate(_) => Err(format!("{} is a predicate: name it in predicates", class.name)),
     }
 }
 
-/// A record of which one side is changed.
+/// Applies a [`Change`] to the key or the value of each record.
 #[derive(Debug)]
-struct Changed {
+struct SideTransform {
     side: Side,
     change: Box<dyn Change>,
 }
 
-impl Transform for Changed {
+impl Transform for SideTransform {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         let datum = record.side(self.side);
         *datum = self.change.change(std::mem::take(datum))?;

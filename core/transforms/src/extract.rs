@@ -1,16 +1,16 @@
-//! One field instead of all, one field for all, and fields of the value as the key.
+//! The `ExtractField`, `HoistField` and `ValueToKey` transforms.
 
 use std::sync::Arc;
 
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Kind, Schema, Value};
 
-use crate::fields::{Fields, Made, fields, get, key, map, position, put, read, structure, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, get, key, map, position, put, read, structure, with_fields};
 use crate::path::Path;
 use crate::settings::{DEFAULTS, Settings};
 use crate::{Change, Record, Transform};
 
-/// Of `ExtractField`.
+/// The settings of `ExtractField`.
 pub(crate) const EXTRACT_KEYS: &[Key] = &[
     Key::new("field", Type::String, Importance::Medium, "The field that is kept, without the others.").required(),
     DEFAULTS,
@@ -23,24 +23,24 @@ pub(crate) const EXTRACT_KEYS: &[Key] = &[
     .or("V1"),
 ];
 
-/// Of `HoistField`.
+/// The settings of `HoistField`.
 pub(crate) const HOIST_KEYS: &[Key] =
     &[Key::new("field", Type::String, Importance::Medium, "The field that holds all that was there.").required()];
 
-/// Of `ValueToKey`.
+/// The settings of `ValueToKey`.
 pub(crate) const KEY_KEYS: &[Key] = &[
     Key::new("fields", Type::List, Importance::High, "The fields of the value that become the key.").required(),
     DEFAULTS,
 ];
 
 pub(crate) fn extract_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    let field = settings.want("field")?;
+    let field = settings.required("field")?;
     let path = match settings.get("field.syntax.version") {
         Some(version) if version.eq_ignore_ascii_case("V1") => Path::name(field),
         Some(version) if version.eq_ignore_ascii_case("V2") => {
-            Path::nested(field).map_err(|why| settings.wrong("field", &why))?
+            Path::nested(field).map_err(|why| settings.invalid("field", &why))?
         }
-        _ => return Err(settings.wrong("field.syntax.version", "is unknown: set V1 or V2")),
+        _ => return Err(settings.invalid("field.syntax.version", "is unknown: set V1 or V2")),
     };
     Ok(Box::new(ExtractField { field: field.to_owned(), path, defaults: settings.defaults()? }))
 }
@@ -66,13 +66,13 @@ impl Change for ExtractField {
 }
 
 pub(crate) fn hoist_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    Ok(Box::new(HoistField { field: settings.want("field")?.to_owned(), made: Made::default() }))
+    Ok(Box::new(HoistField { field: settings.required("field")?.to_owned(), cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]
 struct HoistField {
     field: String,
-    made: Made<Arc<Schema>>,
+    cache: SchemaCache<Arc<Schema>>,
 }
 
 impl Change for HoistField {
@@ -80,23 +80,23 @@ impl Change for HoistField {
         let Some(schema) = &datum.schema else { return Ok(map(vec![(key(&self.field), datum.value)])) };
         let field = Field { name: self.field.clone(), schema: Arc::clone(schema) };
         let plain = Schema::new(Kind::Struct(Vec::new()));
-        let made = self.made.of(schema, |_| Ok(Arc::new(with_fields(&plain, vec![field])?)))?;
-        let value = put(&fields(made)[0], datum.value)?;
-        Ok(structure(Arc::clone(made), vec![value]))
+        let output = self.cache.of(schema, |_| Ok(Arc::new(with_fields(&plain, vec![field])?)))?;
+        let value = put(&fields(output)[0], datum.value)?;
+        Ok(structure(Arc::clone(output), vec![value]))
     }
 }
 
 pub(crate) fn value_to_key(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let (fields, defaults) = (settings.some("fields")?, settings.defaults()?);
-    Ok(Box::new(ValueToKey { fields, defaults, made: Made::default() }))
+    let (fields, defaults) = (settings.non_empty("fields")?, settings.defaults()?);
+    Ok(Box::new(ValueToKey { fields, defaults, cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]
 struct ValueToKey {
     fields: Vec<String>,
     defaults: bool,
-    /// The key's schema, and where its fields stand in the value.
-    made: Made<(Arc<Schema>, Vec<usize>)>,
+    /// The key schema, and the index of each key field in the value.
+    cache: SchemaCache<(Arc<Schema>, Vec<usize>)>,
 }
 
 impl Transform for ValueToKey {
@@ -107,13 +107,13 @@ impl Transform for ValueToKey {
                 (map(self.fields.iter().map(entry).collect()), map(entries))
             }
             Fields::Struct(schema, values) => {
-                let (made, places) = self.made.of(&schema, |schema| key_schema(schema, &self.fields))?;
+                let (output, indices) = self.cache.of(&schema, |schema| key_schema(schema, &self.fields))?;
                 let value = |at: &usize| {
                     let field = &fields(&schema)[*at];
                     put(field, read(field, values[*at].clone(), self.defaults))
                 };
-                let key = places.iter().map(value).collect::<Result<_, _>>()?;
-                (structure(Arc::clone(made), key), structure(schema, values))
+                let key = indices.iter().map(value).collect::<Result<_, _>>()?;
+                (structure(Arc::clone(output), key), structure(schema, values))
             }
         };
         Ok(Some(record))
@@ -121,10 +121,10 @@ impl Transform for ValueToKey {
 }
 
 fn key_schema(schema: &Schema, names: &[String]) -> Result<(Arc<Schema>, Vec<usize>), String> {
-    let place = |name: &String| {
+    let index = |name: &String| {
         position(schema, name).ok_or_else(|| format!("the value has no field {name:?}: correct the name in \"fields\""))
     };
-    let places = names.iter().map(place).collect::<Result<Vec<_>, _>>()?;
-    let kept = places.iter().map(|at| fields(schema)[*at].clone()).collect();
-    Ok((Arc::new(with_fields(&Schema::new(Kind::Struct(Vec::new())), kept)?), places))
+    let indices = names.iter().map(index).collect::<Result<Vec<_>, _>>()?;
+    let kept = indices.iter().map(|at| fields(schema)[*at].clone()).collect();
+    Ok((Arc::new(with_fields(&Schema::new(Kind::Struct(Vec::new())), kept)?), indices))
 }

@@ -1,11 +1,11 @@
-//! Fields of structs, and entries of the maps that stand for structs where there is no schema.
+//! Helpers for accessing the fields of structs and of schemaless maps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 
-/// So many schemas are remembered, as many as Kafka's transforms do.
+/// The size of each schema cache, the same as in Kafka's transforms.
 const SCHEMAS_MAX: usize = 16;
 
 /// The entries of a map without a schema.
@@ -13,23 +13,24 @@ pub(crate) type Entries = Vec<(Value, Value)>;
 
 /// A value with fields.
 pub(crate) enum Fields {
-    /// By its schema.
+    /// A struct with a schema.
     Struct(Arc<Schema>, Vec<Value>),
-    /// By itself.
+    /// A schemaless map.
     Map(Entries),
 }
 
 impl Fields {
-    /// Takes a value apart.
+    /// Extracts the fields of a datum.
     ///
     /// # Errors
     ///
-    /// That it has no fields.
+    /// Fails unless the datum is a struct with a schema or a map without one.
     pub(crate) fn of(datum: Datum) -> Result<Self, String> {
         match (datum.schema, datum.value) {
             (None, Value::Map(entries)) => Ok(Self::Map(entries)),
             (Some(schema), Value::Struct(own, values)) if fields(&own).len() == values.len() => {
-                // They are the same, but for a schema that was read apart from its value.
+                // The two schemas are normally identical. If they are not, the struct's own schema describes its
+                // values.
                 let schema = if Arc::ptr_eq(&schema, &own) || schema.kind == own.kind { schema } else { own };
                 Ok(Self::Struct(schema, values))
             }
@@ -38,38 +39,38 @@ impl Fields {
     }
 }
 
-/// What to say of a value that has no fields.
+/// Returns the error for a value that has no fields.
 pub(crate) fn no_fields(value: &Value) -> String {
-    let what = match value {
+    let kind = match value {
         Value::Null => "nothing is there",
         Value::Map(_) => "it is a map with a schema",
         Value::Struct(..) => "it is a struct without a schema",
         _ => "it is a single value",
     };
-    format!("it has no fields, since {what}: use a predicate to leave such records out")
+    format!("it has no fields, since {kind}: use a predicate to leave such records out")
 }
 
-/// A datum of a schema and the values of its fields.
+/// Builds a struct datum.
 pub(crate) fn structure(schema: Arc<Schema>, values: Vec<Value>) -> Datum {
     Datum { schema: Some(Arc::clone(&schema)), value: Value::Struct(schema, values) }
 }
 
-/// A datum of entries.
+/// Builds a schemaless map datum.
 pub(crate) fn map(entries: Entries) -> Datum {
     Datum { schema: None, value: Value::Map(entries) }
 }
 
-/// The fields of a schema; none if it is of something else.
+/// Returns the fields of a struct schema, or an empty slice for any other schema.
 pub(crate) fn fields(schema: &Schema) -> &[Field] {
     if let Kind::Struct(fields) = &schema.kind { fields } else { &[] }
 }
 
-/// Where a field stands.
+/// Returns the index of a field.
 pub(crate) fn position(schema: &Schema, name: &str) -> Option<usize> {
     fields(schema).iter().position(|field| field.name == name)
 }
 
-/// The value of a field, or its default.
+/// Returns `value`, replacing null with the field's default if `defaults` is set.
 pub(crate) fn read(field: &Field, value: Value, defaults: bool) -> Value {
     match (value, &field.schema.default) {
         (Value::Null, Some(default)) if defaults => default.clone(),
@@ -77,11 +78,11 @@ pub(crate) fn read(field: &Field, value: Value, defaults: bool) -> Value {
     }
 }
 
-/// A value for a field.
+/// Validates a value for a field.
 ///
 /// # Errors
 ///
-/// That it is missing and may not be.
+/// Fails if the value is null and the field is required.
 pub(crate) fn put(field: &Field, value: Value) -> Result<Value, String> {
     if value == Value::Null && !field.schema.optional {
         return Err(format!("the field {:?} is missing, and its schema wants it: give it a value before", field.name));
@@ -89,16 +90,16 @@ pub(crate) fn put(field: &Field, value: Value) -> Result<Value, String> {
     Ok(value)
 }
 
-/// A schema that is called as another is, of another kind. Its values have to be there.
+/// Copies a schema's metadata to a required schema of type `kind` with no default.
 pub(crate) fn named_as(schema: &Schema, kind: Kind) -> Schema {
     Schema { kind, optional: false, default: None, ..schema.clone() }
 }
 
-/// The same of fields.
+/// Like [`named_as`], for a struct with these fields.
 ///
 /// # Errors
 ///
-/// That two have one name, or that one has none.
+/// Fails if a field name is empty or duplicated.
 pub(crate) fn with_fields(schema: &Schema, fields: Vec<Field>) -> Result<Schema, String> {
     let mut known = BTreeSet::new();
     for field in &fields {
@@ -112,12 +113,12 @@ pub(crate) fn with_fields(schema: &Schema, fields: Vec<Field>) -> Result<Schema,
     Ok(named_as(schema, Kind::Struct(fields)))
 }
 
-/// What stands under a name; of two, the last.
+/// Returns the value of the last entry with this name.
 pub(crate) fn get<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
     entries.iter().rev().find(|(key, _)| is(key, name)).map(|(_, value)| value)
 }
 
-/// Replaces what stands under a name, or adds it.
+/// Replaces the entry with this name, or appends one.
 pub(crate) fn set(entries: &mut Entries, name: &str, value: Value) {
     match entries.iter_mut().rev().find(|(key, _)| is(key, name)) {
         Some((_, old)) => *old = value,
@@ -125,17 +126,17 @@ pub(crate) fn set(entries: &mut Entries, name: &str, value: Value) {
     }
 }
 
-/// A name as the key of an entry.
+/// Converts a field name to a map key.
 pub(crate) fn key(name: &str) -> Value {
     Value::String(Text::from(name))
 }
 
-/// Whether a key is a name.
+/// Returns whether `key` is the string `name`.
 pub(crate) fn is(key: &Value, name: &str) -> bool {
     matches!(key, Value::String(key) if key.as_bytes() == name.as_bytes())
 }
 
-/// Entries of which none has the name of another: the last one counts, where the first one stood.
+/// Removes duplicate names. A duplicate keeps its first position and takes the last value.
 pub(crate) fn unique(all: impl Iterator<Item = (Text, Value)>) -> Entries {
     let mut known = BTreeMap::new();
     let mut entries: Entries = Vec::with_capacity(all.size_hint().1.unwrap_or_default());
@@ -149,18 +150,18 @@ pub(crate) fn unique(all: impl Iterator<Item = (Text, Value)>) -> Entries {
     entries
 }
 
-/// What was made of each schema, since most records have the same.
+/// Caches a result per input schema, because most records share a schema.
 #[derive(Debug)]
-pub(crate) struct Made<T>(Vec<(Arc<Schema>, T)>);
+pub(crate) struct SchemaCache<T>(Vec<(Arc<Schema>, T)>);
 
-impl<T> Default for Made<T> {
+impl<T> Default for SchemaCache<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T> Made<T> {
-    /// What was made of this schema, or is now.
+impl<T> SchemaCache<T> {
+    /// Returns the cached result for `schema`, computing it if necessary.
     pub(crate) fn of(
         &mut self,
         schema: &Arc<Schema>,
@@ -170,11 +171,11 @@ impl<T> Made<T> {
         let at = match known.or_else(|| self.0.iter().position(|(known, _)| known == schema)) {
             Some(at) => at,
             None => {
-                let made = make(schema)?;
+                let output = make(schema)?;
                 if self.0.len() == SCHEMAS_MAX {
                     self.0.remove(0);
                 }
-                self.0.push((Arc::clone(schema), made));
+                self.0.push((Arc::clone(schema), output));
                 self.0.len() - 1
             }
         };

@@ -1,4 +1,4 @@
-//! Fields of fields as fields.
+//! The `Flatten` transform.
 
 use std::sync::Arc;
 
@@ -6,21 +6,20 @@ use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 
 use crate::Change;
-use crate::fields::{Fields, Made, fields, map, put, read, structure, unique, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, map, put, read, structure, unique, with_fields};
 use crate::settings::Settings;
 
-/// Of `Flatten`.
 pub(crate) const KEYS: &[Key] =
     &[Key::new("delimiter", Type::String, Importance::Medium, "What stands between the names of fields.").or(".")];
 
 pub(crate) fn flatten(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    Ok(Box::new(Flatten { delimiter: settings.want("delimiter")?.to_owned(), made: Made::default() }))
+    Ok(Box::new(Flatten { delimiter: settings.required("delimiter")?.to_owned(), cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]
 struct Flatten {
     delimiter: String,
-    made: Made<Arc<Schema>>,
+    cache: SchemaCache<Arc<Schema>>,
 }
 
 impl Change for Flatten {
@@ -35,27 +34,28 @@ impl Change for Flatten {
                 Ok(map(unique(all.into_iter())))
             }
             Fields::Struct(schema, values) => {
-                let made = self.made.of(&schema, |schema| {
+                let output = self.cache.of(&schema, |schema| {
                     let mut all = Vec::new();
                     flat_fields(schema, schema.optional, "", &self.delimiter, &mut all)?;
                     Ok(Arc::new(with_fields(schema, all)?))
                 })?;
-                let mut all = Vec::with_capacity(fields(made).len());
+                let mut all = Vec::with_capacity(fields(output).len());
                 flat_values(&schema, Some(values), &mut all);
-                let values = fields(made).iter().zip(all).map(|(field, value)| put(field, value));
-                Ok(structure(Arc::clone(made), values.collect::<Result<_, _>>()?))
+                let values = fields(output).iter().zip(all).map(|(field, value)| put(field, value));
+                Ok(structure(Arc::clone(output), values.collect::<Result<_, _>>()?))
             }
         }
     }
 }
 
 impl Flatten {
-    fn entries(&self, entries: Vec<(Value, Value)>, above: &str, all: &mut Vec<(Text, Value)>) -> Result<(), String> {
+    fn entries(&self, entries: Vec<(Value, Value)>, parent: &str, all: &mut Vec<(Text, Value)>) -> Result<(), String> {
         for (key, value) in entries {
             let Value::String(key) = key else {
                 return Err("a map has keys that are no strings: leave it out".to_owned());
             };
-            let name = if above.is_empty() { key } else { Text::from(below(above, &self.delimiter, &key.to_str())) };
+            let name =
+                if parent.is_empty() { key } else { Text::from(join_name(parent, &self.delimiter, &key.to_str())) };
             match value {
                 Value::Map(inner) => self.entries(inner, &name.to_str(), all)?,
                 value => all.push((name, value)),
@@ -65,20 +65,20 @@ impl Flatten {
     }
 }
 
-/// The name of a field in another; one without a name counts for nothing.
-fn below(above: &str, delimiter: &str, name: &str) -> String {
-    if above.is_empty() { name.to_owned() } else { format!("{above}{delimiter}{name}") }
+/// Joins a field name to its parent's name, unless that is empty.
+fn join_name(parent: &str, delimiter: &str, name: &str) -> String {
+    if parent.is_empty() { name.to_owned() } else { format!("{parent}{delimiter}{name}") }
 }
 
 fn flat_fields(
     schema: &Schema,
     optional: bool,
-    above: &str,
+    parent: &str,
     delimiter: &str,
     all: &mut Vec<Field>,
 ) -> Result<(), String> {
     for field in fields(schema) {
-        let name = below(above, delimiter, &field.name);
+        let name = join_name(parent, delimiter, &field.name);
         let optional = optional || field.schema.optional;
         match &field.schema.kind {
             Kind::Struct(_) => flat_fields(&field.schema, optional, &name, delimiter, all)?,
@@ -93,7 +93,7 @@ fn flat_fields(
     Ok(())
 }
 
-/// The values of all fields; none are there if the struct is missing.
+/// Appends the values of all leaf fields. They are null if the struct is null.
 fn flat_values(schema: &Schema, values: Option<Vec<Value>>, all: &mut Vec<Value>) {
     let mut values = values.map(Vec::into_iter);
     for field in fields(schema) {

@@ -1,4 +1,4 @@
-//! Headers come, go, and take over fields (KIP-440).
+//! The `DropHeaders`, `InsertHeader` and `HeaderFrom` transforms (KIP-145).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,22 +7,22 @@ use bytes::Bytes;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Schema, Value, header};
 
-use crate::fields::{Fields, Made, fields, get, is, map, position, put, read, structure, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, get, is, map, position, put, read, structure, with_fields};
 use crate::settings::{DEFAULTS, Settings};
 use crate::{Record, Side, Transform};
 
-/// Of `DropHeaders`.
+/// The settings of `DropHeaders`.
 pub(crate) const DROP_KEYS: &[Key] =
     &[Key::new("headers", Type::List, Importance::High, "The headers that are left out.").required()];
 
-/// Of `InsertHeader`.
+/// The settings of `InsertHeader`.
 pub(crate) const INSERT_KEYS: &[Key] = &[
     Key::new("header", Type::String, Importance::High, "The name of the header.").required(),
     Key::new("value.literal", Type::String, Importance::High, "Its value, of the type that its text looks like.")
         .required(),
 ];
 
-/// Of `HeaderFrom`.
+/// The settings of `HeaderFrom`.
 pub(crate) const FROM_KEYS: &[Key] = &[
     Key::new("fields", Type::List, Importance::High, "The fields that become headers.").required(),
     Key::new("headers", Type::List, Importance::High, "The names of the headers, one for each field.").required(),
@@ -31,7 +31,7 @@ pub(crate) const FROM_KEYS: &[Key] = &[
 ];
 
 pub(crate) fn drop_headers(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    Ok(Box::new(DropHeaders { names: settings.some("headers")?.into_iter().collect() }))
+    Ok(Box::new(DropHeaders { names: settings.non_empty("headers")?.into_iter().collect() }))
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Transform for DropHeaders {
 }
 
 pub(crate) fn insert_header(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let (name, text) = (settings.want("header")?, settings.want("value.literal")?);
+    let (name, text) = (settings.required("header")?, settings.required("value.literal")?);
     let value = header::read(Some(&Bytes::copy_from_slice(text.as_bytes())));
     Ok(Box::new(InsertHeader { header: (name.to_owned(), value) }))
 }
@@ -65,27 +65,27 @@ impl Transform for InsertHeader {
 }
 
 pub(crate) fn header_from(settings: &Settings<'_>, side: Side) -> Result<Box<dyn Transform>, String> {
-    settings.want("fields")?;
-    settings.want("headers")?;
+    settings.required("fields")?;
+    settings.required("headers")?;
     let (fields, headers) = (settings.list("fields"), settings.list("headers"));
     if fields.is_empty() || fields.len() != headers.len() {
         let why = format!("names {} fields for {} headers: name as many of both", fields.len(), headers.len());
-        return Err(settings.wrong("fields", &why));
+        return Err(settings.invalid("fields", &why));
     }
     let moves = settings.choice("operation", &[("move", true), ("copy", false)])?;
     let names = fields.into_iter().zip(headers).collect();
-    Ok(Box::new(HeaderFrom { side, names, moves, defaults: settings.defaults()?, made: Made::default() }))
+    Ok(Box::new(HeaderFrom { side, names, moves, defaults: settings.defaults()?, cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]
 struct HeaderFrom {
     side: Side,
-    /// Fields, and what their headers are called.
+    /// Pairs of a field name and a header name.
     names: Vec<(String, String)>,
     moves: bool,
     defaults: bool,
-    /// The schema of what stays, and where that stands.
-    made: Made<(Arc<Schema>, Vec<usize>)>,
+    /// The schema of the remaining fields, and their indices in the input.
+    cache: SchemaCache<(Arc<Schema>, Vec<usize>)>,
 }
 
 impl Transform for HeaderFrom {
@@ -113,11 +113,11 @@ impl Transform for HeaderFrom {
                     record.headers.push((header.clone(), Datum { schema: Some(Arc::clone(&field.schema)), value }));
                 }
                 if self.moves {
-                    let (made, places) = self.made.of(&schema, |schema| remaining(schema, &self.names))?;
+                    let (output, indices) = self.cache.of(&schema, |schema| remaining(schema, &self.names))?;
                     let value = |(nth, at): (usize, &usize)| {
-                        put(&fields(made)[nth], read(*at, std::mem::take(&mut values[*at])))
+                        put(&fields(output)[nth], read(*at, std::mem::take(&mut values[*at])))
                     };
-                    structure(Arc::clone(made), places.iter().enumerate().map(value).collect::<Result<_, _>>()?)
+                    structure(Arc::clone(output), indices.iter().enumerate().map(value).collect::<Result<_, _>>()?)
                 } else {
                     structure(schema, values)
                 }
@@ -128,8 +128,8 @@ impl Transform for HeaderFrom {
 }
 
 fn remaining(schema: &Schema, names: &[(String, String)]) -> Result<(Arc<Schema>, Vec<usize>), String> {
-    let stays = |at: &usize| !names.iter().any(|(name, _)| *name == fields(schema)[*at].name);
-    let places: Vec<usize> = (0..fields(schema).len()).filter(stays).collect();
-    let kept = places.iter().map(|at| fields(schema)[*at].clone()).collect();
-    Ok((Arc::new(with_fields(schema, kept)?), places))
+    let is_kept = |at: &usize| !names.iter().any(|(name, _)| *name == fields(schema)[*at].name);
+    let indices: Vec<usize> = (0..fields(schema).len()).filter(is_kept).collect();
+    let kept = indices.iter().map(|at| fields(schema)[*at].clone()).collect();
+    Ok((Arc::new(with_fields(schema, kept)?), indices))
 }

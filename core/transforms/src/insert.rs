@@ -1,17 +1,16 @@
-//! Where a record stands, or anything else, as fields of it.
+//! The `InsertField` transform.
 
 use std::sync::Arc;
 
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Field, Kind, Schema, Text, Value, header};
 
-use crate::fields::{Fields, Made, fields, map, put, read, set, structure, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, map, put, read, set, structure, with_fields};
 use crate::settings::{DEFAULTS, Settings};
 use crate::{Record, Side, Transform};
 
 const MEDIUM: Importance = Importance::Medium;
 
-/// Of `InsertField`.
 pub(crate) const KEYS: &[Key] = &[
     Key::new("topic.field", Type::String, MEDIUM, "The field for the topic. With ! behind it, it has to be there."),
     Key::new("partition.field", Type::String, MEDIUM, "The field for the partition, with ! if it has to be there."),
@@ -27,9 +26,9 @@ pub(crate) const KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-/// What is inserted, in the order of the fields.
+/// The content of an inserted field.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum What {
+enum Content {
     Topic,
     Partition,
     Offset,
@@ -38,59 +37,59 @@ enum What {
 }
 
 pub(crate) fn insert_field(settings: &Settings<'_>, side: Side) -> Result<Box<dyn Transform>, String> {
-    let of_static = match (settings.get("static.field"), settings.get("static.value")) {
-        (Some(_), None) => return Err(settings.wrong("static.field", "has no value: add static.value")),
-        (_, value) => What::Static(Text::from(value.unwrap_or_default())),
+    let static_value = match (settings.get("static.field"), settings.get("static.value")) {
+        (Some(_), None) => return Err(settings.invalid("static.field", "has no value: add static.value")),
+        (_, value) => Content::Static(Text::from(value.unwrap_or_default())),
     };
-    let whats = [
-        ("topic.field", What::Topic),
-        ("partition.field", What::Partition),
-        ("offset.field", What::Offset),
-        ("timestamp.field", What::Timestamp),
-        ("static.field", of_static),
+    let candidates = [
+        ("topic.field", Content::Topic),
+        ("partition.field", Content::Partition),
+        ("offset.field", Content::Offset),
+        ("timestamp.field", Content::Timestamp),
+        ("static.field", static_value),
     ];
     let inserts: Vec<Insert> =
-        whats.into_iter().filter_map(|(key, what)| Some(Insert::new(settings.get(key)?, what))).collect();
+        candidates.into_iter().filter_map(|(key, content)| Some(Insert::new(settings.get(key)?, content))).collect();
     if inserts.is_empty() {
-        return Err(format!("{}topic.field is missing, as are all others: say what to insert", settings.beginning));
+        return Err(format!("{}topic.field is missing, as are all others: say what to insert", settings.prefix));
     }
-    Ok(Box::new(InsertField { side, inserts, defaults: settings.defaults()?, made: Made::default() }))
+    Ok(Box::new(InsertField { side, inserts, defaults: settings.defaults()?, cache: SchemaCache::default() }))
 }
 
 #[derive(Clone, Debug)]
 struct Insert {
-    what: What,
+    content: Content,
     field: Field,
 }
 
 impl Insert {
-    fn new(name: &str, what: What) -> Self {
-        let kind = match what {
-            What::Topic | What::Static(_) => Kind::String,
-            What::Partition => Kind::Int32,
-            What::Offset | What::Timestamp => Kind::Int64,
+    fn new(name: &str, content: Content) -> Self {
+        let kind = match content {
+            Content::Topic | Content::Static(_) => Kind::String,
+            Content::Partition => Kind::Int32,
+            Content::Offset | Content::Timestamp => Kind::Int64,
         };
         let mut schema = Schema::new(kind);
-        if what == What::Timestamp {
+        if content == Content::Timestamp {
             (schema.name, schema.version) = (Some(header::TIMESTAMP.to_owned()), Some(1));
         }
-        let wanted = name.strip_suffix('!');
-        schema.optional = wanted.is_none();
-        let name = wanted.or_else(|| name.strip_suffix('?')).unwrap_or(name);
-        Self { what, field: Field { name: name.to_owned(), schema: Arc::new(schema) } }
+        let required = name.strip_suffix('!');
+        schema.optional = required.is_none();
+        let name = required.or_else(|| name.strip_suffix('?')).unwrap_or(name);
+        Self { content, field: Field { name: name.to_owned(), schema: Arc::new(schema) } }
     }
 
-    /// Null if the record does not say.
+    /// Returns null if the record has no partition or timestamp yet.
     fn value(&self, record: &Record) -> Result<Value, String> {
-        Ok(match &self.what {
-            What::Topic => Value::String(Text::from(&*record.topic)),
-            What::Partition => record.partition.map_or(Value::Null, Value::Int32),
-            What::Offset => {
+        Ok(match &self.content {
+            Content::Topic => Value::String(Text::from(&*record.topic)),
+            Content::Partition => record.partition.map_or(Value::Null, Value::Int32),
+            Content::Offset => {
                 let offset = record.offset.ok_or("a record from a source has no offset: leave offset.field out")?;
                 Value::Int64(offset)
             }
-            What::Timestamp => record.timestamp.map_or(Value::Null, Value::Int64),
-            What::Static(text) => Value::String(text.clone()),
+            Content::Timestamp => record.timestamp.map_or(Value::Null, Value::Int64),
+            Content::Static(text) => Value::String(text.clone()),
         })
     }
 }
@@ -100,7 +99,7 @@ struct InsertField {
     side: Side,
     inserts: Vec<Insert>,
     defaults: bool,
-    made: Made<Arc<Schema>>,
+    cache: SchemaCache<Arc<Schema>>,
 }
 
 impl Transform for InsertField {
@@ -117,14 +116,14 @@ impl Transform for InsertField {
                 map(entries)
             }
             Fields::Struct(schema, values) => {
-                let made = self.made.of(&schema, |schema| {
+                let output = self.cache.of(&schema, |schema| {
                     let inserted = self.inserts.iter().map(|insert| insert.field.clone());
                     Ok(Arc::new(with_fields(schema, fields(schema).iter().cloned().chain(inserted).collect())?))
                 })?;
                 let value = |(field, value)| put(field, read(field, value, self.defaults));
                 let mut values = fields(&schema).iter().zip(values).map(value).collect::<Result<Vec<_>, _>>()?;
                 values.extend(inserted);
-                structure(Arc::clone(made), values)
+                structure(Arc::clone(output), values)
             }
         };
         Ok(Some(record))

@@ -1,7 +1,38 @@
-//! Kafka Connect's single message transforms and predicates (KIP-66, KIP-585): records in, records out.
+//! Kafka Connect's single message transforms and predicates (KIP-66, KIP-585).
 //!
-//! One door: [`Transforms::read`] takes the settings of a connector, [`Transforms::apply`] a record. Promises what Apache Kafka's own classes make of
-//! it. Does not know connectors, topics, converters, the time, nor classes that others have written.
+//! [`Transforms::read`] builds a chain from a connector's settings, and [`Transforms::apply`] runs a record through it.
+//! The results match those of Apache Kafka's own classes. Third-party transforms are not supported. The crate performs
+//! no I/O and reads no clock.
+//!
+//! # Example
+//!
+//! Route records to another topic:
+//!
+//! ```
+//! use tidelog_spi::Datum;
+//! use tidelog_transforms::{Record, Transforms};
+//!
+//! let settings = [
+//!     ("transforms", "route"),
+//!     ("transforms.route.type", "RegexRouter"),
+//!     ("transforms.route.regex", "(.*)-raw"),
+//!     ("transforms.route.replacement", "$1"),
+//! ];
+//! let (mut transforms, _) = Transforms::read(&settings.map(|(key, value)| (key.into(), value.into())).into())?;
+//!
+//! let record = Record {
+//!     topic: "orders-raw".into(),
+//!     partition: None,
+//!     offset: None,
+//!     key: Datum::default(),
+//!     value: Datum::default(),
+//!     headers: Vec::new(),
+//!     timestamp: None,
+//! };
+//! let routed = transforms.apply(record)?.expect("no transform filters records");
+//! assert_eq!(&*routed.topic, "orders");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod cast;
 mod chain;
@@ -29,22 +60,22 @@ pub use chain::{Failed, Transforms};
 pub use classes::{CLASSES, Class};
 pub use pattern::Pattern;
 
-/// A record on its way between a connector and the log.
+/// A source or sink record as transforms see it.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Record {
-    /// The topic that it comes from or goes to.
+    /// The destination topic of a source record, or the topic of a sink record.
     pub topic: Arc<str>,
-    /// Its partition; none if it is not known yet.
+    /// The partition, or `None` if it has not been chosen yet.
     pub partition: Option<i32>,
-    /// Where it stands in its partition; none if it comes from a source.
+    /// The offset of a sink record. `None` for source records.
     pub offset: Option<i64>,
-    /// Its key.
+    /// The record key.
     pub key: Datum,
-    /// Its value.
+    /// The record value.
     pub value: Datum,
-    /// Its headers, in their order.
+    /// The record headers, in order.
     pub headers: Vec<(String, Datum)>,
-    /// Milliseconds since 1970; none is now.
+    /// Milliseconds since the Unix epoch, or `None` if the producer will assign the timestamp.
     pub timestamp: Option<i64>,
 }
 
@@ -64,22 +95,22 @@ impl Record {
     }
 }
 
-/// Changes records.
+/// A single message transform.
 trait Transform: std::fmt::Debug + Send {
-    /// None if the record is filtered out.
+    /// Transforms a record. Returns `None` if it is filtered out.
     ///
     /// # Errors
     ///
-    /// Why it cannot be changed, with the cure.
+    /// Returns a one-line message with the cause and the fix.
     fn apply(&mut self, record: Record) -> Result<Option<Record>, String>;
 }
 
-/// A transform of one side of a record, which leaves the rest as it is.
+/// A transform that reads and changes only the key or only the value.
 trait Change: std::fmt::Debug + Send {
-    /// Changes a key or a value.
+    /// Transforms a key or a value.
     ///
     /// # Errors
     ///
-    /// As [`Transform::apply`].
+    /// See [`Transform::apply`].
     fn change(&mut self, datum: Datum) -> Result<Datum, String>;
 }

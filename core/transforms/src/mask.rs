@@ -1,4 +1,4 @@
-//! Fields that nobody shall read.
+//! The `MaskField` transform.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use crate::Change;
 use crate::fields::{Fields, fields, get, map, put, read, set, structure};
 use crate::settings::{DEFAULTS, Settings};
 
-/// Of `MaskField`.
 pub(crate) const KEYS: &[Key] = &[
     Key::new("fields", Type::List, Importance::High, "The fields that are made zero or empty.").required(),
     Key::new("replacement", Type::String, Importance::Low, "What stands in them instead; for numbers and strings."),
@@ -19,10 +18,10 @@ pub(crate) const KEYS: &[Key] = &[
 ];
 
 pub(crate) fn mask_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    let names = settings.some("fields")?.into_iter().collect();
+    let names = settings.non_empty("fields")?.into_iter().collect();
     let replacement = settings.get("replacement").map(str::to_owned);
     if replacement.as_deref() == Some("") {
-        return Err(settings.wrong("replacement", "is empty: leave it out to make strings empty"));
+        return Err(settings.invalid("replacement", "is empty: leave it out to make strings empty"));
     }
     Ok(Box::new(MaskField { names, replacement, defaults: settings.defaults()? }))
 }
@@ -60,8 +59,8 @@ impl Change for MaskField {
 impl MaskField {
     fn mask(&self, name: &str, value: &Value, schema: Option<&Schema>) -> Result<Value, String> {
         let text = self.replacement.as_deref();
-        let cannot = |what: &str| {
-            Err(format!("the field {name:?} is {what}, which cannot be masked so: drop it with ReplaceField"))
+        let cannot = |kind: &str| {
+            Err(format!("the field {name:?} is {kind}, which cannot be masked so: drop it with ReplaceField"))
         };
         let number = text.map_or_else(|| Decimal::parse("0"), Decimal::parse);
         let number = || {

@@ -1,24 +1,25 @@
-//! Where a field stands in fields (KIP-821).
+//! Paths to nested fields (KIP-821).
 
 use tidelog_spi::{Field, Schema, Value};
 
 use crate::fields::{fields, is, no_fields, position, read};
 
-/// The names of fields, from the outermost on.
+/// A sequence of field names, outermost first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Path(Vec<String>);
 
 impl Path {
-    /// One field, whatever its name.
+    /// Creates a V1 path: a single field whose name is taken literally.
     pub(crate) fn name(name: &str) -> Self {
         Self(vec![name.to_owned()])
     }
 
-    /// Names between dots. One that has dots itself stands in backticks, and ends with one before a dot, unless a backslash is before it.
+    /// Parses a V2 path of dot-separated names. A name that contains dots is enclosed in backticks. It ends at a
+    /// backtick that is followed by a dot or the end of the path, unless that backtick is escaped with a backslash.
     ///
     /// # Errors
     ///
-    /// That a backtick is not closed.
+    /// Fails if a backtick is not closed.
     pub(crate) fn nested(text: &str) -> Result<Self, String> {
         let mut names = Vec::new();
         let mut rest = if text.is_empty() { None } else { Some(text) };
@@ -52,7 +53,7 @@ impl Path {
         Ok(Self(names))
     }
 
-    /// The field of a schema; none if it has none there.
+    /// Returns the field of `schema` at this path, if it exists.
     pub(crate) fn field<'a>(&self, schema: &'a Schema) -> Option<&'a Field> {
         let mut field: Option<&Field> = None;
         for name in &self.0 {
@@ -62,11 +63,11 @@ impl Path {
         field
     }
 
-    /// What stands there; nothing if a field on the way is missing.
+    /// Returns the value at this path, or null if a field along the path is missing.
     ///
     /// # Errors
     ///
-    /// That something on the way has no fields.
+    /// Fails if the path is empty or passes through a value that has no fields.
     pub(crate) fn take(&self, mut value: Value, defaults: bool) -> Result<Value, String> {
         if self.0.is_empty() {
             return Err("the path names no field: name one".to_owned());

@@ -1,12 +1,12 @@
-//! Patterns for names of topics, as `java.util.regex` understands them.
+//! Regular expressions for topic names, compatible with `java.util.regex`.
 //!
-//! Names are ASCII: what differs for other letters does not matter here.
+//! Topic names are ASCII, so differences in Unicode handling do not matter.
 
 use fancy_regex::{Regex, RegexBuilder};
 
-/// So often may a match be tried in another way. Names are short; who needs more has a pattern without end.
+/// The backtracking limit. Topic names are short, so only a pathological pattern reaches it.
 const BACKTRACKS_MAX: usize = 100_000;
-/// Java's names of classes of letters, and the letters, to stand in brackets.
+/// Java's POSIX character classes and their equivalents as bracket expressions.
 const CLASSES: [(&str, &str); 13] = [
     ("Lower", "a-z"),
     ("Upper", "A-Z"),
@@ -23,21 +23,21 @@ const CLASSES: [(&str, &str); 13] = [
     ("Space", r"\s"),
 ];
 
-/// A pattern.
+/// A compiled regular expression in Java's syntax.
 #[derive(Clone, Debug)]
 pub struct Pattern {
-    /// Anywhere in a text.
+    /// Matches anywhere in the text.
     part: Regex,
-    /// From its beginning to its end.
-    all: Regex,
+    /// Matches only the entire text.
+    anchored: Regex,
 }
 
 impl Pattern {
-    /// Reads one.
+    /// Compiles a pattern.
     ///
     /// # Errors
     ///
-    /// That it is none, to stand behind it.
+    /// Fails if the pattern is invalid or uses the `U` flag. The message is meant to follow `key=value`.
     pub fn new(pattern: &str) -> Result<Self, String> {
         if has_unicode_flag(pattern) {
             return Err("has the flag U, which topics do not need: leave it out".to_owned());
@@ -47,24 +47,30 @@ impl Pattern {
             let built = RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build();
             built.map_err(|error| format!("is no pattern ({error}): correct it"))
         };
-        // Alone first: brackets around it must not make it one.
-        Ok(Self { part: build(&pattern)?, all: build(&format!(r"\A(?:{pattern})\z"))? })
+        // Compile the bare pattern first, because the enclosing group could balance stray parentheses.
+        Ok(Self { part: build(&pattern)?, anchored: build(&format!(r"\A(?:{pattern})\z"))? })
     }
 
-    /// Whether it matches all of a text.
+    /// Returns whether the pattern matches the entire text.
     ///
     /// # Errors
     ///
-    /// That it takes too long to say.
+    /// Fails if the backtracking limit is exceeded.
+    pub fn is_full_match(&self, text: &str) -> Result<bool, String> {
+        self.anchored.is_match(text).map_err(|error| too_long(text, &error))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_full_match`")]
     pub fn is_all(&self, text: &str) -> Result<bool, String> {
-        self.all.is_match(text).map_err(|error| too_long(text, &error))
+        self.is_full_match(text)
     }
 
-    /// The text with its first match replaced, which may be less than all of it.
+    /// Replaces the first match, which may be only part of the text.
     ///
     /// # Errors
     ///
-    /// As [`Pattern::is_all`].
+    /// Fails if the backtracking limit is exceeded.
     pub(crate) fn replace_first(&self, text: &str, replacement: &Replacement) -> Result<String, String> {
         let found = self.part.captures(text).map_err(|error| too_long(text, &error))?;
         let Some((groups, first)) = found.and_then(|groups| groups.get(0).map(|first| (groups, first))) else {
@@ -86,7 +92,7 @@ fn too_long(text: &str, error: &fancy_regex::Error) -> String {
     format!("the pattern does not come to an end with {text:?} ({error}): write a simpler one")
 }
 
-/// Whether it asks for Unicode in classes, as `(?U)`. Here, that letter would turn around what is greedy.
+/// Detects `(?U)`. It enables Unicode classes in Java, but would swap greediness in `fancy-regex`.
 fn has_unicode_flag(pattern: &str) -> bool {
     pattern.split("(?").skip(1).any(|rest| {
         let flags = rest.bytes().take_while(|flag| flag.is_ascii_alphabetic() || *flag == b'-');
@@ -95,7 +101,7 @@ fn has_unicode_flag(pattern: &str) -> bool {
     })
 }
 
-/// What Java writes otherwise: `\Q...\E` and names of letters in ASCII.
+/// Translates Java-specific syntax: `\Q...\E` and the POSIX character classes.
 fn translated(pattern: &str) -> String {
     let mut out = String::new();
     let mut rest = pattern;
@@ -108,25 +114,25 @@ fn translated(pattern: &str) -> String {
             rest = after;
             continue;
         }
-        let class = CLASSES.iter().find_map(|(name, letters)| {
+        let class = CLASSES.iter().find_map(|(name, chars)| {
             let (negated, after) = [(r"\p{", ""), (r"\P{", "^")].iter().find_map(|(start, negated)| {
                 Some((*negated, rest.strip_prefix(start)?.strip_prefix(name)?.strip_prefix('}')?))
             })?;
-            Some((format!("[{negated}{letters}]"), after))
+            Some((format!("[{negated}{chars}]"), after))
         });
         if let Some((class, after)) = class {
             out.push_str(&class);
             rest = after;
             continue;
         }
-        let escaped = rest.chars().nth(1).map_or(1, |letter| 1 + letter.len_utf8());
+        let escaped = rest.chars().nth(1).map_or(1, |ch| 1 + ch.len_utf8());
         out.push_str(&rest[..escaped]);
         rest = &rest[escaped..];
     }
     out + rest
 }
 
-/// What stands in place of a match.
+/// A parsed replacement string.
 #[derive(Clone, Debug)]
 pub(crate) struct Replacement(Vec<Part>);
 
@@ -137,18 +143,18 @@ enum Part {
 }
 
 impl Replacement {
-    /// Reads text with groups as `$1` and `${name}`, and a backslash before letters that stand for themselves.
+    /// Parses a replacement in which `$1` and `${name}` refer to groups and a backslash escapes the next character.
     ///
     /// # Errors
     ///
-    /// That the pattern has no such group, or that something is missing; to stand behind it.
+    /// Fails on an unknown group, a lone `$` or a trailing backslash. The message is meant to follow `key=value`.
     pub(crate) fn new(text: &str, pattern: &Pattern) -> Result<Self, String> {
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut rest = text;
-        while let Some(letter) = rest.chars().next() {
-            rest = &rest[letter.len_utf8()..];
-            match letter {
+        while let Some(ch) = rest.chars().next() {
+            rest = &rest[ch.len_utf8()..];
+            match ch {
                 '\\' => {
                     let escaped = rest.chars().next().ok_or("ends with a backslash: write two for one")?;
                     plain.push(escaped);
@@ -160,7 +166,7 @@ impl Replacement {
                     parts.push(Part::Group(group));
                     rest = after;
                 }
-                letter => plain.push(letter),
+                ch => plain.push(ch),
             }
         }
         parts.push(Part::Text(plain));
@@ -168,7 +174,7 @@ impl Replacement {
     }
 }
 
-/// The group that stands behind a dollar, and what comes after it.
+/// Parses the group reference after a `$`. Returns the group index and the remaining text.
 fn group<'a>(text: &'a str, pattern: &Regex) -> Result<(usize, &'a str), String> {
     if let Some((name, after)) = text.strip_prefix('{').and_then(|text| text.split_once('}')) {
         let group = pattern.capture_names().position(|known| known == Some(name));
@@ -178,7 +184,7 @@ fn group<'a>(text: &'a str, pattern: &Regex) -> Result<(usize, &'a str), String>
         ));
     }
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    // As many digits as there are groups for, and one at least.
+    // As in Java, take the longest run of digits that is a valid group number.
     let groups = pattern.captures_len();
     let found = (1..=digits.min(9)).rev().find_map(|count| {
         let group: usize = text[..count].parse().ok()?;

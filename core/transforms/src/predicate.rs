@@ -1,4 +1,4 @@
-//! Which records a transform is for (KIP-585), and the transform that leaves them out.
+//! The predicates (KIP-585) and the `Filter` transform.
 
 use tidelog_spi::Value;
 use tidelog_spi::definition::{Importance, Key, Type};
@@ -7,16 +7,16 @@ use crate::pattern::Pattern;
 use crate::settings::Settings;
 use crate::{Record, Transform};
 
-/// Of `HasHeaderKey`.
+/// The settings of `HasHeaderKey`.
 pub(crate) const HEADER_KEYS: &[Key] =
     &[Key::new("name", Type::String, Importance::Medium, "The header that a record has to have.").required()];
 
-/// Of `TopicNameMatches`.
+/// The settings of `TopicNameMatches`.
 pub(crate) const TOPIC_KEYS: &[Key] =
     &[Key::new("pattern", Type::String, Importance::Medium, "A pattern for the whole name of a record's topic.")
         .required()];
 
-/// What may be so of a record.
+/// A condition on a record.
 #[derive(Clone, Debug)]
 pub(crate) enum Predicate {
     HasHeaderKey(String),
@@ -25,23 +25,23 @@ pub(crate) enum Predicate {
 }
 
 impl Predicate {
-    /// Whether it is so.
+    /// Evaluates the predicate.
     ///
     /// # Errors
     ///
-    /// That a pattern takes too long to say.
+    /// Fails if a pattern exceeds the backtracking limit.
     pub(crate) fn holds(&self, record: &Record) -> Result<bool, String> {
         match self {
             Self::HasHeaderKey(name) => Ok(record.headers.iter().any(|(known, _)| known == name)),
             Self::RecordIsTombstone => Ok(record.value.value == Value::Null),
-            Self::TopicNameMatches(pattern) => pattern.is_all(&record.topic),
+            Self::TopicNameMatches(pattern) => pattern.is_full_match(&record.topic),
         }
     }
 }
 
 pub(crate) fn has_header_key(settings: &Settings<'_>) -> Result<Predicate, String> {
-    match settings.want("name")? {
-        "" => Err(settings.wrong("name", "is empty: name a header")),
+    match settings.required("name")? {
+        "" => Err(settings.invalid("name", "is empty: name a header")),
         name => Ok(Predicate::HasHeaderKey(name.to_owned())),
     }
 }
@@ -51,10 +51,10 @@ pub(crate) fn record_is_tombstone(_: &Settings<'_>) -> Result<Predicate, String>
 }
 
 pub(crate) fn topic_name_matches(settings: &Settings<'_>) -> Result<Predicate, String> {
-    match settings.want("pattern")? {
-        "" => Err(settings.wrong("pattern", "is empty, which no topic is: write .* for all")),
+    match settings.required("pattern")? {
+        "" => Err(settings.invalid("pattern", "is empty, which no topic is: write .* for all")),
         pattern => {
-            Pattern::new(pattern).map(Predicate::TopicNameMatches).map_err(|why| settings.wrong("pattern", &why))
+            Pattern::new(pattern).map(Predicate::TopicNameMatches).map_err(|why| settings.invalid("pattern", &why))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Fields go, stay, or get other names.
+//! The `ReplaceField` transform.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,10 +7,9 @@ use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Schema, Text, Value};
 
 use crate::Change;
-use crate::fields::{Fields, Made, fields, map, position, put, read, structure, unique, with_fields};
+use crate::fields::{Fields, SchemaCache, fields, map, position, put, read, structure, unique, with_fields};
 use crate::settings::{DEFAULTS, Settings};
 
-/// Of `ReplaceField`.
 pub(crate) const KEYS: &[Key] = &[
     Key::new("exclude", Type::List, Importance::Medium, "The fields that go.").or(""),
     Key::new("include", Type::List, Importance::Medium, "The fields that stay; all others go.").or(""),
@@ -22,7 +21,7 @@ pub(crate) fn replace_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, 
     let mut renames = BTreeMap::new();
     for item in settings.list("renames") {
         let names = item.split_once(':').filter(|(_, new)| !new.is_empty() && !new.contains(':'));
-        let (old, new) = names.ok_or_else(|| settings.wrong("renames", "is no list of OLD:NEW: write it so"))?;
+        let (old, new) = names.ok_or_else(|| settings.invalid("renames", "is no list of OLD:NEW: write it so"))?;
         renames.insert(old.to_owned(), new.to_owned());
     }
     Ok(Box::new(ReplaceField {
@@ -31,7 +30,7 @@ pub(crate) fn replace_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, 
         origins: renames.iter().map(|(old, new)| (new.clone(), old.clone())).collect(),
         renames,
         defaults: settings.defaults()?,
-        made: Made::default(),
+        cache: SchemaCache::default(),
     }))
 }
 
@@ -39,12 +38,12 @@ pub(crate) fn replace_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, 
 struct ReplaceField {
     exclude: BTreeSet<String>,
     include: BTreeSet<String>,
-    /// New names by old ones, and old ones by new.
+    /// Maps old names to new ones. `origins` is the inverse.
     renames: BTreeMap<String, String>,
     origins: BTreeMap<String, String>,
     defaults: bool,
-    /// The schema, and where its fields come from.
-    made: Made<(Arc<Schema>, Vec<usize>)>,
+    /// The output schema, and the input index of each of its fields.
+    cache: SchemaCache<(Arc<Schema>, Vec<usize>)>,
 }
 
 impl Change for ReplaceField {
@@ -58,20 +57,20 @@ impl Change for ReplaceField {
                     let Value::String(key) = key else { return None };
                     let name = key.to_str();
                     let new = self.renames.get(&*name).map(|new| Text::from(new.as_str()));
-                    self.stays(&name).then(|| (new.unwrap_or_else(|| key.clone()), value))
+                    self.is_kept(&name).then(|| (new.unwrap_or_else(|| key.clone()), value))
                 };
                 Ok(map(unique(entries.into_iter().filter_map(entry))))
             }
             Fields::Struct(schema, mut values) => {
-                let mut made = std::mem::take(&mut self.made);
-                let result = made.of(&schema, |schema| self.schema(schema)).and_then(|(made, places)| {
+                let mut cache = std::mem::take(&mut self.cache);
+                let result = cache.of(&schema, |schema| self.schema(schema)).and_then(|(output, indices)| {
                     let value = |at: &usize| {
                         let field = &fields(&schema)[*at];
                         put(field, read(field, std::mem::take(&mut values[*at]), self.defaults))
                     };
-                    Ok(structure(Arc::clone(made), places.iter().map(value).collect::<Result<_, _>>()?))
+                    Ok(structure(Arc::clone(output), indices.iter().map(value).collect::<Result<_, _>>()?))
                 });
-                self.made = made;
+                self.cache = cache;
                 result
             }
         }
@@ -79,26 +78,26 @@ impl Change for ReplaceField {
 }
 
 impl ReplaceField {
-    fn stays(&self, name: &str) -> bool {
+    fn is_kept(&self, name: &str) -> bool {
         !self.exclude.contains(name) && (self.include.is_empty() || self.include.contains(name))
     }
 
     fn schema(&self, schema: &Schema) -> Result<(Arc<Schema>, Vec<usize>), String> {
         let kept: Vec<Field> = fields(schema)
             .iter()
-            .filter(|field| self.stays(&field.name))
+            .filter(|field| self.is_kept(&field.name))
             .map(|field| Field {
                 name: self.renames.get(&field.name).unwrap_or(&field.name).clone(),
                 schema: Arc::clone(&field.schema),
             })
             .collect();
-        let place = |field: &Field| {
+        let index = |field: &Field| {
             let old = self.origins.get(&field.name).unwrap_or(&field.name);
             let taken =
                 || format!("the field {:?} is there already, and {old:?} is renamed to it: rename it, too", field.name);
             position(schema, old).ok_or_else(taken)
         };
-        let places = kept.iter().map(place).collect::<Result<_, _>>()?;
-        Ok((Arc::new(with_fields(schema, kept)?), places))
+        let indices = kept.iter().map(index).collect::<Result<_, _>>()?;
+        Ok((Arc::new(with_fields(schema, kept)?), indices))
     }
 }

@@ -1,4 +1,4 @@
-//! Other topics.
+//! The `RegexRouter` and `TimestampRouter` transforms.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use crate::pattern::{Pattern, Replacement};
 use crate::settings::Settings;
 use crate::{Record, Transform};
 
-/// Of `RegexRouter`.
+/// The settings of `RegexRouter`.
 pub(crate) const REGEX_KEYS: &[Key] = &[
     Key::new("regex", Type::String, Importance::High, "A pattern for the whole name of the topic.").required(),
     Key::new("replacement", Type::String, Importance::High, "The new name; $1 is what the first group matched.")
         .required(),
 ];
 
-/// Of `TimestampRouter`.
+/// The settings of `TimestampRouter`.
 pub(crate) const TIMESTAMP_KEYS: &[Key] = &[
     Key::new("topic.format", Type::String, Importance::High, "The new name, of ${topic} and ${timestamp}.")
         .or("${topic}-${timestamp}"),
@@ -25,9 +25,9 @@ pub(crate) const TIMESTAMP_KEYS: &[Key] = &[
 ];
 
 pub(crate) fn regex_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let pattern = Pattern::new(settings.want("regex")?).map_err(|why| settings.wrong("regex", &why))?;
-    let replacement = Replacement::new(settings.want("replacement")?, &pattern);
-    let replacement = replacement.map_err(|why| settings.wrong("replacement", &why))?;
+    let pattern = Pattern::new(settings.required("regex")?).map_err(|why| settings.invalid("regex", &why))?;
+    let replacement = Replacement::new(settings.required("replacement")?, &pattern);
+    let replacement = replacement.map_err(|why| settings.invalid("replacement", &why))?;
     Ok(Box::new(RegexRouter { pattern, replacement, last: None }))
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn regex_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>
 struct RegexRouter {
     pattern: Pattern,
     replacement: Replacement,
-    /// The last topic, and what became of it: most records have the same.
+    /// The last input topic and its result, cached because consecutive records usually share a topic.
     last: Option<(Arc<str>, Arc<str>)>,
 }
 
@@ -43,7 +43,7 @@ impl Transform for RegexRouter {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         let new = match &self.last {
             Some((last, new)) if *last == record.topic => Arc::clone(new),
-            _ if self.pattern.is_all(&record.topic)? => {
+            _ if self.pattern.is_full_match(&record.topic)? => {
                 Arc::from(self.pattern.replace_first(&record.topic, &self.replacement)?)
             }
             _ => Arc::clone(&record.topic),
@@ -54,9 +54,9 @@ impl Transform for RegexRouter {
 }
 
 pub(crate) fn timestamp_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let format = TimeFormat::new(settings.want("timestamp.format")?);
-    let format = format.map_err(|why| settings.wrong("timestamp.format", &format!("is none: {why}")))?;
-    Ok(Box::new(TimestampRouter { topic: settings.want("topic.format")?.to_owned(), format }))
+    let format = TimeFormat::new(settings.required("timestamp.format")?);
+    let format = format.map_err(|why| settings.invalid("timestamp.format", &format!("is none: {why}")))?;
+    Ok(Box::new(TimestampRouter { topic: settings.required("topic.format")?.to_owned(), format }))
 }
 
 #[derive(Debug)]

@@ -1,6 +1,7 @@
-//! Times as text, numbers, or what their schema says.
+//! The `TimestampConverter` transform.
 //!
-//! Without a schema, a time is milliseconds since 1970: there is no other type for it here, and Java's JSON cannot write its own.
+//! In schemaless data, a Date, Time or Timestamp is represented as milliseconds since the Unix epoch. There is no
+//! schemaless date type here, and Kafka's `JsonConverter` cannot serialize Java's either.
 
 use std::sync::Arc;
 
@@ -9,10 +10,9 @@ use tidelog_spi::time_format::TimeFormat;
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value, header};
 
 use crate::Change;
-use crate::fields::{Fields, Made, fields, get, map, named_as, put, read, set, structure};
+use crate::fields::{Fields, SchemaCache, fields, get, map, named_as, put, read, set, structure};
 use crate::settings::{DEFAULTS, Settings};
 
-/// Of `TimestampConverter`.
 pub(crate) const KEYS: &[Key] = &[
     Key::new("field", Type::String, Importance::High, "The field that is converted; without it, the whole.").or(""),
     Key::new("target.type", Type::String, Importance::High, "What it becomes: string, unix, Date, Time or Timestamp.")
@@ -36,9 +36,9 @@ pub(crate) const KEYS: &[Key] = &[
 
 const DAY: i64 = 86_400_000;
 
-/// What a time is.
+/// A representation of a timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Form {
+enum TimeType {
     String,
     Unix,
     Date,
@@ -46,7 +46,7 @@ enum Form {
     Timestamp,
 }
 
-/// How many of the smaller are one of the larger, of milliseconds and what numbers count.
+/// The unit of Unix timestamps, as a factor relative to milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Precision {
     Coarser(i64),
@@ -54,12 +54,12 @@ enum Precision {
 }
 
 pub(crate) fn timestamp_converter(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    let forms = [
-        ("string", Form::String),
-        ("unix", Form::Unix),
-        ("Date", Form::Date),
-        ("Time", Form::Time),
-        ("Timestamp", Form::Timestamp),
+    let types = [
+        ("string", TimeType::String),
+        ("unix", TimeType::Unix),
+        ("Date", TimeType::Date),
+        ("Time", TimeType::Time),
+        ("Timestamp", TimeType::Timestamp),
     ];
     let precisions = [
         ("seconds", Precision::Coarser(1_000)),
@@ -67,33 +67,33 @@ pub(crate) fn timestamp_converter(settings: &Settings<'_>) -> Result<Box<dyn Cha
         ("microseconds", Precision::Finer(1_000)),
         ("nanoseconds", Precision::Finer(1_000_000)),
     ];
-    let to = settings.choice("target.type", &forms)?;
+    let to = settings.choice("target.type", &types)?;
     let format = match settings.get("format") {
-        None | Some("") if to == Form::String => {
-            return Err(settings.wrong("target.type", "wants a format: add one like format=yyyy-MM-dd"));
+        None | Some("") if to == TimeType::String => {
+            return Err(settings.invalid("target.type", "wants a format: add one like format=yyyy-MM-dd"));
         }
         None | Some("") => None,
         Some(pattern) => {
-            Some(TimeFormat::new(pattern).map_err(|why| settings.wrong("format", &format!("is none: {why}")))?)
+            Some(TimeFormat::new(pattern).map_err(|why| settings.invalid("format", &format!("is none: {why}")))?)
         }
     };
     Ok(Box::new(TimestampConverter {
         field: settings.get("field").filter(|field| !field.is_empty()).map(str::to_owned),
         to,
-        clock: Clock { format, precision: settings.choice("unix.precision", &precisions)? },
+        codec: TimeCodec { format, precision: settings.choice("unix.precision", &precisions)? },
         defaults: settings.defaults()?,
-        made: Made::default(),
+        cache: SchemaCache::default(),
     }))
 }
 
 #[derive(Debug)]
 struct TimestampConverter {
-    /// None for the whole.
+    /// `None` converts the entire key or value.
     field: Option<String>,
-    to: Form,
-    clock: Clock,
+    to: TimeType,
+    codec: TimeCodec,
     defaults: bool,
-    made: Made<Arc<Schema>>,
+    cache: SchemaCache<Arc<Schema>>,
 }
 
 impl Change for TimestampConverter {
@@ -103,18 +103,18 @@ impl Change for TimestampConverter {
                 return Ok(datum);
             }
             let Some(name) = &self.field else {
-                return Ok(Datum { schema: None, value: self.clock.convert(datum.value, None, self.to)? });
+                return Ok(Datum { schema: None, value: self.codec.convert(datum.value, None, self.to)? });
             };
             let Fields::Map(mut entries) = Fields::of(datum)? else { return Ok(Datum::default()) };
             let value = get(&entries, name).cloned().unwrap_or_default();
-            set(&mut entries, name, self.clock.convert(value, None, self.to)?);
+            set(&mut entries, name, self.codec.convert(value, None, self.to)?);
             return Ok(map(entries));
         };
         let Some(name) = &self.field else {
-            let value = self.clock.convert(datum.value, Some(&schema), self.to)?;
+            let value = self.codec.convert(datum.value, Some(&schema), self.to)?;
             return Ok(Datum { schema: Some(Arc::new(self.to.schema(schema.optional))), value });
         };
-        let made = self.made.of(&schema, |schema| {
+        let output = self.cache.of(&schema, |schema| {
             let Kind::Struct(fields) = &schema.kind else {
                 return Err("it has no fields: leave \"field\" out to convert the whole".to_owned());
             };
@@ -126,21 +126,21 @@ impl Change for TimestampConverter {
             Ok(Arc::new(Schema { optional: schema.optional, ..named_as(schema, kind) }))
         })?;
         if datum.value == Value::Null {
-            return Ok(Datum { schema: Some(Arc::clone(made)), value: Value::Null });
+            return Ok(Datum { schema: Some(Arc::clone(output)), value: Value::Null });
         }
         let Fields::Struct(schema, values) = Fields::of(datum)? else { return Ok(Datum::default()) };
         let value = |(field, value): (&Field, Value)| {
             let value = read(field, value, self.defaults);
-            let is_it = field.name == *name;
-            put(field, if is_it { self.clock.convert(value, Some(&field.schema), self.to)? } else { value })
+            let is_target = field.name == *name;
+            put(field, if is_target { self.codec.convert(value, Some(&field.schema), self.to)? } else { value })
         };
         let values = fields(&schema).iter().zip(values).map(value).collect::<Result<_, _>>()?;
-        Ok(structure(Arc::clone(made), values))
+        Ok(structure(Arc::clone(output), values))
     }
 }
 
-impl Form {
-    /// The schema of such times.
+impl TimeType {
+    /// Returns the schema of this representation.
     fn schema(self, optional: bool) -> Schema {
         let (kind, name) = match self {
             Self::String => (Kind::String, None),
@@ -153,61 +153,61 @@ impl Form {
     }
 }
 
-/// Reads and writes times.
+/// Converts timestamps with the configured format and precision.
 #[derive(Debug)]
-struct Clock {
+struct TimeCodec {
     format: Option<TimeFormat>,
     precision: Precision,
 }
 
-impl Clock {
-    fn convert(&self, value: Value, schema: Option<&Schema>, to: Form) -> Result<Value, String> {
+impl TimeCodec {
+    fn convert(&self, value: Value, schema: Option<&Schema>, to: TimeType) -> Result<Value, String> {
         if value == Value::Null {
-            // A schema of something else is no time either.
-            let is_time =
-                schema.is_none_or(|schema| matches!(schema.kind, Kind::String | Kind::Int64) || is_named(schema));
-            return if is_time { Ok(Value::Null) } else { Err(NO_TIME.to_owned()) };
+            // A null is still rejected if its schema cannot hold a timestamp.
+            let is_time = schema
+                .is_none_or(|schema| matches!(schema.kind, Kind::String | Kind::Int64) || is_logical_time(schema));
+            return if is_time { Ok(Value::Null) } else { Err(NOT_A_TIMESTAMP.to_owned()) };
         }
         let millis = self.millis(&value, schema)?;
         Ok(match to {
-            Form::String => {
+            TimeType::String => {
                 let format = self.format.as_ref().ok_or("a time becomes text only with a format: add one")?;
                 Value::String(Text::from(format.write(millis)))
             }
-            Form::Unix => Value::Int64(match self.precision {
-                Precision::Coarser(many) => millis / many,
-                Precision::Finer(many) => millis.saturating_mul(many),
+            TimeType::Unix => Value::Int64(match self.precision {
+                Precision::Coarser(factor) => millis / factor,
+                Precision::Finer(factor) => millis.saturating_mul(factor),
             }),
-            Form::Date if schema.is_some() => Value::Int32(millis.div_euclid(DAY) as i32),
-            Form::Time if schema.is_some() => Value::Int32(millis.rem_euclid(DAY) as i32),
-            Form::Date => Value::Int64(millis.div_euclid(DAY).saturating_mul(DAY)),
-            Form::Time => Value::Int64(millis.rem_euclid(DAY)),
-            Form::Timestamp => Value::Int64(millis),
+            TimeType::Date if schema.is_some() => Value::Int32(millis.div_euclid(DAY) as i32),
+            TimeType::Time if schema.is_some() => Value::Int32(millis.rem_euclid(DAY) as i32),
+            TimeType::Date => Value::Int64(millis.div_euclid(DAY).saturating_mul(DAY)),
+            TimeType::Time => Value::Int64(millis.rem_euclid(DAY)),
+            TimeType::Timestamp => Value::Int64(millis),
         })
     }
 
-    /// Since 1970.
+    /// Converts a value to milliseconds since the Unix epoch.
     fn millis(&self, value: &Value, schema: Option<&Schema>) -> Result<i64, String> {
         if let Some(millis) = header::as_millis(value, schema) {
             return Ok(millis);
         }
         match value {
             Value::Int64(number) => Ok(match self.precision {
-                Precision::Coarser(many) => number.saturating_mul(many),
-                Precision::Finer(many) => number / many,
+                Precision::Coarser(factor) => number.saturating_mul(factor),
+                Precision::Finer(factor) => number / factor,
             }),
             Value::String(text) => {
                 let format = self.format.as_ref().ok_or("a text is a time only with a format: add one")?;
                 let text = text.to_str();
                 format.read(&text).ok_or_else(|| format!("{text:?} is no time of this format: correct one of them"))
             }
-            _ => Err(NO_TIME.to_owned()),
+            _ => Err(NOT_A_TIMESTAMP.to_owned()),
         }
     }
 }
 
-const NO_TIME: &str = "it is no time: convert a text, a number of 64 bits, or a date";
+const NOT_A_TIMESTAMP: &str = "it is no time: convert a text, a number of 64 bits, or a date";
 
-fn is_named(schema: &Schema) -> bool {
+fn is_logical_time(schema: &Schema) -> bool {
     matches!(schema.name.as_deref(), Some(header::DATE | header::TIME | header::TIMESTAMP))
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use rustix::fs::{FlockOperation, XattrFlags, fgetxattr, flock, fsetxattr};
-use tidelog_core::connect::builtin::{File, Worked, Written};
+use tidelog_core::connect::builtin::{File, FileResult, OpenedFile};
 use tidelog_spi::contract::Class;
 
 /// The extended attribute that marks a file as created by a sink.
@@ -71,13 +71,13 @@ impl Disk {
         (class, format!("could not {action} {name} ({error}): {hint}"))
     }
 
-    fn handle(&self, action: &str) -> Worked<&Handle> {
+    fn handle(&self, action: &str) -> FileResult<&Handle> {
         self.handle.as_ref().ok_or_else(|| self.classify(action, &io::Error::other("the file is not open")))
     }
 }
 
 impl File for Disk {
-    fn open(&mut self) -> Worked<Option<u64>> {
+    fn open(&mut self) -> FileResult<Option<u64>> {
         let Some(path) = &self.path else { return Ok(Some(0)) };
         // Check the file type before opening, because opening a FIFO blocks until it has a writer.
         let metadata = match fs::metadata(path) {
@@ -100,8 +100,8 @@ impl File for Disk {
         Ok(Some(length))
     }
 
-    fn open_to_write(&mut self) -> Worked<Written> {
-        let Some(path) = &self.path else { return Ok(Written { length: 0, own: false }) };
+    fn open_to_write(&mut self) -> FileResult<OpenedFile> {
+        let Some(path) = &self.path else { return Ok(OpenedFile { length: 0, own: false }) };
         let handle = OpenOptions::new().read(true).append(true).create(true).open(path);
         let handle = handle.map_err(|error| self.classify("open", &error))?;
         let length = handle.metadata().map_err(|error| self.classify("open", &error))?.len();
@@ -112,10 +112,10 @@ impl File for Disk {
             fgetxattr(&handle, SINK_XATTR, &mut [0_u8; 8]).is_ok()
         };
         self.handle = Some(handle);
-        Ok(Written { length, own })
+        Ok(OpenedFile { length, own })
     }
 
-    fn read(&mut self, at: u64, max_bytes: usize) -> Worked<Bytes> {
+    fn read(&mut self, at: u64, max_bytes: usize) -> FileResult<Bytes> {
         if self.path.is_none() {
             return Ok(Bytes::new());
         }
@@ -136,7 +136,7 @@ impl File for Disk {
         Ok(Bytes::from(bytes))
     }
 
-    fn is_replaced(&mut self, length: u64) -> Worked<bool> {
+    fn is_replaced(&mut self, length: u64) -> FileResult<bool> {
         let Some(path) = &self.path else { return Ok(false) };
         let named = match fs::metadata(path) {
             // The file was rotated, and its replacement does not exist yet.
@@ -149,7 +149,7 @@ impl File for Disk {
         Ok((is_rotated && named.len() > 0) || open.len() < length)
     }
 
-    fn cut(&mut self, from: u64, to: u64) -> Worked<()> {
+    fn cut(&mut self, from: u64, to: u64) -> FileResult<()> {
         let handle = self.handle("write to")?;
         let cut = with_lock(handle, |handle| {
             let has_partial_line = handle.metadata()?.len() == from && !ends_with_newline(handle, from)?;
@@ -158,7 +158,7 @@ impl File for Disk {
         cut.map_err(|error| self.classify("write to", &error))
     }
 
-    fn append(&mut self, bytes: &[u8]) -> Worked<()> {
+    fn append(&mut self, bytes: &[u8]) -> FileResult<()> {
         let written = match &self.path {
             Some(_) => self.handle("write to").map(|handle| with_lock(handle, |handle| append_lines(handle, bytes)))?,
             None => io::stdout().write_all(bytes).and_then(|()| io::stdout().flush()),
@@ -166,7 +166,7 @@ impl File for Disk {
         written.map_err(|error| self.classify("write to", &error))
     }
 
-    fn sync(&mut self) -> Worked<()> {
+    fn sync(&mut self) -> FileResult<()> {
         if self.path.is_none() {
             return Ok(());
         }

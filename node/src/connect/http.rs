@@ -12,14 +12,14 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tidelog_core::connect::builtin::Secret;
-use tidelog_core::connect::{BODY_BYTES_MAX, RestAnswer, RestRequest};
+use tidelog_core::connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
 use tidelog_spi::json::base64;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 /// A request and the channel for its response.
-pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestAnswer>);
+pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestResponse>);
 
 /// Binds a non-blocking listener.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
@@ -70,7 +70,7 @@ async fn handle(
 ) -> Response {
     if !state.is_authorized(&headers) {
         let why = "HTTP 401 Unauthorized: send the user and password from the worker's tidelog.rest.auth setting";
-        let mut rejection = respond(RestAnswer::error(401, why));
+        let mut rejection = respond(RestResponse::error(401, why));
         rejection.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"connect\""));
         return rejection;
     }
@@ -78,15 +78,18 @@ async fn handle(
         Ok(body) => body,
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
             let why = format!("HTTP 413 Content Too Large: the request body exceeds {BODY_BYTES_MAX} bytes");
-            return respond(RestAnswer::error(413, why));
+            return respond(RestResponse::error(413, why));
         }
-        Err(rejection) => return respond(RestAnswer::error(rejection.status().as_u16(), rejection.body_text())),
+        Err(rejection) => return respond(RestResponse::error(rejection.status().as_u16(), rejection.body_text())),
     };
     // CSRF protection: a web page cannot send JSON to another origin without a CORS preflight.
     let content_type =
         headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
     if !body.is_empty() && !content_type.trim().to_lowercase().starts_with("application/json") {
-        return respond(RestAnswer::error(415, "HTTP 415 Unsupported Media Type: send Content-Type: application/json"));
+        return respond(RestResponse::error(
+            415,
+            "HTTP 415 Unsupported Media Type: send Content-Type: application/json",
+        ));
     }
     let request = RestRequest {
         // The worker handles HEAD as GET, and axum strips the body.
@@ -97,12 +100,12 @@ async fn handle(
     };
     let (sender, receiver) = oneshot::channel();
     let _ = state.requests.send((request, sender));
-    let stopped = || RestAnswer::error(503, "the worker is stopping");
+    let stopped = || RestResponse::error(503, "the worker is stopping");
     respond(receiver.await.unwrap_or_else(|_| stopped()))
 }
 
-fn respond(answer: RestAnswer) -> Response {
-    let RestAnswer { code, location, body } = answer;
+fn respond(answer: RestResponse) -> Response {
+    let RestResponse { code, location, body } = answer;
     let mut response = match body {
         Some(body) => ([(CONTENT_TYPE, "application/json")], body.to_string()).into_response(),
         None => ().into_response(),

@@ -17,8 +17,8 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use tidelog_core::connect::builtin::Secret;
 use tidelog_core::connect::{
-    ConnectorConfig, FromTask, Listener, Providers, RestAnswer, Settings, TargetState, TaskId, TaskInput, Worker,
-    WorkerConfig, WorkerEffect, WorkerInput, beside, is_java,
+    ConnectorConfig, FromTask, Listener, Providers, RestResponse, Settings, TargetState, TaskId, TaskInput, Worker,
+    WorkerConfig, WorkerEffect, WorkerInput, is_java, sidecar_path,
 };
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
@@ -54,7 +54,7 @@ fn read_worker_config(file: &Path) -> Result<(WorkerConfig, Vec<String>), String
     let read = || {
         let mut settings = Settings::read(&text)?;
         let mut known = Providers::read(&settings)?;
-        known.learn(providers::look_up(settings.references(&known)));
+        known.set_values(providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
         WorkerConfig::read(&settings)
     };
@@ -78,7 +78,7 @@ impl Plan {
             let text = read_text(file)?;
             let settings = Settings::read(&text).map_err(|why| in_file(file, why))?;
             let target = TargetState::initial(&text).map_err(|why| in_file(file, why))?;
-            config.providers.learn(providers::look_up(settings.references(&config.providers)));
+            config.providers.set_values(providers::look_up(settings.references(&config.providers)));
             let (connector, notes) =
                 ConnectorConfig::read(&settings, &config.providers).map_err(|why| in_file(file, why))?;
             notes.iter().for_each(|note| info!("{note}"));
@@ -246,7 +246,7 @@ fn load_offsets(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
     if !is_java(&known) {
         return Ok((named.to_owned(), known));
     }
-    let own = PathBuf::from(beside(&named.to_string_lossy()));
+    let own = PathBuf::from(sidecar_path(&named.to_string_lossy()));
     let newer = read(&own)?;
     Ok((own, if newer.is_empty() { known } else { newer }))
 }
@@ -301,7 +301,7 @@ struct Host {
     outbox: mpsc::UnboundedSender<WorkerInput>,
     requests: mpsc::UnboundedReceiver<http::PendingRequest>,
     /// The response channels of the pending REST requests, by request ID.
-    pending_responses: BTreeMap<u64, oneshot::Sender<RestAnswer>>,
+    pending_responses: BTreeMap<u64, oneshot::Sender<RestResponse>>,
     last_request_id: u64,
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{env, fs, io};
 
-use tidelog_core::connect::{Reference, Values, properties};
+use tidelog_core::connect::{ProviderValues, Reference, properties};
 
 /// Reads the current value of each reference.
-pub(super) fn look_up(references: BTreeSet<Reference>) -> Values {
+pub(super) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {
     references.into_iter().map(|reference| (reference.clone(), value(&reference))).collect()
 }
 

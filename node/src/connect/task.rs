@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Patience, Web};
+use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next, RetryPolicy};
 use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
 use tidelog_core::time::Instant;
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
@@ -12,26 +12,26 @@ use tokio::task::JoinHandle;
 use super::files::Disk;
 use crate::client::{Connections, sleep};
 use crate::clock::Clock;
-use crate::web::HttpClient;
+use crate::web::UreqClient;
 
 /// Both ends of the channel on which a task receives messages from its worker and its connector.
 pub(super) type Inbox = (mpsc::UnboundedSender<TaskInput>, mpsc::UnboundedReceiver<TaskInput>);
 
 /// The file and the HTTP client available to a connector.
-struct ConnectorIo {
+struct TaskIo {
     disk: Disk,
-    timeouts: Option<Patience>,
-    http: Option<HttpClient>,
+    timeouts: Option<RetryPolicy>,
+    http: Option<UreqClient>,
 }
 
-impl Outside for ConnectorIo {
+impl ConnectorIo for TaskIo {
     fn file(&mut self) -> &mut dyn File {
         &mut self.disk
     }
 
-    fn web(&mut self) -> &mut dyn Web {
+    fn web(&mut self) -> &mut dyn HttpClient {
         let timeouts = self.timeouts.expect("a connector that sends HTTP requests configures their timeouts");
-        self.http.get_or_insert_with(|| HttpClient::new(timeouts.connect, timeouts.answer))
+        self.http.get_or_insert_with(|| UreqClient::new(timeouts.connect, timeouts.answer))
     }
 }
 
@@ -105,7 +105,7 @@ async fn report_panic(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: im
 
 fn launch(attempt: u32, builtin: &Builtin, task: mpsc::UnboundedSender<TaskInput>) -> Runtime {
     let connector =
-        (builtin.begin(), ConnectorIo { disk: Disk::new(builtin.file()), timeouts: builtin.patience(), http: None });
+        (builtin.start(), TaskIo { disk: Disk::new(builtin.file()), timeouts: builtin.retry_policy(), http: None });
     let (outbox, inbox) = mpsc::unbounded_channel();
     let work = work(connector, inbox, move |outputs| {
         let _ = task.send(TaskInput::Connector { attempt, said: outputs });
@@ -115,7 +115,7 @@ fn launch(attempt: u32, builtin: &Builtin, task: mpsc::UnboundedSender<TaskInput
 
 /// Steps a connector on the blocking thread pool whenever it has input or work to do.
 async fn work(
-    (mut connector, mut io): (Connector, ConnectorIo),
+    (mut connector, mut io): (Connector, TaskIo),
     mut inbox: mpsc::UnboundedReceiver<ToConnector>,
     notify: impl Fn(Vec<FromConnector>),
 ) {

@@ -1,6 +1,6 @@
-//! Records out of thin air, for trying things out and for measuring. Heeds the keys of Confluent's Datagen.
+//! A source that generates sample records for demos and benchmarks. Uses the settings of Confluent's Datagen connector.
 //!
-//! What a record says follows from its number alone: one that comes twice, since its position was not remembered, is the same.
+//! A record is determined by its number and the seed, so a record that is replayed after a restart is identical.
 
 use std::sync::Arc;
 
@@ -15,7 +15,6 @@ use crate::rng::Rng;
 use crate::settings::Settings;
 use crate::time::Duration;
 
-/// Records that are made up.
 pub(super) const SOURCE: Plugin = Plugin {
     class: "io.confluent.kafka.connect.datagen.DatagenConnector",
     is_sink: false,
@@ -38,61 +37,61 @@ const KEYS: [Key; 5] = [
     Key::new("random.seed", Type::Long, Importance::Low, "Another number makes other records.").or("0"),
 ];
 
-/// A position that somebody wants it to go on from.
-pub(super) fn position(offset: &SourceOffset) -> Result<SourceOffset, String> {
+/// Validates and normalizes an offset that was submitted through the REST API.
+pub(super) fn validate_offset(offset: &SourceOffset) -> Result<SourceOffset, String> {
     let next = offset.get("next").filter(|next| next.is_u64());
     let next = next.ok_or("the offset has no next: give the number of the record that comes next, from 0 on")?;
     Ok(SourceOffset::from([("next".to_owned(), next.clone())]))
 }
 
-/// The most records sent at a time.
+/// The maximum number of records per batch.
 const BATCH: u64 = 1_000;
-/// 2026 begins, in milliseconds since 1970: what records call their time follows from there.
-const BEGINNING: i64 = 1_767_225_600_000;
+/// 2026-01-01 in milliseconds since the Unix epoch. Generated time fields count up from here.
+const START_TIME_MS: i64 = 1_767_225_600_000;
 
-/// What records are about.
+/// The kind of records to generate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Theme {
+enum Quickstart {
     Users,
     Pageviews,
     Orders,
 }
 
-/// What it was told.
+/// The configuration of a Datagen source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Datagen {
     pub(super) topic: Arc<str>,
-    theme: Theme,
-    pause: Duration,
-    last: u64,
+    quickstart: Quickstart,
+    max_interval: Duration,
+    iterations: u64,
     seed: u64,
 }
 
 impl Datagen {
     pub(super) fn read(settings: &Settings) -> Result<Self, String> {
-        let topic = settings.needed("kafka.topic")?;
-        let theme = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
-            "users" => Theme::Users,
-            "pageviews" => Theme::Pageviews,
-            "orders" => Theme::Orders,
+        let topic = settings.required("kafka.topic")?;
+        let quickstart = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
+            "users" => Quickstart::Users,
+            "pageviews" => Quickstart::Pageviews,
+            "orders" => Quickstart::Orders,
             other => return Err(format!("quickstart={other} is not here: use users, pageviews or orders")),
         };
         Ok(Self {
             topic: Arc::from(topic),
-            theme,
-            pause: Duration::from_millis(settings.number("max.interval", 500, (0, 86_400_000))?),
-            last: settings.number("iterations", u64::MAX, (1, u64::MAX))?,
+            quickstart,
+            max_interval: Duration::from_millis(settings.number("max.interval", 500, (0, 86_400_000))?),
+            iterations: settings.number("iterations", u64::MAX, (1, u64::MAX))?,
             seed: settings.number("random.seed", 0, (0, u64::MAX))?,
         })
     }
 
-    /// The key and the value of a record.
+    /// Generates the key and the value fields of record `nth`.
     fn record(&self, nth: u64) -> (Datum, Vec<(&'static str, Value)>) {
         let mut rng = Rng::stream(self.seed, &[nth]);
         let mut one_of = |name: &str, count| text(&format!("{name}_{}", rng.between(1, count)));
-        let time = Value::Int64(BEGINNING.saturating_add(nth as i64 * 1_000));
-        let (key, fields) = match self.theme {
-            Theme::Users => {
+        let time = Value::Int64(START_TIME_MS.saturating_add(nth as i64 * 1_000));
+        let (key, fields) = match self.quickstart {
+            Quickstart::Users => {
                 let user = one_of("User", 9);
                 let gender = one_of("", 3);
                 let gender = if gender == text("_1") {
@@ -110,11 +109,11 @@ impl Datagen {
                 ];
                 (user, fields)
             }
-            Theme::Pageviews => {
+            Quickstart::Pageviews => {
                 let key = time.clone();
                 (key, vec![("viewtime", time), ("userid", one_of("User", 9)), ("pageid", one_of("Page", 99))])
             }
-            Theme::Orders => {
+            Quickstart::Orders => {
                 let item = one_of("Item", 999);
                 let city = one_of("City", 99);
                 let units = Value::Int32(rng.between(1, 100) as i32);
@@ -145,10 +144,10 @@ fn schema(value: &Value) -> Schema {
     })
 }
 
-/// An attempt of its task.
+/// One attempt of a Datagen task.
 #[derive(Debug)]
 pub(super) struct Source {
-    told: Datagen,
+    config: Datagen,
     partition: Arc<SourcePartition>,
     schema: Option<Arc<Schema>>,
     /// The number of the next record.
@@ -157,56 +156,63 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(told: &Datagen) -> Self {
-        let partition = SourcePartition::from([("quickstart".to_owned(), Json::from(format!("{:?}", told.theme)))]);
-        Self { told: told.clone(), partition: Arc::new(partition), schema: None, next: 0, outbox: Outbox::default() }
+    pub(super) fn new(config: &Datagen) -> Self {
+        let partition =
+            SourcePartition::from([("quickstart".to_owned(), Json::from(format!("{:?}", config.quickstart)))]);
+        Self {
+            config: config.clone(),
+            partition: Arc::new(partition),
+            schema: None,
+            next: 0,
+            outbox: Outbox::default(),
+        }
     }
 
-    pub(super) fn step(&mut self, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
-        let wakes = told.is_empty();
-        if let Some(offsets) = self.outbox.hear(told, out) {
-            let known = offsets.iter().find(|(partition, _)| *partition == *self.partition);
-            self.next = known.and_then(|(_, offset)| offset.get("next")?.as_u64()).unwrap_or_default();
+    pub(super) fn step(&mut self, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        let is_timer = messages.is_empty();
+        if let Some(offsets) = self.outbox.handle(messages, out) {
+            let stored = offsets.iter().find(|(partition, _)| *partition == *self.partition);
+            self.next = stored.and_then(|(_, offset)| offset.get("next")?.as_u64()).unwrap_or_default();
             out.push(FromConnector::Opened);
         }
-        if self.outbox.closes() {
+        if self.outbox.is_closing() {
             self.outbox.close(out);
             return Next::End;
         }
-        let leave = self.outbox.leave().min(self.told.last.saturating_sub(self.next));
-        if leave == 0 {
+        let credit = self.outbox.credit().min(self.config.iterations.saturating_sub(self.next));
+        if credit == 0 {
             return Next::Listen;
         }
-        let paced = self.told.pause > Duration::ZERO;
-        if paced && !wakes {
-            // It is no rest that made it look.
-            return self.rest();
+        let paced = self.config.max_interval > Duration::ZERO;
+        if paced && !is_timer {
+            // A message triggered this step, so the interval has not elapsed yet.
+            return self.wait();
         }
-        let count = if paced { 1 } else { BATCH.min(leave) };
-        let records: Vec<SourceRecord> = (0..count).map(|_| self.make()).collect();
+        let count = if paced { 1 } else { BATCH.min(credit) };
+        let records: Vec<SourceRecord> = (0..count).map(|_| self.next_record()).collect();
         out.push(self.outbox.send(records));
-        if paced { self.rest() } else { Next::Work }
+        if paced { self.wait() } else { Next::Work }
     }
 
-    /// Until the next record is due.
-    fn rest(&self) -> Next {
-        Next::Look(Duration(Rng::stream(self.next, &[]).below(self.told.pause.0)))
+    /// Waits a random time, up to `max.interval`, before the next record.
+    fn wait(&self) -> Next {
+        Next::Look(Duration(Rng::stream(self.next, &[]).below(self.config.max_interval.0)))
     }
 
-    fn make(&mut self) -> SourceRecord {
-        let (key, fields) = self.told.record(self.next);
+    fn next_record(&mut self) -> SourceRecord {
+        let (key, fields) = self.config.record(self.next);
         self.next += 1;
         let schema = self.schema.get_or_insert_with(|| {
             let field =
                 |(name, value): &(&str, Value)| Field { name: (*name).to_owned(), schema: Arc::new(schema(value)) };
-            let named = Some(format!("tidelog.datagen.{:?}", self.told.theme).to_lowercase());
+            let named = Some(format!("tidelog.datagen.{:?}", self.config.quickstart).to_lowercase());
             Arc::new(Schema { name: named, ..Schema::new(Kind::Struct(fields.iter().map(field).collect())) })
         });
         let value = Value::Struct(Arc::clone(schema), fields.into_iter().map(|(_, value)| value).collect());
         SourceRecord {
             source: Arc::clone(&self.partition),
             offset: Some(Arc::new(SourceOffset::from([("next".to_owned(), Json::from(self.next))]))),
-            topic: Arc::clone(&self.told.topic),
+            topic: Arc::clone(&self.config.topic),
             partition: None,
             key,
             value: Datum { schema: Some(Arc::clone(schema)), value },

@@ -1,12 +1,18 @@
-//! The connectors that come with tidelog: what each is told, and what it does, but for the outside itself.
+//! The built-in connectors: their settings and their logic. The host performs their I/O through [`ConnectorIo`].
 
 mod datagen;
 mod file;
 mod http;
 
 pub use datagen::Datagen;
-pub use file::{File, Worked, Written};
-pub use http::{Patience, Request, Response, Secret, Target, Web};
+pub use file::{File, FileResult, OpenedFile};
+pub use http::{HttpClient, Request, Response, RetryPolicy, Secret, Target};
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{
+    ConnectorIo as Outside, FileResult as Worked, HttpClient as Web, OpenedFile as Written, RetryPolicy as Patience,
+};
 
 use std::sync::Arc;
 
@@ -16,94 +22,94 @@ use tidelog_spi::definition::Key;
 use super::settings::{Settings, nearest};
 use crate::time::Duration;
 
-/// A connector that comes with tidelog, and what it is told.
+/// The parsed configuration of a built-in connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Builtin {
-    /// Each line of a file becomes a record: Kafka's `FileStreamSource`.
+    /// Kafka's `FileStreamSource`: each line of a file becomes a record.
     FileSource {
-        /// The file.
+        /// The path to read.
         file: String,
-        /// The topic.
+        /// The topic to write to.
         topic: Arc<str>,
     },
-    /// Each record becomes a line of a file: Kafka's `FileStreamSink`.
+    /// Kafka's `FileStreamSink`: each record becomes a line of a file.
     FileSink {
-        /// The file; none is stdout.
+        /// The path to write, or `None` for standard output.
         file: Option<String>,
     },
-    /// Records are made up.
+    /// A source of generated records.
     Datagen(Datagen),
-    /// Records go to a server.
+    /// A sink that sends records over HTTP.
     HttpSink {
-        /// Which, and how.
+        /// The destination and the request format.
         target: Target,
-        /// With it.
-        patience: Patience,
+        /// The timeouts and retry settings.
+        patience: RetryPolicy,
     },
 }
 
-/// A class of connectors that is here.
+/// A connector class.
 #[derive(Debug)]
 pub(super) struct Plugin {
-    /// Its name with its package, as Kafka's worker has it.
+    /// The fully qualified class name, as in Kafka Connect.
     pub(super) class: &'static str,
-    /// Whether records leave the log by it.
     pub(super) is_sink: bool,
-    /// What it can be told, besides what any can.
+    /// The settings specific to this class.
     pub(super) keys: &'static [Key],
-    /// What settings mean for it that have what these keys ask for.
+    /// Parses settings that have already been checked against `keys`.
     pub(super) read: fn(&Settings) -> Result<Builtin, String>,
 }
 
-/// All of them. Another one is another row here, and a variant of [`Builtin`].
+/// All connector classes. A new connector needs an entry here and a variant of [`Builtin`].
 pub(super) const PLUGINS: [&Plugin; 6] =
     [&http::SINK, &http::OPENSEARCH, &http::ELASTICSEARCH, &datagen::SOURCE, &file::SINK, &file::SOURCE];
-/// What some are called besides.
-const ALSO: [(&str, &str); 1] = [("DatagenSource", "Datagen")];
-/// Parts of the names of classes that others wrote.
-const ELSEWHERE: [&str; 9] = ["debezium", "jdbc", "s3", "mongodb", "mirror", "hdfs", "gcs", "bigquery", "snowflake"];
+/// Alternative class names, each with the short name that it maps to.
+const ALIASES: [(&str, &str); 1] = [("DatagenSource", "Datagen")];
+/// Substrings of well-known third-party class names, which are reported as unsupported instead of unknown.
+const THIRD_PARTY: [&str; 9] = ["debezium", "jdbc", "s3", "mongodb", "mirror", "hdfs", "gcs", "bigquery", "snowflake"];
 
 impl Plugin {
-    /// By the name of its class, which may lack the package, and `Connector` at its end.
+    /// Looks up a class by name. The package and the `Connector` suffix are optional.
     pub(super) fn named(class: &str) -> Result<&'static Self, String> {
-        let known = PLUGINS.map(|plugin| short(plugin.class));
-        let wanted = ALSO.iter().find(|(also, _)| *also == short(class)).map_or(short(class), |(_, name)| name);
+        let known = PLUGINS.map(|plugin| short_name(plugin.class));
+        let wanted =
+            ALIASES.iter().find(|(alias, _)| *alias == short_name(class)).map_or(short_name(class), |(_, name)| name);
         if let Some(nth) = known.iter().position(|name| name.eq_ignore_ascii_case(wanted)) {
             return Ok(PLUGINS[nth]);
         }
-        let (lower, here) = (class.to_lowercase(), known.join(", "));
-        Err(match nearest(short(class), &known) {
-            Some(meant) => format!("connector.class={class} is unknown: did you mean {meant}?"),
-            None if ELSEWHERE.iter().any(|part| lower.contains(part)) => {
-                format!("connector.class={class} is known, and not here yet: {here} are")
+        let (lower, available) = (class.to_lowercase(), known.join(", "));
+        Err(match nearest(short_name(class), &known) {
+            Some(suggestion) => format!("connector.class={class} is unknown: did you mean {suggestion}?"),
+            None if THIRD_PARTY.iter().any(|part| lower.contains(part)) => {
+                format!("connector.class={class} is known, and not here yet: {available} are")
             }
-            None => format!("connector.class={class} is unknown: {here} are here"),
+            None => format!("connector.class={class} is unknown: {available} are here"),
         })
     }
 }
 
-/// What people call a class.
-fn short(class: &str) -> &str {
+/// Strips the package and the `Connector` suffix from a class name.
+fn short_name(class: &str) -> &str {
     let simple = class.rsplit('.').next().unwrap_or(class);
     simple.strip_suffix("Connector").unwrap_or(simple)
 }
 
 impl Builtin {
-    /// Whether records leave the log by it.
+    /// Returns whether the connector is a sink.
     pub fn is_sink(&self) -> bool {
         !matches!(self, Self::FileSource { .. } | Self::Datagen(_))
     }
 
-    /// The topic that a source writes to.
+    /// Returns the topic that a source writes to, or `None` for a sink.
     pub(super) fn topic(&self) -> Option<&str> {
         match self {
             Self::FileSource { topic, .. } => Some(topic),
-            Self::Datagen(told) => Some(&told.topic),
+            Self::Datagen(config) => Some(&config.topic),
             Self::FileSink { .. } | Self::HttpSink { .. } => None,
         }
     }
 
-    /// The file that it reads or writes; none is stdout.
+    /// Returns the path that the connector reads or writes. `None` means standard output, or that it uses no file.
     pub fn file(&self) -> Option<&str> {
         match self {
             Self::FileSource { file, .. } => Some(file),
@@ -112,74 +118,90 @@ impl Builtin {
         }
     }
 
-    /// The most records that are put at a time: what was put is done as a whole, and comes again as a whole.
-    pub(super) fn portion(&self) -> usize {
+    /// Returns the maximum number of records per `Put`. A `Put` is accepted as a whole, or redelivered as a whole.
+    pub(super) fn max_put_records(&self) -> usize {
         match self {
-            Self::HttpSink { target, .. } => target.portion(),
+            Self::HttpSink { target, .. } => target.max_put_records(),
             Self::FileSource { .. } | Self::FileSink { .. } | Self::Datagen(_) => 100_000,
         }
     }
 
-    /// How long it waits for servers, if it asks any.
-    pub fn patience(&self) -> Option<Patience> {
+    /// Returns the timeouts and retry settings, if the connector uses HTTP.
+    pub fn retry_policy(&self) -> Option<RetryPolicy> {
         match self {
             Self::HttpSink { patience, .. } => Some(*patience),
             Self::FileSource { .. } | Self::FileSink { .. } | Self::Datagen(_) => None,
         }
     }
 
-    /// A position that somebody has a source go on from, as it is kept.
-    pub(super) fn position(&self, partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, String> {
+    #[doc(hidden)]
+    #[deprecated(note = "use `retry_policy`")]
+    pub fn patience(&self) -> Option<RetryPolicy> {
+        self.retry_policy()
+    }
+
+    /// Validates and normalizes a source offset that was submitted through the REST API.
+    pub(super) fn validate_offset(
+        &self,
+        partition: &SourcePartition,
+        offset: &SourceOffset,
+    ) -> Result<SourceOffset, String> {
         match self {
-            Self::FileSource { .. } => file::position(partition, offset),
-            Self::Datagen(_) => datagen::position(offset),
+            Self::FileSource { .. } => file::validate_offset(partition, offset),
+            Self::Datagen(_) => datagen::validate_offset(offset),
             Self::FileSink { .. } | Self::HttpSink { .. } => Ok(offset.clone()),
         }
     }
 
-    /// How many tasks it makes of at most so many.
-    pub(super) fn tasks(&self, most: u32) -> u32 {
+    /// Returns the number of tasks to run for the given `tasks.max`.
+    pub(super) fn tasks(&self, max: u32) -> u32 {
         match self {
             Self::FileSource { .. } | Self::Datagen(_) => 1,
-            Self::FileSink { .. } | Self::HttpSink { .. } => most,
+            Self::FileSink { .. } | Self::HttpSink { .. } => max,
         }
     }
 
-    /// An attempt of one of its tasks.
-    pub fn begin(&self) -> Connector {
+    /// Creates the connector instance for a new task attempt.
+    pub fn start(&self) -> Connector {
         match self {
             Self::FileSource { file: name, topic } => Connector(Running::FileSource(file::Source::new(name, topic))),
             Self::FileSink { .. } => Connector(Running::FileSink),
-            Self::Datagen(told) => Connector(Running::Datagen(datagen::Source::new(told))),
+            Self::Datagen(config) => Connector(Running::Datagen(datagen::Source::new(config))),
             Self::HttpSink { target, patience } => {
                 Connector(Running::HttpSink(http::Sink::new(target.clone(), *patience)))
             }
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `start`")]
+    pub fn begin(&self) -> Connector {
+        self.start()
+    }
 }
 
-/// What is outside of a connector, as a host gives it.
-pub trait Outside {
-    /// Its file.
+/// A connector's access to external systems, provided by the host.
+pub trait ConnectorIo {
+    /// Returns the connector's file.
     fn file(&mut self) -> &mut dyn File;
-    /// Its servers.
-    fn web(&mut self) -> &mut dyn Web;
+    /// Returns the connector's HTTP client.
+    fn web(&mut self) -> &mut dyn HttpClient;
 }
 
-/// What a connector does next, unless it is told something.
+/// When the host must call [`Connector::step`] next. It also calls it whenever a message arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// It goes on at once.
+    /// Immediately.
     Work,
-    /// It looks again after a while.
+    /// After this delay.
     Look(Duration),
-    /// It waits to be told something.
+    /// Only when a message arrives.
     Listen,
-    /// It has ended.
+    /// Never: the attempt has ended.
     End,
 }
 
-/// An attempt of a task of a connector.
+/// A running connector instance. Each task attempt has its own.
 #[derive(Debug)]
 pub struct Connector(Running);
 
@@ -192,13 +214,15 @@ enum Running {
 }
 
 impl Connector {
-    /// Takes what it is told, does some of its work outside, and appends what it says. May wait for the outside: a host runs it where that holds up nobody else.
-    pub fn step(&mut self, outside: &mut dyn Outside, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+    /// Handles messages from the runtime, performs some I/O, and appends the replies to `out`.
+    ///
+    /// This call may block, so the host must make it where it does not delay other tasks.
+    pub fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
         match &mut self.0 {
-            Running::FileSource(source) => source.step(outside.file(), told, out),
-            Running::FileSink => file::sink::step(outside.file(), told, out),
-            Running::Datagen(source) => source.step(told, out),
-            Running::HttpSink(sink) => sink.step(outside.web(), told, out),
+            Running::FileSource(source) => source.step(io.file(), messages, out),
+            Running::FileSink => file::sink::step(io.file(), messages, out),
+            Running::Datagen(source) => source.step(messages, out),
+            Running::HttpSink(sink) => sink.step(io.web(), messages, out),
         }
     }
 }

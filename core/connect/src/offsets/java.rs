@@ -1,6 +1,7 @@
-//! The file that Java's standalone worker keeps: a serialized `HashMap<byte[], byte[]>` (Java Object Serialization Specification, section 6).
+//! Reads the offsets file of Kafka's standalone worker, which is a serialized `HashMap<byte[], byte[]>` (Java Object
+//! Serialization Specification, section 6).
 
-/// What such a file begins with: the magic of a stream, and its version.
+/// The stream magic and version.
 const MAGIC: [u8; 4] = [0xac, 0xed, 0x00, 0x05];
 
 const NULL: u8 = 0x70;
@@ -11,14 +12,14 @@ const ARRAY: u8 = 0x75;
 const BLOCK: u8 = 0x77;
 const END: u8 = 0x78;
 
-/// Whether a file is one of Java's.
+/// Returns whether `file` starts like an offsets file of Kafka's Java worker.
 pub fn is_java(file: &[u8]) -> bool {
     file.starts_with(&MAGIC)
 }
 
 type Entry = (Vec<u8>, Option<Vec<u8>>);
 
-/// The keys of the map and their values.
+/// Returns the entries of the map.
 pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     let mut reader = Reader(file);
     reader.map().ok_or_else(|| {
@@ -48,20 +49,20 @@ impl<'a> Reader<'a> {
         self.take(MAGIC.len())?;
         (self.byte()? == OBJECT).then_some(())?;
         self.class()?;
-        // The fields of a HashMap: its load factor, and when it grows.
+        // The `loadFactor` and `threshold` fields of the `HashMap`.
         self.take(8)?;
         (self.take(2)? == [BLOCK, 8]).then_some(())?;
-        let (_room, count) = (self.number()?, self.number()?);
+        let (_capacity, count) = (self.number()?, self.number()?);
         (0..count).map(|_| Some((self.bytes()??, self.bytes()?))).collect()
     }
 
-    /// A description of a class, whose superclass has none.
+    /// Skips a class descriptor that has no serializable superclass.
     fn class(&mut self) -> Option<()> {
         match self.byte()? {
             REFERENCE => self.take(4).map(drop),
             CLASS => {
                 self.name()?;
-                // Its version, and flags.
+                // The `serialVersionUID` and the flags.
                 self.take(9)?;
                 let fields = self.take(2)?;
                 for _ in 0..u16::from_be_bytes([fields[0], fields[1]]) {
@@ -79,7 +80,7 @@ impl<'a> Reader<'a> {
         self.take(u16::from_be_bytes([length[0], length[1]]).into()).map(drop)
     }
 
-    /// An array of bytes, or null.
+    /// Reads a byte array or null.
     fn bytes(&mut self) -> Option<Option<Vec<u8>>> {
         match self.byte()? {
             NULL => Some(None),
@@ -101,7 +102,7 @@ mod tests {
     const FILE: &[u8] = include_bytes!("java.offsets");
 
     #[test]
-    fn what_java_wrote_is_read() {
+    fn reads_a_file_written_by_java_and_rejects_truncations() {
         let entries = read(FILE).expect("a file of Java's");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let found: Vec<_> = entries.iter().map(|(key, value)| (text(key), value.as_deref().map(text))).collect();

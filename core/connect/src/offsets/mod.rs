@@ -1,49 +1,52 @@
-//! The file that remembers how far sources were read.
+//! The file that stores source offsets.
 //!
-//! A line for each position, newer ones behind older ones, each with a checksum: what a crash leaves of a last line is no line. The first names the
-//! file, for the names of sinks in their groups. A line that is damaged costs a source some of its way, and no record.
+//! The file is an append-only list of checksummed lines, and the last line for a source partition wins. The first line
+//! holds the format version and a random id, from which sink tasks derive their `group.instance.id`. A torn or damaged
+//! line is skipped, so the source resumes from an older offset: records may be duplicated but are not lost.
 
 mod java;
-mod saver;
+mod offset_writer;
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 
-use super::{Positions, SourceOffset, SourcePartition};
+use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::rng::Rng;
 
 pub use java::is_java;
-pub(super) use saver::Saver;
+pub(super) use offset_writer::OffsetWriter;
 
-/// The format of this file.
+/// The format version.
 const VERSION: u64 = 1;
-/// What the first line says it is.
-const TITLE: &str = "tidelog-connect-offsets";
-/// A file of so many bytes is written anew once most of it is old.
+/// The key in the header line that identifies the format and holds its version.
+const HEADER_KEY: &str = "tidelog-connect-offsets";
+/// The file is compacted once it exceeds this size and is mostly obsolete.
 const REWRITE_BYTES: usize = 1024 * 1024;
 
-/// Where positions are kept if the file that was named is one of Java's, which is left alone.
-pub fn beside(file: &str) -> String {
+/// Returns the path to store offsets in when the configured `file` belongs to Kafka's Java worker. That file is
+/// imported but never modified.
+pub fn sidecar_path(file: &str) -> String {
     format!("{file}.tidelog")
 }
 
-/// See the module.
+/// The in-memory contents of the offsets file.
 #[derive(Debug)]
 pub(super) struct Offsets {
     id: String,
-    /// By connector and the JSON of the part of the outside.
-    known: BTreeMap<(String, String), (SourcePartition, SourceOffset)>,
-    /// How much stands in the file, and how much of it counts.
+    /// Keyed by connector name and the JSON of the source partition.
+    entries: BTreeMap<(String, String), (SourcePartition, SourceOffset)>,
+    /// The size of the file now, and just after the last rewrite.
     written: usize,
     live: usize,
 }
 
 impl Offsets {
-    /// Reads a file, which may be empty, of ours or of Java's. Gives also whether it has to be written anew, and what people should know.
+    /// Parses an offsets file, which may be empty or in Java's format. Also returns whether the file must be rewritten,
+    /// and any warnings.
     pub(super) fn read(file: &[u8], seed: u64) -> Result<(Self, bool, Vec<String>), String> {
         let id = format!("{:016x}", Rng::stream(seed, &[]).next_u64());
-        let mut offsets = Self { id, known: BTreeMap::new(), written: 0, live: 0 };
+        let mut offsets = Self { id, entries: BTreeMap::new(), written: 0, live: 0 };
         if is_java(file) {
             for (key, value) in java::read(file)? {
                 offsets.import(&key, value.as_deref());
@@ -52,35 +55,36 @@ impl Offsets {
         }
         let mut lines = file.split_inclusive(|byte| *byte == b'\n');
         let Some(first) = lines.next() else { return Ok((offsets, true, Vec::new())) };
-        let title = parse(first);
-        let version = title.as_ref().and_then(|title| title.get(TITLE)?.as_u64());
-        match (title, version) {
-            (Some(title), Some(VERSION)) => {
-                offsets.id = title.get("id").and_then(Json::as_str).unwrap_or_default().to_owned();
+        let header = parse(first);
+        let version = header.as_ref().and_then(|header| header.get(HEADER_KEY)?.as_u64());
+        match (header, version) {
+            (Some(header), Some(VERSION)) => {
+                offsets.id = header.get("id").and_then(Json::as_str).unwrap_or_default().to_owned();
             }
             (_, Some(newer)) => {
                 return Err(format!("it is of version {newer}, and this program knows {VERSION}: run a newer one"));
             }
-            // Its first write was cut off.
+            // The first write was torn.
             (None, _) if !file.contains(&b'\n') && file.len() < 200 => return Ok((offsets, true, Vec::new())),
             _ => return Err("it is something else: name another file in offset.storage.file.filename".to_owned()),
         }
-        let mut odd = 0;
+        let mut damaged = 0;
         for line in lines {
             match parse(line).map(serde_json::from_value::<(String, SourcePartition, Option<SourceOffset>)>) {
                 Some(Ok((connector, partition, offset))) => offsets.set(&connector, partition, offset),
-                _ => odd += 1,
+                _ => damaged += 1,
             }
         }
         offsets.written = file.len();
         let torn = !file.ends_with(b"\n");
-        let notes = (odd > usize::from(torn)).then(|| {
-            format!("{odd} positions of sources cannot be read: those sources go on from older ones, and send some records again")
+        let notes = (damaged > usize::from(torn)).then(|| {
+            format!("{damaged} positions of sources cannot be read: those sources go on from older ones, and send some records again")
         });
-        Ok((offsets, odd > 0, notes.into_iter().collect()))
+        Ok((offsets, damaged > 0, notes.into_iter().collect()))
     }
 
-    /// Takes a position as Java's worker keeps it: the JSON of `[connector, part]`, and of the position.
+    /// Imports an entry of Java's format: the key is `[connector, partition]` and the value is the offset, both as
+    /// JSON.
     fn import(&mut self, key: &[u8], value: Option<&[u8]>) {
         let key: Result<(String, SourcePartition), _> = serde_json::from_slice(key);
         let value: Option<SourceOffset> = value.and_then(|value| serde_json::from_slice(value).ok());
@@ -92,28 +96,28 @@ impl Offsets {
     fn set(&mut self, connector: &str, partition: SourcePartition, offset: Option<SourceOffset>) {
         let key = (connector.to_owned(), json!(partition).to_string());
         match offset {
-            Some(offset) => drop(self.known.insert(key, (partition, offset))),
-            None => drop(self.known.remove(&key)),
+            Some(offset) => drop(self.entries.insert(key, (partition, offset))),
+            None => drop(self.entries.remove(&key)),
         }
     }
 
-    /// Tells this file from all others.
+    /// Returns the random id of this file.
     pub(super) fn id(&self) -> &str {
         &self.id
     }
 
-    /// What is known of a connector.
-    pub(super) fn of(&self, connector: &str) -> Positions {
-        let own = self.known.iter().filter(|((of, _), _)| of == connector);
-        own.map(|(_, position)| position.clone()).collect()
+    /// Returns the stored offsets of a connector.
+    pub(super) fn of(&self, connector: &str) -> SourceOffsets {
+        let own = self.entries.iter().filter(|((of, _), _)| of == connector);
+        own.map(|(_, entry)| entry.clone()).collect()
     }
 
-    /// Remembers positions. Gives the lines to be written.
-    pub(super) fn add(&mut self, connector: &str, positions: Positions) -> Vec<u8> {
-        self.alter(connector, positions.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect())
+    /// Stores offsets and returns the lines to append to the file.
+    pub(super) fn add(&mut self, connector: &str, offsets: SourceOffsets) -> Vec<u8> {
+        self.alter(connector, offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect())
     }
 
-    /// The same, with parts of the outside of which nothing is known any more.
+    /// Like [`Self::add`], but a `None` offset deletes the entry.
     fn alter(&mut self, connector: &str, changes: Vec<(SourcePartition, Option<SourceOffset>)>) -> Vec<u8> {
         let mut lines = Vec::new();
         for (partition, offset) in changes {
@@ -124,15 +128,15 @@ impl Offsets {
         lines
     }
 
-    /// Whether most of the file is old.
-    pub(super) fn is_old(&self) -> bool {
+    /// Returns whether the file is large and mostly obsolete.
+    pub(super) fn is_stale(&self) -> bool {
         self.written > REWRITE_BYTES && self.written > 4 * self.live
     }
 
-    /// The whole file.
-    pub(super) fn whole(&mut self) -> Vec<u8> {
-        let mut file = line(&json!({ TITLE: VERSION, "id": self.id }));
-        for ((connector, _), (partition, offset)) in &self.known {
+    /// Returns the contents of a compacted file.
+    pub(super) fn snapshot(&mut self) -> Vec<u8> {
+        let mut file = line(&json!({ HEADER_KEY: VERSION, "id": self.id }));
+        for ((connector, _), (partition, offset)) in &self.entries {
             file.extend(line(&json!([connector, partition, offset])));
         }
         (self.written, self.live) = (file.len(), file.len());
@@ -140,7 +144,7 @@ impl Offsets {
     }
 }
 
-/// A line: the checksum of what follows it, and that.
+/// Encodes a line: the CRC-32C of the JSON in hex, a space, and the JSON.
 fn line(json: &Json) -> Vec<u8> {
     let text = json.to_string();
     format!("{:08x} {text}\n", crc32c::crc32c(text.as_bytes())).into_bytes()
@@ -156,7 +160,7 @@ fn parse(line: &[u8]) -> Option<Json> {
 mod tests {
     use super::*;
 
-    fn position(at: u64) -> (SourcePartition, SourceOffset) {
+    fn entry(at: u64) -> (SourcePartition, SourceOffset) {
         (
             SourcePartition::from([("filename".to_owned(), json!("a"))]),
             SourceOffset::from([("position".to_owned(), json!(at))]),
@@ -164,20 +168,20 @@ mod tests {
     }
 
     fn written() -> Vec<u8> {
-        let (mut offsets, anew, _) = Offsets::read(&[], 7).expect("an empty file");
-        assert!(anew);
-        let mut file = offsets.whole();
-        file.extend(offsets.add("one", vec![position(1)]));
-        file.extend(offsets.add("two", vec![position(5)]));
-        file.extend(offsets.add("one", vec![position(2)]));
+        let (mut offsets, rewrite, _) = Offsets::read(&[], 7).expect("an empty file");
+        assert!(rewrite);
+        let mut file = offsets.snapshot();
+        file.extend(offsets.add("one", vec![entry(1)]));
+        file.extend(offsets.add("two", vec![entry(5)]));
+        file.extend(offsets.add("one", vec![entry(2)]));
         file
     }
 
     #[test]
-    fn the_newest_position_counts_however_the_file_was_cut() {
+    fn latest_complete_offset_survives_any_truncation() {
         let file = written();
-        let (offsets, anew, notes) = Offsets::read(&file, 8).expect("our file");
-        assert_eq!((offsets.of("one"), anew, notes.len()), (vec![position(2)], false, 0));
+        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("our file");
+        assert_eq!((offsets.of("one"), rewrite, notes.len()), (vec![entry(2)], false, 0));
         assert_eq!(offsets.id(), Offsets::read(&file, 9).expect("our file").0.id());
         for cut in 0..file.len() {
             let (offsets, _, notes) = Offsets::read(&file[..cut], 8).expect("what a crash left");
@@ -187,18 +191,18 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_line_is_told_and_costs_one_step() {
+    fn damaged_line_is_reported_and_the_previous_offset_is_used() {
         let mut file = written();
         let last = file.len() - 5;
         file[last] ^= 1;
-        let (offsets, anew, notes) = Offsets::read(&file, 8).expect("our file");
-        assert_eq!((offsets.of("one"), anew, notes.len()), (vec![position(1)], true, 1));
+        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("our file");
+        assert_eq!((offsets.of("one"), rewrite, notes.len()), (vec![entry(1)], true, 1));
     }
 
     #[test]
-    fn another_file_is_left_alone() {
+    fn foreign_and_newer_files_are_rejected() {
         assert!(Offsets::read(b"name=local-file-source\ntopic=a\n", 1).is_err());
-        let newer = line(&json!({ TITLE: VERSION + 1, "id": "x" }));
+        let newer = line(&json!({ HEADER_KEY: VERSION + 1, "id": "x" }));
         assert!(Offsets::read(&newer, 1).expect_err("a newer file").contains("newer"));
     }
 }

@@ -1,6 +1,7 @@
-//! The worker's REST interface: Kafka Connect's paths, verbs, codes and bodies.
+//! The Connect REST API, with Kafka's paths, methods, status codes and bodies.
 //!
-//! Pure: a request is data, and so is its answer. Changes count for the life of the worker, as with Kafka's standalone worker; its files are left alone.
+//! Requests and responses are plain data; the host provides the HTTP server. As with Kafka's standalone worker,
+//! configuration changes last until the worker stops and are not written back to its files.
 
 mod offsets;
 mod plugins;
@@ -11,31 +12,31 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use super::TaskId;
-use super::api::{RestAnswer, RestRequest};
-use super::clerk::Wish;
+use super::api::{RestRequest, RestResponse};
 use super::config::ConnectorConfig;
 use super::connectors::{Connector, Connectors, TargetState};
+use super::offset_admin::OffsetRequest;
 use super::offsets::Offsets;
 use super::settings::Settings;
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
-/// The longest body that a host should take.
+/// The maximum request body size that a host should accept.
 pub const BODY_BYTES_MAX: usize = 10 * 1024 * 1024;
 
-/// A request cannot be done, for the reason that this answer gives.
-type Asked = Result<RestAnswer, RestAnswer>;
+/// A success response or an error response.
+type RestResult = Result<RestResponse, RestResponse>;
 
-/// What comes of a request.
+/// The outcome of handling a request.
 pub(super) enum Reply {
-    /// This.
-    Now(RestAnswer),
-    /// Something about where a connector stands, which takes time.
-    Later(String, Wish),
+    /// An immediate response.
+    Now(RestResponse),
+    /// An offsets request for the named connector, which completes asynchronously.
+    Later(String, OffsetRequest),
 }
 
-/// What a request does, and its answer; and notes on what it says that means nothing.
-pub(super) fn answer(
+/// Handles a request. Warnings about unknown settings are appended to `notes`.
+pub(super) fn handle(
     (request, worker, now): (&RestRequest, &str, Instant),
     connectors: &mut Connectors,
     offsets: &Offsets,
@@ -43,43 +44,43 @@ pub(super) fn answer(
 ) -> Reply {
     let segments: Option<Vec<String>> = request.path.split('/').filter(|it| !it.is_empty()).map(decoded).collect();
     let Some(segments) = segments else {
-        return Reply::Now(RestAnswer::error(400, "the path is no UTF-8"));
+        return Reply::Now(RestResponse::error(400, "the path is no UTF-8"));
     };
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     if let ["connectors", name, "offsets"] = segments[..] {
-        return offsets::answer(request, name, connectors, offsets).unwrap_or_else(Reply::Now);
+        return offsets::handle(request, name, connectors, offsets).unwrap_or_else(Reply::Now);
     }
-    let mut asked = Question { request, worker, now, connectors, notes };
-    Reply::Now(asked.route(&segments).unwrap_or_else(|refused| refused))
+    let mut handler = Handler { request, worker, now, connectors, notes };
+    Reply::Now(handler.route(&segments).unwrap_or_else(|error| error))
 }
 
-/// A part of a path as it was meant: `%2F` is a slash.
+/// Percent-decodes a path segment. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
     let (mut bytes, mut rest) = (Vec::new(), part.as_bytes());
-    while let Some((byte, behind)) = rest.split_first() {
-        let hex = behind.get(..2).filter(|_| *byte == b'%').and_then(|hex| std::str::from_utf8(hex).ok());
+    while let Some((byte, after)) = rest.split_first() {
+        let hex = after.get(..2).filter(|_| *byte == b'%').and_then(|hex| std::str::from_utf8(hex).ok());
         match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
             Some(coded) => {
                 bytes.push(coded);
-                rest = &behind[2..];
+                rest = &after[2..];
             }
             None => {
                 bytes.push(*byte);
-                rest = behind;
+                rest = after;
             }
         }
     }
     String::from_utf8(bytes).ok()
 }
 
-/// A part of a path, in letters that it may have.
+/// Percent-encodes a path segment, such as a connector name.
 pub fn encoded(part: &str) -> String {
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
     part.bytes().map(|byte| if plain(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
-/// A request, and what it is about.
-struct Question<'a> {
+/// A request and the worker state that it operates on.
+struct Handler<'a> {
     request: &'a RestRequest,
     worker: &'a str,
     now: Instant,
@@ -87,28 +88,28 @@ struct Question<'a> {
     notes: &'a mut Vec<String>,
 }
 
-impl Question<'_> {
-    fn route(&mut self, path: &[&str]) -> Asked {
+impl Handler<'_> {
+    fn route(&mut self, path: &[&str]) -> RestResult {
         match (self.request.method.as_str(), path) {
-            ("GET", []) => Ok(RestAnswer::new(200, show::worker())),
-            ("GET", ["health"]) => Ok(RestAnswer::new(200, show::health())),
+            ("GET", []) => Ok(RestResponse::new(200, show::worker())),
+            ("GET", ["health"]) => Ok(RestResponse::new(200, show::health())),
             ("GET", ["connector-plugins"]) => {
-                Ok(RestAnswer::new(200, plugins::list(self.flag("connectorsOnly", true))))
+                Ok(RestResponse::new(200, plugins::list(self.flag("connectorsOnly", true))))
             }
             ("GET", ["connector-plugins", class, "config"]) => plugins::keys(class),
             ("PUT", ["connector-plugins", class, "config", "validate"]) => {
                 let settings = Settings::of_json(self.body()?).map_err(bad)?;
-                let known = settings.get("name").and_then(|name| self.connectors.get(name));
+                let existing = settings.get("name").and_then(|name| self.connectors.get(name));
                 plugins::validate(
                     class,
                     settings.clone(),
-                    known.map(|known| &known.config.settings),
+                    existing.map(|existing| &existing.config.settings),
                     self.connectors.providers(),
                 )
             }
-            ("GET", ["connectors"]) => Ok(RestAnswer::new(200, self.list())),
+            ("GET", ["connectors"]) => Ok(RestResponse::new(200, self.list())),
             ("POST", ["connectors"]) => self.create(),
-            (method, ["connectors", name, rest @ ..]) => self.about(method, name, rest),
+            (method, ["connectors", name, rest @ ..]) => self.route_connector(method, name, rest),
             (_, [] | ["health" | "connectors" | "connector-plugins"] | ["connector-plugins", _, "config", ..]) => {
                 Err(not_allowed())
             }
@@ -116,19 +117,19 @@ impl Question<'_> {
         }
     }
 
-    /// What is asked about one connector.
-    fn about(&mut self, method: &str, name: &str, path: &[&str]) -> Asked {
+    /// Handles the paths under `/connectors/{name}`.
+    fn route_connector(&mut self, method: &str, name: &str, path: &[&str]) -> RestResult {
         if let ("PUT", ["config"]) = (method, path) {
             return self.put(name);
         }
-        let known = self.connectors.get(name);
+        let existing = self.connectors.get(name);
         let missing = || match path {
             ["status"] => format!("No status found for connector {name}"),
             ["tasks", nth, "status"] => format!("No status found for task {name}-{nth}"),
             _ => format!("Connector {name} not found"),
         };
-        let connector = known.ok_or_else(|| RestAnswer::error(404, missing()))?;
-        let ok = |body| Ok(RestAnswer::new(200, body));
+        let connector = existing.ok_or_else(|| RestResponse::error(404, missing()))?;
+        let ok = |body| Ok(RestResponse::new(200, body));
         match (method, path) {
             ("GET", []) => ok(show::info(connector)),
             ("GET", ["config"]) if self.connectors.mutants().planted(Mutant::SecretShown) => {
@@ -143,33 +144,33 @@ impl Question<'_> {
                 ok(show::task(&task, self.connectors, (self.worker, self.now)))
             }
             ("PATCH", ["config"]) => self.patch(name),
-            ("PUT", ["pause"]) => self.aim(name, TargetState::Paused, 202),
-            // They are those of its configuration: there is nothing to forget.
-            ("PUT", ["topics", "reset"]) => Ok(RestAnswer::done(202)),
-            ("PUT", ["resume"]) => self.aim(name, TargetState::Started, 202),
-            ("PUT", ["stop"]) => self.aim(name, TargetState::Stopped, 204),
+            ("PUT", ["pause"]) => self.set_target(name, TargetState::Paused, 202),
+            // Active topics are derived from the configuration, so there is nothing to reset.
+            ("PUT", ["topics", "reset"]) => Ok(RestResponse::done(202)),
+            ("PUT", ["resume"]) => self.set_target(name, TargetState::Started, 202),
+            ("PUT", ["stop"]) => self.set_target(name, TargetState::Stopped, 204),
             ("POST", ["tasks", nth, "restart"]) => {
                 let nth = task(connector, nth, "Unknown task")?.nth;
-                self.renew(name)?;
+                self.reload(name)?;
                 self.connectors.restart(name, Some(nth), false);
-                Ok(RestAnswer::done(204))
+                Ok(RestResponse::done(204))
             }
             ("POST", ["restart"]) => {
                 let (tasks, only_failed) = (self.flag("includeTasks", false), self.flag("onlyFailed", false));
                 if !tasks {
-                    // There is nothing of a connector but its tasks.
-                    return Ok(RestAnswer::done(204));
+                    // A connector has no running instance apart from its tasks.
+                    return Ok(RestResponse::done(204));
                 }
-                self.renew(name)?;
+                self.reload(name)?;
                 self.connectors.restart(name, None, only_failed);
-                Ok(RestAnswer::new(
+                Ok(RestResponse::new(
                     202,
                     show::restarting(&self.connectors.all()[name], self.connectors, (self.worker, self.now)),
                 ))
             }
             ("DELETE", []) => {
                 self.connectors.remove(name);
-                Ok(RestAnswer::done(204))
+                Ok(RestResponse::done(204))
             }
             (_, [] | ["config" | "status" | "tasks" | "topics" | "pause" | "resume" | "stop" | "restart"]) => {
                 Err(not_allowed())
@@ -184,7 +185,7 @@ impl Question<'_> {
     }
 
     fn list(&self) -> Json {
-        let expands = |what: &str| self.request.query.split('&').any(|pair| pair == format!("expand={what}"));
+        let expands = |part: &str| self.request.query.split('&').any(|pair| pair == format!("expand={part}"));
         let (status, info) = (expands("status"), expands("info"));
         let all = self.connectors.all();
         if !self.request.query.split('&').any(|pair| pair.starts_with("expand=")) {
@@ -203,15 +204,15 @@ impl Question<'_> {
         json!(expanded.collect::<BTreeMap<_, _>>())
     }
 
-    fn text(&self) -> Result<&str, RestAnswer> {
-        std::str::from_utf8(&self.request.body).map_err(|_| RestAnswer::error(400, "the body is no UTF-8"))
+    fn text(&self) -> Result<&str, RestResponse> {
+        std::str::from_utf8(&self.request.body).map_err(|_| RestResponse::error(400, "the body is no UTF-8"))
     }
 
-    fn body(&self) -> Result<BTreeMap<String, Json>, RestAnswer> {
+    fn body(&self) -> Result<BTreeMap<String, Json>, RestResponse> {
         serde_json::from_str(self.text()?).map_err(|error| bad(format!("the body is no JSON object: {error}")))
     }
 
-    fn create(&mut self) -> Asked {
+    fn create(&mut self) -> RestResult {
         let body = self.body()?;
         if !matches!(body.get("config"), Some(Json::Object(_))) {
             return Err(bad("the body has no object \"config\"".to_owned()));
@@ -222,20 +223,20 @@ impl Question<'_> {
         let (config, notes) = ConnectorConfig::read(&settings, self.connectors.providers()).map_err(bad)?;
         let name = config.name.clone();
         if self.connectors.get(&name).is_some() {
-            return Err(RestAnswer::error(409, format!("Connector {name} already exists")));
+            return Err(RestResponse::error(409, format!("Connector {name} already exists")));
         }
         self.notes.extend(notes);
         self.connectors.put(config, Some(target));
         let location = Some(format!("/connectors/{}", encoded(&name)));
-        Ok(RestAnswer { location, ..RestAnswer::new(201, show::info(&self.connectors.all()[&name])) })
+        Ok(RestResponse { location, ..RestResponse::new(201, show::info(&self.connectors.all()[&name])) })
     }
 
-    fn put(&mut self, name: &str) -> Asked {
+    fn put(&mut self, name: &str) -> RestResult {
         let settings = Settings::of_json(self.body()?).map_err(bad)?;
         self.configure(name, settings)
     }
 
-    fn patch(&mut self, name: &str) -> Asked {
+    fn patch(&mut self, name: &str) -> RestResult {
         let changes = self.body()?;
         let mut settings = self.connectors.all()[name].config.settings.clone();
         changes.iter().filter(|(_, value)| value.is_null()).for_each(|(key, _)| settings.remove(key));
@@ -243,55 +244,55 @@ impl Question<'_> {
         self.configure(name, settings)
     }
 
-    /// Gives a connector these settings, of which those that are shown as hidden are what they were.
-    fn configure(&mut self, name: &str, mut settings: Settings) -> Asked {
+    /// Creates or updates a connector. Values submitted as `[hidden]` keep their previous value.
+    fn configure(&mut self, name: &str, mut settings: Settings) -> RestResult {
         if let Some(other) = settings.get("name").filter(|other| *other != name.trim()) {
             let message =
                 format!("Connector name configuration ({other}) doesn't match connector name in the URL ({name})");
             return Err(bad(message));
         }
         settings.set("name", name);
-        let known = self.connectors.get(name);
+        let existing = self.connectors.get(name);
         if !self.connectors.mutants().planted(Mutant::MaskWritten) {
-            settings.unhide(known.map(|known| &known.config.settings)).map_err(bad)?;
+            settings.unhide(existing.map(|existing| &existing.config.settings)).map_err(bad)?;
         }
         let (config, notes) = ConnectorConfig::read(&settings, self.connectors.providers()).map_err(bad)?;
         self.notes.extend(notes);
-        let code = if known.is_some() { 200 } else { 201 };
+        let code = if existing.is_some() { 200 } else { 201 };
         self.connectors.put(config, None);
         let location = (code == 201).then(|| format!("/connectors/{}", encoded(name)));
-        Ok(RestAnswer { location, ..RestAnswer::new(code, show::info(&self.connectors.all()[name.trim()])) })
+        Ok(RestResponse { location, ..RestResponse::new(code, show::info(&self.connectors.all()[name.trim()])) })
     }
 
-    /// Has a connector that begins again heed what stands elsewhere by now.
-    fn renew(&mut self, name: &str) -> Result<(), RestAnswer> {
+    /// Resolves the connector's config provider references again before a restart.
+    fn reload(&mut self, name: &str) -> Result<(), RestResponse> {
         let settings = &self.connectors.all()[name].config.settings;
         let (config, _) = ConnectorConfig::read(settings, self.connectors.providers()).map_err(bad)?;
         self.connectors.put(config, None);
         Ok(())
     }
 
-    fn aim(&mut self, name: &str, target: TargetState, code: u16) -> Asked {
-        self.connectors.aim(name, target);
-        Ok(RestAnswer::done(code))
+    fn set_target(&mut self, name: &str, target: TargetState, code: u16) -> RestResult {
+        self.connectors.set_target(name, target);
+        Ok(RestResponse::done(code))
     }
 }
 
-/// A task by its number.
-fn task(connector: &Connector, nth: &str, missing: &str) -> Result<TaskId, RestAnswer> {
+/// Parses a task number. `missing` starts the 404 message if there is no such task.
+fn task(connector: &Connector, nth: &str, missing: &str) -> Result<TaskId, RestResponse> {
     let nth: u32 = nth.parse().map_err(|_| not_found())?;
     let task = TaskId { connector: connector.config.name.clone(), nth };
-    if nth < connector.tasks() { Ok(task) } else { Err(RestAnswer::error(404, format!("{missing} {task}"))) }
+    if nth < connector.tasks() { Ok(task) } else { Err(RestResponse::error(404, format!("{missing} {task}"))) }
 }
 
-fn bad(why: String) -> RestAnswer {
-    RestAnswer::error(400, why)
+fn bad(why: String) -> RestResponse {
+    RestResponse::error(400, why)
 }
 
-fn not_found() -> RestAnswer {
-    RestAnswer::error(404, "HTTP 404 Not Found")
+fn not_found() -> RestResponse {
+    RestResponse::error(404, "HTTP 404 Not Found")
 }
 
-fn not_allowed() -> RestAnswer {
-    RestAnswer::error(405, "HTTP 405 Method Not Allowed")
+fn not_allowed() -> RestResponse {
+    RestResponse::error(405, "HTTP 405 Method Not Allowed")
 }

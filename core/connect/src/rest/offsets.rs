@@ -1,67 +1,67 @@
-//! Questions and orders about how far connectors are, as Kafka's worker takes them (KIP-875).
+//! The `/connectors/{name}/offsets` endpoint (KIP-875).
 
 use serde_json::{Value as Json, json};
 
 use super::{Reply, bad, not_allowed};
-use crate::api::{RestAnswer, RestRequest};
-use crate::clerk::{Wish, not_stopped};
+use crate::api::{RestRequest, RestResponse};
 use crate::connectors::{Connector, Connectors, TargetState};
 use crate::id::Offset;
+use crate::offset_admin::{OffsetRequest, not_stopped};
 use crate::offsets::Offsets;
 use crate::{SourceOffset, SourcePartition};
 
-pub(super) fn answer(
+pub(super) fn handle(
     request: &RestRequest,
     name: &str,
     connectors: &Connectors,
     offsets: &Offsets,
-) -> Result<Reply, RestAnswer> {
-    let missing = || RestAnswer::error(404, format!("Connector {name} not found"));
+) -> Result<Reply, RestResponse> {
+    let missing = || RestResponse::error(404, format!("Connector {name} not found"));
     let connector = connectors.get(name).ok_or_else(missing)?;
     let is_sink = connector.config.builtin.is_sink();
-    let wish = match request.method.as_str() {
-        "GET" if is_sink => return Ok(Reply::Later(name.to_owned(), Wish::Sink)),
+    let kind = match request.method.as_str() {
+        "GET" if is_sink => return Ok(Reply::Later(name.to_owned(), OffsetRequest::GetSink)),
         "GET" => {
-            let known = offsets.of(name).into_iter();
-            let known: Vec<Json> =
-                known.map(|(partition, offset)| json!({ "partition": partition, "offset": offset })).collect();
-            return Ok(Reply::Now(RestAnswer::new(200, json!({ "offsets": known }))));
+            let stored = offsets.of(name).into_iter();
+            let stored: Vec<Json> =
+                stored.map(|(partition, offset)| json!({ "partition": partition, "offset": offset })).collect();
+            return Ok(Reply::Now(RestResponse::new(200, json!({ "offsets": stored }))));
         }
-        "PATCH" => altered(connector, &request.body)?,
-        "DELETE" if is_sink => Wish::SetSink(None),
-        "DELETE" => Wish::SetSource(None),
+        "PATCH" => parse_alter(connector, &request.body)?,
+        "DELETE" if is_sink => OffsetRequest::SetSink(None),
+        "DELETE" => OffsetRequest::SetSource(None),
         _ => return Err(not_allowed()),
     };
     if connector.target != TargetState::Stopped {
         return Err(not_stopped(name));
     }
-    Ok(Reply::Later(name.to_owned(), wish))
+    Ok(Reply::Later(name.to_owned(), kind))
 }
 
-/// What a body wants changed: `{"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}`.
-fn altered(connector: &Connector, body: &[u8]) -> Result<Wish, RestAnswer> {
+/// Parses the body of a PATCH request: `{"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}`.
+fn parse_alter(connector: &Connector, body: &[u8]) -> Result<OffsetRequest, RestResponse> {
     let body: Json =
         serde_json::from_slice(body).map_err(|error| bad(format!("the body is no JSON object: {error}")))?;
     let entries = body.get("offsets").and_then(Json::as_array).filter(|entries| !entries.is_empty());
     let none = || bad("Partitions / offsets need to be provided for an alter offsets request".to_owned());
     let entries = entries.ok_or_else(none)?.iter().map(|entry| (&entry["partition"], &entry["offset"]));
     if connector.config.builtin.is_sink() {
-        let places = entries.map(|(partition, offset)| sink(partition, offset)).collect::<Result<_, _>>();
-        return places.map(|places| Wish::SetSink(Some(places))).map_err(bad);
+        let partitions = entries.map(|(partition, offset)| sink(partition, offset)).collect::<Result<_, _>>();
+        return partitions.map(|partitions| OffsetRequest::SetSink(Some(partitions))).map_err(bad);
     }
     let source = |(partition, offset): (&Json, &Json)| {
         let partition: SourcePartition = serde_json::from_value(partition.clone())
             .map_err(|_| "each partition has to be an object that names a part of the outside".to_owned())?;
         let offset: Option<SourceOffset> = serde_json::from_value(offset.clone())
             .map_err(|_| "each offset has to be an object, or null to begin anew".to_owned())?;
-        let offset = offset.map(|offset| connector.config.builtin.position(&partition, &offset)).transpose()?;
+        let offset = offset.map(|offset| connector.config.builtin.validate_offset(&partition, &offset)).transpose()?;
         Ok((partition, offset))
     };
     let changes = entries.map(source).collect::<Result<_, _>>();
-    changes.map(|changes| Wish::SetSource(Some(changes))).map_err(bad)
+    changes.map(|changes| OffsetRequest::SetSource(Some(changes))).map_err(bad)
 }
 
-/// Where a sink is to stand in one partition.
+/// Parses one entry for a sink into a topic, a partition and an offset.
 fn sink(partition: &Json, offset: &Json) -> Result<(String, i32, Option<Offset>), String> {
     if partition.is_null() {
         return Err("The partition for a sink connector offset cannot be null or missing".to_owned());
@@ -71,8 +71,9 @@ fn sink(partition: &Json, offset: &Json) -> Result<(String, i32, Option<Offset>)
         return Err(format!("The partition for a sink connector offset must contain the keys {keys}"));
     };
     let topic = topic.as_str().map_or_else(|| topic.to_string(), str::to_owned);
-    let number =
-        whole(number).and_then(|number| i32::try_from(number).ok()).ok_or_else(|| wrong("partition", number))?;
+    let number = non_negative(number)
+        .and_then(|number| i32::try_from(number).ok())
+        .ok_or_else(|| invalid_number("partition", number))?;
     if offset.is_null() {
         return Ok((topic, number, None));
     }
@@ -80,16 +81,16 @@ fn sink(partition: &Json, offset: &Json) -> Result<(String, i32, Option<Offset>)
         let keys = "the key 'kafka_offset'";
         return Err(format!("The offset for a sink connector should either be null or contain {keys}"));
     };
-    let at = whole(at).ok_or_else(|| wrong("offset", at))?;
+    let at = non_negative(at).ok_or_else(|| invalid_number("offset", at))?;
     Ok((topic, number, Some(Offset(at))))
 }
 
-/// A number from 0 on, which may stand in quotes.
-fn whole(value: &Json) -> Option<i64> {
+/// Parses a non-negative integer from a JSON number or string.
+fn non_negative(value: &Json) -> Option<i64> {
     value.as_i64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number >= 0)
 }
 
-fn wrong(what: &str, value: &Json) -> String {
+fn invalid_number(field: &str, value: &Json) -> String {
     let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    format!("the Kafka {what} {value:?} is no whole number from 0 on: set it right")
+    format!("the Kafka {field} {value:?} is no whole number from 0 on: set it right")
 }

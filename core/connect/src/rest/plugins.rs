@@ -1,4 +1,4 @@
-//! What there is to be configured, and whether a configuration would do.
+//! The `/connector-plugins` endpoints: listing plugins, describing their settings and validating configurations.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use serde_json::{Value as Json, json};
 use tidelog_spi::definition::{Absent, Importance, Key, Type};
 
 use super::show::VERSION;
-use crate::api::RestAnswer;
+use crate::api::RestResponse;
 use crate::builtin::{PLUGINS, Plugin};
 use crate::config::ConnectorConfig;
 use crate::settings::Settings;
 use crate::settings::providers::Providers;
 use crate::{convert, keys};
 
-/// All classes.
+/// Lists the plugin classes.
 pub(super) fn list(connectors_only: bool) -> Json {
     let shown = |class: &str, kind: &str| json!({ "class": class, "type": kind, "version": VERSION });
     let connectors = PLUGINS.iter().map(|it| shown(it.class, if it.is_sink { "sink" } else { "source" }));
@@ -24,22 +24,23 @@ pub(super) fn list(connectors_only: bool) -> Json {
     json!(connectors.chain(converters).chain(transforms).collect::<Vec<_>>())
 }
 
-/// What a class can be told.
-pub(super) fn keys(class: &str) -> Result<RestAnswer, RestAnswer> {
-    let is_it = |known: &str| known == class || known.rsplit('.').next() == Some(class);
-    let converter = convert::CLASSES.iter().find(|(known, _)| is_it(known)).map(|(_, keys)| keys.to_vec());
-    let transform = tidelog_transforms::CLASSES.iter().find(|known| is_it(known.name)).map(|known| known.keys.to_vec());
+/// Describes the settings of a connector, converter, transform or predicate class.
+pub(super) fn keys(class: &str) -> Result<RestResponse, RestResponse> {
+    let is_match = |known: &str| known == class || known.rsplit('.').next() == Some(class);
+    let converter = convert::CLASSES.iter().find(|(known, _)| is_match(known)).map(|(_, keys)| keys.to_vec());
+    let transform =
+        tidelog_transforms::CLASSES.iter().find(|known| is_match(known.name)).map(|known| known.keys.to_vec());
     let keys = match converter.or(transform) {
         Some(keys) => keys,
-        None => Plugin::named(class).map(keys::of).map_err(|why| RestAnswer::error(404, why))?,
+        None => Plugin::named(class).map(keys::of).map_err(|why| RestResponse::error(404, why))?,
     };
     let all: Vec<Entry> = keys.into_iter().map(Entry::from).collect();
-    Ok(RestAnswer::new(200, json!(all.iter().map(|entry| entry.definition(&all)).collect::<Vec<_>>())))
+    Ok(RestResponse::new(200, json!(all.iter().map(|entry| entry.definition(&all)).collect::<Vec<_>>())))
 }
 
-/// A key as settings have it.
+/// A setting definition with its full name and group.
 struct Entry {
-    /// With the alias before it, if it is one of a transform.
+    /// For a transform or predicate, this includes the prefix with the alias.
     name: String,
     group: Option<String>,
     key: Key,
@@ -52,8 +53,8 @@ impl From<Key> for Entry {
 }
 
 impl Entry {
-    /// A key among others, as Kafka's worker shows it.
-    fn definition(&self, among: &[Entry]) -> Json {
+    /// Formats the definition as Kafka's REST API does. `all` determines its order within the group.
+    fn definition(&self, all: &[Entry]) -> Json {
         let Self { name, group, key } = self;
         let (kind, width) = match key.kind {
             Type::Boolean => ("BOOLEAN", "SHORT"),
@@ -70,7 +71,7 @@ impl Entry {
             Importance::Medium => "MEDIUM",
             Importance::Low => "LOW",
         };
-        let order = among.iter().filter(|it| it.group == *group).position(|it| it.name == *name);
+        let order = all.iter().filter(|it| it.group == *group).position(|it| it.name == *name);
         json!({
             "name": name,
             "type": kind,
@@ -87,15 +88,16 @@ impl Entry {
     }
 }
 
-/// What the transforms and predicates can be told that settings name.
+/// Returns the setting definitions of the transforms and predicates that `settings` lists.
 fn aliased(settings: &Settings) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for (list, heading, more) in [("transforms", "Transforms", &OF_TRANSFORMS[..]), ("predicates", "Predicates", &[])] {
+    for (list, heading, more) in [("transforms", "Transforms", &TRANSFORM_KEYS[..]), ("predicates", "Predicates", &[])]
+    {
         let aliases = settings.get(list).unwrap_or_default().split(',').map(str::trim).filter(|it| !it.is_empty());
         for alias in aliases {
             let class = settings.get(&format!("{list}.{alias}.type")).unwrap_or_default();
-            let is_it = |known: &str| known == class || known.rsplit('.').next() == Some(class);
-            let class = tidelog_transforms::CLASSES.iter().find(|known| is_it(known.name));
+            let is_match = |known: &str| known == class || known.rsplit('.').next() == Some(class);
+            let class = tidelog_transforms::CLASSES.iter().find(|known| is_match(known.name));
             let own = class.map_or(&[][..], |class| class.keys);
             entries.extend([&[TYPE], more, own].concat().into_iter().map(|key| Entry {
                 name: format!("{list}.{alias}.{}", key.name),
@@ -108,36 +110,39 @@ fn aliased(settings: &Settings) -> Vec<Entry> {
 }
 
 const TYPE: Key = Key::new("type", Type::Class, Importance::High, "What it does.").required();
-const OF_TRANSFORMS: [Key; 2] = [
+const TRANSFORM_KEYS: [Key; 2] = [
     Key::new("predicate", Type::String, Importance::Medium, "The predicate that says for what records it is."),
     Key::new("negate", Type::Boolean, Importance::Medium, "Whether it is for all others instead.").or("false"),
 ];
 
-/// Everything that is wrong with the settings of a connector. Those that are shown as hidden are what they were `before`, if there is such a connector.
-/// Two fields are ours, and missing where they have nothing to say: `notes` on what means nothing, and `changes`, the keys that have other values now:
-/// who sees no secrets cannot find them himself.
+/// Validates a connector configuration. `previous` holds the current settings if the connector exists, and supplies the
+/// values that are submitted as `[hidden]`.
+///
+/// The response may have two fields that Kafka's lacks. `notes` lists warnings about unknown settings. `changes` lists
+/// the keys that differ from `previous`, which a client cannot compute because secrets are hidden from it.
 pub(super) fn validate(
     class: &str,
     mut settings: Settings,
-    before: Option<&Settings>,
+    previous: Option<&Settings>,
     providers: &Providers,
-) -> Result<RestAnswer, RestAnswer> {
-    let plugin = Plugin::named(class).map_err(|why| RestAnswer::error(404, why))?;
-    let told = settings.get("connector.class");
-    let other = told.ok_or_else(|| RestAnswer::error(400, "the configuration has no connector.class: add it"))?;
+) -> Result<RestResponse, RestResponse> {
+    let plugin = Plugin::named(class).map_err(|why| RestResponse::error(404, why))?;
+    let configured = settings.get("connector.class");
+    let other =
+        configured.ok_or_else(|| RestResponse::error(400, "the configuration has no connector.class: add it"))?;
     if !Plugin::named(other).is_ok_and(|other| other.class == plugin.class) {
         let message = format!("Included connector type {other} does not match request type {class}");
-        return Err(RestAnswer::error(400, message));
+        return Err(RestResponse::error(400, message));
     }
     let keys = keys::of(plugin);
-    let known = settings.unhide(before).and_then(|()| settings.resolve(providers));
-    let wrong = keys.iter().filter_map(|key| Some((key.name, settings.discreet(keys::check(key, &settings).err()?))));
-    let mut errors: BTreeMap<&str, String> = wrong.collect();
+    let known = settings.unhide(previous).and_then(|()| settings.resolve(providers));
+    let invalid = keys.iter().filter_map(|key| Some((key.name, settings.redact(keys::check(key, &settings).err()?))));
+    let mut errors: BTreeMap<&str, String> = invalid.collect();
     let all: Vec<Entry> = keys.iter().copied().map(Entry::from).chain(aliased(&settings)).collect();
     if errors.is_empty()
         && let Err(why) = known.and_then(|()| ConnectorConfig::read(&settings, providers))
     {
-        // Whoever refuses something names the key that cures it.
+        // Attribute the error to the longest setting name that its message mentions.
         let named = all.iter().map(|entry| entry.name.as_str()).filter(|name| why.contains(name));
         errors.insert(named.max_by_key(|name| name.len()).unwrap_or("connector.class"), why);
     }
@@ -150,7 +155,7 @@ pub(super) fn validate(
             json!({ "name": name, "value": value, "recommended_values": [], "errors": errors, "visible": true });
         json!({ "definition": entry.definition(&all), "value": value })
     });
-    let mut answer = json!({
+    let mut body = json!({
         "name": class,
         "error_count": errors.len(),
         "groups": groups(&all),
@@ -158,15 +163,15 @@ pub(super) fn validate(
     });
     let notes = keys::unknown(&keys, &settings);
     if !notes.is_empty() {
-        answer["notes"] = json!(notes);
+        body["notes"] = json!(notes);
     }
-    if let Some(before) = before {
-        answer["changes"] = json!(settings.differing(before));
+    if let Some(previous) = previous {
+        body["changes"] = json!(settings.differing(previous));
     }
-    Ok(RestAnswer::new(200, answer))
+    Ok(RestResponse::new(200, body))
 }
 
-/// The headings, in their order.
+/// Returns the distinct group names in order of first appearance.
 fn groups(all: &[Entry]) -> Vec<&str> {
     let mut groups = Vec::new();
     for group in all.iter().filter_map(|entry| entry.group.as_deref()) {

@@ -1,4 +1,4 @@
-//! What there is, as JSON.
+//! The JSON response bodies for the worker, connectors and tasks.
 
 use serde_json::{Value as Json, json};
 
@@ -6,10 +6,10 @@ use crate::connectors::{Connector, Connectors, TargetState};
 use crate::time::Instant;
 use crate::{State, TaskId};
 
-/// What a worker is called, and how late it is there.
+/// The worker id and the current time.
 type Worker<'a> = (&'a str, Instant);
 
-/// What tidelog calls its own version.
+/// The version reported for the worker and all plugins.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) fn worker() -> Json {
@@ -67,7 +67,7 @@ pub(super) fn status(connector: &Connector, connectors: &Connectors, worker: Wor
     })
 }
 
-/// The same, of a connector whose tasks have just been told to begin again.
+/// Like [`status`], for a connector whose restart has just been requested.
 pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
     let mut status = status(connector, connectors, worker);
     status["connector"]["state"] = json!("RESTARTING");
@@ -80,22 +80,22 @@ pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker:
 }
 
 pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> Json {
-    let known = connectors.state(id);
-    let (state, trace) = match known {
+    let current = connectors.state(id);
+    let (state, trace) = match current {
         None => ("UNASSIGNED", None),
         Some((State::Running, _)) => ("RUNNING", None),
         Some((State::Paused, _)) => ("PAUSED", None),
-        // Kafka has no other word for one that tries again.
+        // RESTARTING is the closest Kafka state for a task that is waiting to retry.
         Some((State::Waiting { why } | State::Restarting { why, .. }, _)) => ("RESTARTING", Some(why)),
         Some((State::Failed { why }, _)) => ("FAILED", Some(why)),
     };
-    let mut shown = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": VERSION });
+    let mut body = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": VERSION });
     if let Some(why) = trace {
-        shown["trace"] = json!(why);
+        body["trace"] = json!(why);
     }
-    if let Some((State::Restarting { pause, .. }, since)) = known {
-        // Ours: so long it rests until it is tried again.
-        shown["next_restart_ms"] = json!((since + *pause).since(worker.1).as_millis());
+    if let Some((State::Restarting { pause, .. }, since)) = current {
+        // A tidelog extension: the time until the next attempt.
+        body["next_restart_ms"] = json!((since + *pause).since(worker.1).as_millis());
     }
-    shown
+    body
 }

@@ -1,4 +1,4 @@
-//! Settings as people write them: keys and values.
+//! Raw key-value settings, with parsers for their file formats and typed accessors.
 
 pub mod properties;
 pub(super) mod providers;
@@ -12,20 +12,20 @@ use super::convert::Format;
 use crate::time::Duration;
 pub(super) use tidelog_spi::definition::nearest;
 
-/// Keys and their values.
+/// The key-value settings of a worker or connector.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Settings {
     written: BTreeMap<String, String>,
-    /// The values of those that name one elsewhere.
-    meant: BTreeMap<String, String>,
+    /// The resolved values of the settings that contain config provider references.
+    resolved: BTreeMap<String, String>,
 }
 
 impl Settings {
-    /// Reads Java properties, a flat JSON object, or what is POSTed to create a connector: `{"name": ..., "config": {...}}`.
+    /// Parses Java properties, a flat JSON object, or the body of `POST /connectors`: `{"name": ..., "config": {...}}`.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if the JSON is malformed, has nested values, or gives two different names.
     pub fn read(text: &str) -> Result<Self, String> {
         if !text.trim_start().starts_with('{') {
             let mut settings = Self::default();
@@ -48,11 +48,11 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The same of a JSON object that is flat.
+    /// Converts a flat JSON object. Null values are skipped.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if a value is an array or an object.
     pub fn of_json(object: BTreeMap<String, Json>) -> Result<Self, String> {
         let mut settings = Self::default();
         for (key, value) in object {
@@ -68,61 +68,61 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Sets a key; what it was before is forgotten.
+    /// Sets a key, replacing any previous value. Both strings are trimmed.
     pub fn set(&mut self, key: &str, value: &str) {
-        self.meant.remove(key.trim());
+        self.resolved.remove(key.trim());
         self.written.insert(key.trim().to_owned(), value.trim().to_owned());
     }
 
     pub(super) fn remove(&mut self, key: &str) {
         self.written.remove(key);
-        self.meant.remove(key);
+        self.resolved.remove(key);
     }
 
     pub(super) fn extend(&mut self, others: Self) {
         others.written.iter().for_each(|(key, value)| self.set(key, value));
     }
 
-    /// All of them, by their keys.
+    /// Iterates over all settings in key order, with references resolved.
     pub fn all(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.written.iter().map(|(key, value)| (key.as_str(), self.meant.get(key).unwrap_or(value).as_str()))
+        self.written.iter().map(|(key, value)| (key.as_str(), self.resolved.get(key).unwrap_or(value).as_str()))
     }
 
-    /// All of them as they were written.
+    /// Returns all settings with references unresolved.
     pub(super) fn written(&self) -> &BTreeMap<String, String> {
         &self.written
     }
 
-    /// Keys that have another value in others, or are in one of them alone.
+    /// Returns the keys that have a different value in `others`, or are set in only one of the two.
     pub fn differing<'a>(&'a self, others: &'a Self) -> Vec<&'a str> {
         let both = self.written.keys().chain(others.written.keys());
         let both = both.filter(|key| {
-            self.written.get(*key) != others.written.get(*key) || self.meant.get(*key) != others.meant.get(*key)
+            self.written.get(*key) != others.written.get(*key) || self.resolved.get(*key) != others.resolved.get(*key)
         });
         both.map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// The value of a key, if it has one.
+    /// Returns the resolved value of a key, or `None` if it is missing or empty.
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.meant.get(key).or_else(|| self.written.get(key)).map(String::as_str).filter(|value| !value.is_empty())
+        self.resolved.get(key).or_else(|| self.written.get(key)).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// The value of a key that has to have one.
-    pub(super) fn needed(&self, key: &str) -> Result<&str, String> {
+    /// Returns the value of a required key.
+    pub(super) fn required(&self, key: &str) -> Result<&str, String> {
         self.get(key).ok_or_else(|| format!("{key} is missing: add {key}=..."))
     }
 
-    pub(super) fn number(&self, key: &str, default: u64, (least, most): (u64, u64)) -> Result<u64, String> {
+    pub(super) fn number(&self, key: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {
         let Some(value) = self.get(key) else { return Ok(default) };
-        let number = value.parse().ok().filter(|number| (least..=most).contains(number));
-        number.ok_or_else(|| format!("{key}={value} is no number from {least} to {most}: set it right or leave it out"))
+        let number = value.parse().ok().filter(|number| (min..=max).contains(number));
+        number.ok_or_else(|| format!("{key}={value} is no number from {min} to {max}: set it right or leave it out"))
     }
 
-    /// A number from 1 on, or -1 for the broker's default.
-    pub(super) fn or_default(&self, key: &str, most: i32) -> Result<i32, String> {
+    /// Reads a positive integer, or -1 for the broker's default.
+    pub(super) fn or_default(&self, key: &str, max: i32) -> Result<i32, String> {
         match self.get(key) {
             None | Some("-1") => Ok(-1),
-            Some(_) => self.number(key, 1, (1, most.unsigned_abs().into())).map(|number| number as i32),
+            Some(_) => self.number(key, 1, (1, max.unsigned_abs().into())).map(|number| number as i32),
         }
     }
 
@@ -139,7 +139,7 @@ impl Settings {
         }
     }
 
-    /// How keys or values are written into records; nothing if that is not said here.
+    /// Parses the `key` or `value` converter, depending on `which`. Returns `None` if it is not set.
     pub(super) fn format(&self, which: &str) -> Result<Option<Format>, String> {
         let Some(class) = self.get(&format!("{which}.converter")) else { return Ok(None) };
         let key = format!("{which}.converter.schemas.enable");
@@ -156,9 +156,9 @@ impl Settings {
             .map_err(|why| format!("{which}.converter={class} {why}"))
     }
 
-    /// Keys that are not among these, and none that begins as these do.
-    pub(super) fn unknown(&self, known: &[&str], beginnings: &[&str]) -> Vec<String> {
-        let is_known = |key: &&String| known.contains(&key.as_str()) || beginnings.iter().any(|it| key.starts_with(it));
+    /// Returns the keys that are not in `known` and start with none of `prefixes`.
+    pub(super) fn unknown(&self, known: &[&str], prefixes: &[&str]) -> Vec<String> {
+        let is_known = |key: &&String| known.contains(&key.as_str()) || prefixes.iter().any(|it| key.starts_with(it));
         self.written.keys().filter(|key| !is_known(key)).cloned().collect()
     }
 }

@@ -1,8 +1,11 @@
-//! Values that stand elsewhere: `${file:/run/es.properties:password}` in a setting means what that file has under that key (Kafka's ConfigProvider, KIP-297).
+//! Config providers (KIP-297): `${file:/run/es.properties:password}` in a setting resolves to the value of `password`
+//! in that file.
 //!
-//! Which providers there are the worker's settings say, as with Kafka: otherwise whoever may configure connectors could read any file. A host looks
-//! values up. Promises that settings, and sentences of connectors, show what was written and not what was found. What a connector does with it, as with the
-//! name of a topic, can be seen.
+//! As in Kafka, providers must be enabled in the worker configuration. Otherwise any user who can configure connectors
+//! could read any file. The host performs the lookups.
+//!
+//! Displayed settings and connector messages show the reference, never the resolved value. A value can still be
+//! revealed by its use, for example as a topic name.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,37 +15,37 @@ use tidelog_transforms::Pattern;
 
 use super::Settings;
 
-/// Where a value stands.
+/// The location of an externalized value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reference {
-    /// In a file of properties, under a key.
+    /// A key in a properties file (`FileConfigProvider`).
     File {
-        /// The file.
+        /// The path of the file.
         path: String,
         /// The key.
         key: String,
     },
-    /// It is all of a file.
+    /// The entire contents of a file (`DirectoryConfigProvider`).
     Directory {
-        /// Where the file is.
+        /// The directory.
         path: String,
-        /// What it is called there.
+        /// The file name within the directory.
         name: String,
     },
-    /// In the environment of the worker.
+    /// An environment variable of the worker (`EnvVarConfigProvider`).
     Environment {
         /// The name of the variable.
         name: String,
     },
 }
 
-/// What stands elsewhere, or one sentence on why nothing does.
-pub type Values = BTreeMap<Reference, Result<String, String>>;
+/// The result of looking up each reference: its value or an error message.
+pub type ProviderValues = BTreeMap<Reference, Result<String, String>>;
 
-/// What is shorter is no secret, and may stand in any sentence.
+/// Shorter values are not redacted, because they would match ordinary text.
 pub(crate) const SECRET_BYTES_MIN: usize = 3;
 
-/// The classes of Kafka's that are here.
+/// The supported provider classes.
 const CLASSES: [(&str, Kind); 3] = [
     ("FileConfigProvider", Kind::File),
     ("DirectoryConfigProvider", Kind::Directory),
@@ -59,67 +62,73 @@ enum Kind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Provider {
     kind: Kind,
-    /// Files have to be in one of these directories, if there are any.
+    /// The directories that files must be in (`allowed.paths`). Empty allows any path.
     paths: Vec<String>,
-    /// Variables have to be called so.
+    /// The pattern that variable names must match (`allowlist.pattern`).
     names: String,
 }
 
-/// The providers of a worker, by the names that it has for them, and what a host found last where they say.
+/// A worker's config providers, and the values that the host last looked up for them.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Providers {
     all: BTreeMap<String, Provider>,
-    found: Values,
+    found: ProviderValues,
 }
 
 impl Providers {
-    /// What the settings of a worker say of them.
+    /// Parses the `config.providers*` settings of a worker.
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if a provider's class is missing or unsupported, or if a parameter is unknown or invalid.
     pub fn read(settings: &Settings) -> Result<Self, String> {
         let list = |key: &str| settings.get(key).unwrap_or_default().split(',').map(str::trim).map(str::to_owned);
         let mut all = BTreeMap::new();
         for name in list("config.providers").filter(|name| !name.is_empty()) {
             let key = |rest: &str| format!("config.providers.{name}.{rest}");
-            let class = settings.needed(&key("class"))?;
+            let class = settings.required(&key("class"))?;
             let known = CLASSES.iter().find(|(known, _)| class.rsplit('.').next() == Some(known));
             let (_, kind) = known.ok_or_else(|| {
-                let here = CLASSES.map(|(known, _)| known).join(", ");
-                format!("{}={class} is not here: {here} are", key("class"))
+                let available = CLASSES.map(|(known, _)| known).join(", ");
+                format!("{}={class} is not here: {available} are", key("class"))
             })?;
-            let heeded: &[&str] = match kind {
+            let recognized: &[&str] = match kind {
                 Kind::File | Kind::Directory => &["class", "param.allowed.paths"],
                 Kind::Environment => &["class", "param.allowlist.pattern"],
             };
-            // A limit that is misspelt would be none.
+            // Reject unknown parameters, because a misspelt restriction would silently allow everything.
             let own = settings.all().filter_map(|(known, _)| known.strip_prefix(&key("")));
-            if let Some(rest) = own.into_iter().find(|rest| !heeded.contains(rest)) {
-                return Err(format!("{} means nothing: {} are heeded", key(rest), heeded.join(" and ")));
+            if let Some(rest) = own.into_iter().find(|rest| !recognized.contains(rest)) {
+                return Err(format!("{} means nothing: {} are heeded", key(rest), recognized.join(" and ")));
             }
             let names = settings.get(&key("param.allowlist.pattern")).unwrap_or(".*").to_owned();
             Pattern::new(&names).map_err(|why| format!("{}={names} {why}", key("param.allowlist.pattern")))?;
             let paths = list(&key("param.allowed.paths")).filter(|path| !path.is_empty()).collect();
             all.insert(name, Provider { kind: *kind, paths, names });
         }
-        Ok(Self { all, found: Values::new() })
+        Ok(Self { all, found: ProviderValues::new() })
     }
 
-    /// Takes what a host found at [`Settings::references`].
-    pub fn learn(&mut self, found: Values) {
+    /// Replaces the values that the host has looked up for [`Settings::references`].
+    pub fn set_values(&mut self, found: ProviderValues) {
         self.found = found;
     }
 
-    /// What stands between `${` and `}`. None if that is no reference.
+    #[doc(hidden)]
+    #[deprecated(note = "use `set_values`")]
+    pub fn learn(&mut self, found: ProviderValues) {
+        self.set_values(found)
+    }
+
+    /// Parses the text between `${` and `}`. Returns `None` if it is not a provider reference.
     fn reference(&self, inner: &str) -> Result<Option<Reference>, String> {
         let Some((name, rest)) = inner.split_once(':') else { return Ok(None) };
         let Some(provider) = self.all.get(name) else {
             let is_name = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it));
-            let cure =
+            let hint =
                 format!("add config.providers={name} and config.providers.{name}.class to the worker's settings");
             return if is_name {
-                Err(format!("${{{inner}}} names a provider that the worker does not have: {cure}"))
+                Err(format!("${{{inner}}} names a provider that the worker does not have: {hint}"))
             } else {
                 Ok(None)
             };
@@ -148,7 +157,7 @@ impl Providers {
                 Reference::Directory { path, name }
             }
             Kind::Environment => {
-                if !Pattern::new(&provider.names)?.is_all(rest)? {
+                if !Pattern::new(&provider.names)?.is_full_match(rest)? {
                     return Err(format!(
                         "${{{inner}}} is not among config.providers.{name}.param.allowlist.pattern: add it there"
                     ));
@@ -158,22 +167,22 @@ impl Providers {
         }))
     }
 
-    /// A text with what its references mean; none if it has none.
+    /// Substitutes the references in `text`. Returns `None` if there are none.
     fn expand(
         &self,
         text: &str,
-        look: &mut dyn FnMut(Reference) -> Result<String, String>,
+        look_up: &mut dyn FnMut(Reference) -> Result<String, String>,
     ) -> Result<Option<String>, String> {
         let (mut out, mut rest, mut found) = (String::new(), text, false);
-        while let Some((before, behind)) = rest.split_once("${") {
-            let Some((inner, after)) = behind.split_once('}') else { break };
+        while let Some((before, tail)) = rest.split_once("${") {
+            let Some((inner, after)) = tail.split_once('}') else { break };
             out.push_str(before);
             match self.reference(inner)? {
                 Some(reference) => {
                     found = true;
-                    out.push_str(&look(reference)?);
+                    out.push_str(&look_up(reference)?);
                 }
-                None => out.push_str(&text[text.len() - behind.len() - 2..text.len() - after.len()]),
+                None => out.push_str(&text[text.len() - tail.len() - 2..text.len() - after.len()]),
             }
             rest = after;
         }
@@ -183,11 +192,11 @@ impl Providers {
 }
 
 impl Settings {
-    /// Where values stand that are not written here.
+    /// Returns the references that the host must look up before [`Settings::resolve`] is called.
     pub fn references(&self, providers: &Providers) -> BTreeSet<Reference> {
         let mut found = BTreeSet::new();
         for value in self.written.values() {
-            // What is wrong with them is told where they are needed.
+            // `resolve` reports invalid references.
             let _ = providers.expand(value, &mut |reference| {
                 found.insert(reference);
                 Ok(String::new())
@@ -196,38 +205,38 @@ impl Settings {
         found
     }
 
-    /// Gives settings that name values elsewhere the values that were found there.
+    /// Resolves all references with the values that were passed to [`Providers::set_values`].
     ///
     /// # Errors
     ///
-    /// One sentence, with cause and cure.
+    /// Fails if a reference is invalid or not allowed, or if its lookup failed.
     pub fn resolve(&mut self, providers: &Providers) -> Result<(), String> {
-        self.meant.clear();
+        self.resolved.clear();
         for (key, written) in &self.written {
-            let mut look = |reference: Reference| match providers.found.get(&reference) {
+            let mut look_up = |reference: Reference| match providers.found.get(&reference) {
                 Some(found) => found.clone(),
                 None => Err("it was not looked up: say it again".to_owned()),
             };
-            let meant = providers.expand(written, &mut look).map_err(|why| format!("{key}: {why}"))?;
-            self.meant.extend(meant.map(|meant| (key.clone(), meant.trim().to_owned())));
+            let resolved = providers.expand(written, &mut look_up).map_err(|why| format!("{key}: {why}"))?;
+            self.resolved.extend(resolved.map(|resolved| (key.clone(), resolved.trim().to_owned())));
         }
         Ok(())
     }
 
-    /// A sentence for people, without what was found elsewhere: it stands there as it was written.
-    pub(crate) fn discreet(&self, sentence: String) -> String {
+    /// Replaces each resolved value in `message` with the setting's unresolved text.
+    pub(crate) fn redact(&self, message: String) -> String {
         let mut found: Vec<(String, &str)> = Vec::new();
-        for (key, meant) in &self.meant {
-            let parts = meant.split([',', '\n']).map(|part| part.trim().to_owned());
-            // Some sentences quote what they are about.
-            let all = parts.chain([meant.clone(), meant.escape_debug().to_string()]);
+        for (key, resolved) in &self.resolved {
+            let parts = resolved.split([',', '\n']).map(|part| part.trim().to_owned());
+            // Some messages quote values with `{:?}`, which escapes them.
+            let all = parts.chain([resolved.clone(), resolved.escape_debug().to_string()]);
             found.extend(all.filter(|it| it.len() >= SECRET_BYTES_MIN).map(|it| (it, self.written[key].as_str())));
         }
         if found.is_empty() {
-            return sentence;
+            return message;
         }
         found.sort_by_key(|(it, _)| Reverse(it.len()));
-        let (mut out, mut rest) = (String::new(), sentence.as_str());
+        let (mut out, mut rest) = (String::new(), message.as_str());
         while let Some(next) = rest.chars().next() {
             match found.iter().find(|(it, _)| rest.starts_with(it)) {
                 Some((it, written)) => {
@@ -243,10 +252,10 @@ impl Settings {
         out
     }
 
-    /// Whether a value is nothing but a name of one elsewhere.
-    pub(crate) fn is_elsewhere(&self, key: &str) -> bool {
+    /// Returns whether the value of `key` is exactly one reference.
+    pub(crate) fn is_reference(&self, key: &str) -> bool {
         let written = self.written.get(key).map(String::as_str).unwrap_or_default();
         let inner = written.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-        self.meant.contains_key(key) && inner.is_some_and(|inner| !inner.contains(['{', '}']))
+        self.resolved.contains_key(key) && inner.is_some_and(|inner| !inner.contains(['{', '}']))
     }
 }

@@ -1,12 +1,14 @@
-//! One task of a connector: it launches attempts of the connector's code, one after the other, and moves records between that and the log.
+//! The state machine of one connector task. It runs the connector in successive attempts and moves records between the
+//! connector and Kafka.
 //!
-//! An attempt has a Kafka client of its own, and both end together: nothing that is left of one can be taken for the next. Promises that an attempt
-//! which fails is followed by another, later and later, unless nothing but a person can help. Does not know other tasks, nor where positions are kept.
+//! Each attempt has its own Kafka client, which is dropped with it, so late responses cannot affect the next attempt. A
+//! failed attempt is restarted with exponential backoff, unless the failure needs an operator. Tasks are independent of
+//! each other and leave the storage of source offsets to the worker.
 
+mod pipeline;
 mod restarts;
 mod sink;
 mod source;
-mod stage;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
 use super::builtin::Builtin;
-use super::{Errors, Format, HeaderFormat, NewTopics, Overrides, Positions, SourceOffset, SourcePartition, TaskId};
+use super::{Errors, Format, HeaderFormat, NewTopics, Overrides, SourceOffset, SourceOffsets, SourcePartition, TaskId};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Now};
@@ -22,178 +24,177 @@ use restarts::Restarts;
 use sink::Sink;
 use source::Source;
 
-/// Connections of one attempt bear numbers below this in its client.
-const ATTEMPTS_APART: u64 = 1 << 32;
+/// The size of each attempt's range of connection ids, which keeps the ids unique across attempts.
+const CONN_IDS_PER_ATTEMPT: u64 = 1 << 32;
 
-/// How often it is looked whether an attempt can go on. What is in its way twice in a row people are told.
-const LOOK: Duration = Duration::from_secs(5);
-/// The same once they were told.
-const LOOK_TOLD: Duration = Duration::from_secs(1);
+/// The interval between stall checks. A stall is reported when two consecutive checks find it.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks after a stall has been reported.
+const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a task is, for ever.
+/// The immutable configuration of a task.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TaskSpec {
-    /// Its name.
+    /// The task id.
     pub id: TaskId,
-    /// What it does.
+    /// The connector class and its own settings.
     pub builtin: Builtin,
-    /// The topics that a sink reads.
+    /// The topics that a sink consumes.
     pub topics: Vec<String>,
-    /// Or a pattern that their names match.
+    /// The pattern that a sink subscribes to instead of `topics`.
     pub pattern: Option<String>,
-    /// What topics are like that a source makes.
+    /// The settings for topics that a source creates.
     pub new_topics: NewTopics,
-    /// What a sink is called in its group: nobody else may be.
+    /// A sink's `group.instance.id`, which must be unique in its consumer group.
     pub member: String,
-    /// What becomes of records that cannot be converted.
+    /// The handling of records that fail.
     pub errors: Errors,
-    /// How keys are written into records.
+    /// The key converter.
     pub key: Format,
-    /// How values are.
+    /// The value converter.
     pub value: Format,
-    /// How headers are.
+    /// The header converter.
     pub headers: HeaderFormat,
-    /// The settings of its transforms, and of their predicates.
+    /// The settings of the transforms and predicates.
     pub transforms: BTreeMap<String, String>,
-    /// How its Kafka clients behave.
+    /// The configuration of each attempt's Kafka client.
     pub client: client::Config,
-    /// What somebody wants of them, also as members of a group.
+    /// The producer and consumer overrides, including the consumer group settings.
     pub overrides: Overrides,
-    /// How often positions are made durable.
+    /// The interval between offset commits.
     pub flush_every: Duration,
-    /// How long it has to end by itself.
+    /// How long the task may take to stop gracefully.
     pub grace: Duration,
-    /// The longest pause before another attempt.
+    /// The maximum backoff between attempts.
     pub restart_pause_max: Duration,
 }
 
-/// What a worker tells a task.
+/// A message from the worker to a task.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ToTask {
-    /// Begin, from there on. Comes first, once.
-    Start(Positions),
-    /// The positions that it gave are durable.
+    /// Starts the task from these source offsets. Always the first message, and sent only once.
+    Start(SourceOffsets),
+    /// The offsets of a [`FromTask::Save`] are durable.
     Saved {
-        /// Those of this attempt.
+        /// The attempt that submitted them.
         attempt: u32,
-        /// Of the records before this one.
+        /// They cover all records before this number.
         through: u64,
     },
-    /// Finish what is under way, and then do nothing until told otherwise.
+    /// Finishes in-flight work, then idles until [`ToTask::Resume`].
     Pause,
-    /// Go on.
+    /// Resumes a paused task.
     Resume,
-    /// End, as soon as what is under way is done.
+    /// Finishes in-flight work, then stops the task.
     Stop {
-        /// Whether nobody will come back under its name: then others need not wait for it.
+        /// Whether a sink leaves its consumer group, so that the other members need not wait for its session to expire.
         leaves: bool,
     },
 }
 
-/// What a task tells its worker.
+/// A message from a task to the worker.
 #[derive(Clone, PartialEq, Debug)]
 pub enum FromTask {
-    /// How it is, when that has changed.
+    /// The task's state has changed.
     Is(State),
-    /// These positions are to be remembered.
+    /// Requests that source offsets be stored.
     Save {
-        /// To be told when they are.
+        /// The current attempt, echoed in [`ToTask::Saved`].
         attempt: u32,
-        /// To be told when they are.
+        /// The offsets cover all records before this number. Echoed in [`ToTask::Saved`].
         through: u64,
-        /// They cover records that are in the log.
-        positions: Positions,
+        /// The offsets. The brokers have acknowledged all records that they cover.
+        positions: SourceOffsets,
     },
-    /// Something people may want to know.
+    /// A message for the worker's log.
     Note(String),
-    /// It has ended as it was told, and says nothing more.
+    /// The task has stopped in response to [`ToTask::Stop`]. This is its last message.
     Stopped,
 }
 
-/// How a task is.
+/// The state of a task.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum State {
-    /// It works.
+    /// The task is running.
     Running,
-    /// It cannot go on for now, and does as soon as it can.
+    /// The task is stalled, for example by unavailable brokers, and continues as soon as it can.
     Waiting {
-        /// Why.
+        /// The cause of the stall.
         why: String,
     },
-    /// It does nothing, as it was told.
+    /// The task is paused.
     Paused,
-    /// Its last attempt failed, and another follows.
+    /// The last attempt failed, and another is scheduled.
     Restarting {
-        /// Why it failed.
+        /// The error of the last attempt.
         why: String,
-        /// After how long the next begins.
+        /// The backoff before the next attempt.
         pause: Duration,
     },
-    /// It is not tried again until the worker is started anew.
+    /// The task has failed and stays in this state until it is restarted.
     Failed {
-        /// Why.
+        /// The error of the last attempt.
         why: String,
     },
 }
 
-/// What happens to a task.
+/// An input to a task.
 #[derive(Clone, Debug)]
 pub enum TaskInput {
-    /// The moment of [`TaskEffect::WakeAt`] has come. Early, late and extra wakes are harmless.
+    /// The time requested by [`TaskEffect::WakeAt`] has been reached. Early, late and spurious wakes are harmless.
     Wake,
-    /// Its worker tells it something.
+    /// A message from the worker.
     Worker(ToTask),
-    /// Something has happened on its connections to brokers.
+    /// A network event on one of the task's broker connections.
     Net(client::Input),
-    /// A connector says something.
+    /// Messages from the connector.
     Connector {
-        /// In which attempt.
+        /// The attempt that sent them.
         attempt: u32,
-        /// What, in its order.
+        /// The messages, in order.
         said: Vec<FromConnector>,
     },
 }
 
-/// What a task wants done, in order.
+/// An action that the host must perform for a task, in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum TaskEffect {
-    /// Say [`TaskInput::Wake`] at this moment. Replaces the moment asked for before.
+    /// Deliver [`TaskInput::Wake`] at this time. Replaces any earlier request.
     WakeAt(Instant),
-    /// Tell its worker.
+    /// Send a message to the worker.
     Worker(FromTask),
     /// Connect, transmit or disconnect.
     Net(client::Effect),
-    /// Begin to run the connector's code.
+    /// Start a new instance of the connector.
     Launch {
-        /// The number of the attempt, ascending.
+        /// The attempt number, which increases with each launch.
         attempt: u32,
     },
-    /// Tell the connector.
+    /// Send a message to the connector.
     Connector {
-        /// In which attempt.
+        /// The attempt to send it to.
         attempt: u32,
-        /// What.
+        /// The message.
         message: ToConnector,
     },
-    /// End the connector's code, whatever it does. What it still says is not wanted.
+    /// Terminate the connector instance and discard any further messages from it.
     Kill {
-        /// Which attempt.
+        /// The attempt to terminate.
         attempt: u32,
     },
 }
 
-/// Why an attempt ends.
+/// The reason why an attempt ends prematurely.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum End {
-    /// It failed.
     Failed(Class, String),
-    /// Another has taken its name in its group.
+    /// Another consumer with the same `group.instance.id` has fenced it.
     Replaced(String),
 }
 
-/// What an attempt wants done by its client, its connector and the worker.
+/// The client calls and messages that an attempt produces during one step.
 #[derive(Debug, Default)]
-struct Wishes {
+struct Actions {
     calls: Vec<(CallId, Operation)>,
     connector: Vec<ToConnector>,
     worker: Vec<FromTask>,
@@ -208,78 +209,79 @@ enum Flow {
 #[derive(Debug)]
 struct Attempt {
     number: u32,
-    began: Instant,
+    started_at: Instant,
     client: Client,
     conns: BTreeSet<u64>,
     alarm: Option<Instant>,
-    /// When it is looked next whether it can go on.
-    look_at: Instant,
-    standstill: Standstill,
-    /// How far it was then.
+    /// The time of the next stall check.
+    check_at: Instant,
+    standstill: Stall,
+    /// The progress counter at the last stall check.
     progress: u64,
     flow: Flow,
 }
 
-/// Whether an attempt can go on.
+/// The result of the recent stall checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Standstill {
-    /// As far as anybody knows.
+enum Stall {
     No,
-    /// Something was in its way.
-    Once,
-    /// Something is, and people know.
-    Told,
+    /// One check has found a stall.
+    Suspected,
+    /// The stall has been reported to the worker.
+    Reported,
 }
 
 #[derive(Debug)]
-enum Stage {
-    /// It was not told to start, or it has ended.
+enum Phase {
+    /// Not started, paused or stopped.
     Idle,
-    Working(Box<Attempt>),
-    /// The next attempt begins then.
-    Waits(Instant),
+    Active(Box<Attempt>),
+    /// The next attempt starts at this time.
+    Backoff(Instant),
     Failed,
 }
 
-/// What a task is to do.
+/// The state that the worker has requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Goal {
-    Works,
-    Rests,
-    Stops,
+    Run,
+    Pause,
+    Stop,
 }
 
-/// See the module.
+/// The state machine of one connector task. The host drives it with [`Task::step`].
 #[derive(Debug)]
 pub struct Task {
     spec: TaskSpec,
-    stage: Stage,
+    phase: Phase,
     attempts: u32,
     restarts: Restarts,
-    /// What is remembered of the outside, by the JSON of its parts.
+    /// The durable source offsets, keyed by the JSON of the source partition.
     offsets: BTreeMap<String, (SourcePartition, SourceOffset)>,
-    /// What it is to do once the attempt has ended that is being ended, and when it has to have.
+    /// The state to enter once the current attempt has closed, and the deadline for closing it.
     goal: Goal,
-    ends: Option<Instant>,
+    stop_deadline: Option<Instant>,
     alarm: Option<Instant>,
 }
 
 impl Attempt {
-    /// Steps the client, and takes what ended by it.
+    /// Steps the client and handles the calls that it completes.
     fn step(
         &mut self,
         now: Now,
         input: client::Input,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
         out: &mut Vec<TaskEffect>,
     ) -> Result<(), End> {
-        let outer = |conn: u64| u64::from(self.number) * ATTEMPTS_APART + conn;
+        let outer = |conn: u64| u64::from(self.number) * CONN_IDS_PER_ATTEMPT + conn;
         let mut effects = Vec::new();
         self.client.step(now, input, &mut effects);
         for effect in effects {
             match effect {
                 client::Effect::WakeAt(at) => self.alarm = Some(at),
-                client::Effect::Completed { call, result } => self.flow.ended(now.mono, call, result, wishes)?,
+                client::Effect::Completed { call, result } => {
+                    self.flow.on_completed(now.mono, call, result, actions)?
+                }
                 client::Effect::Connect { conn, host, port } => {
                     self.conns.insert(conn);
                     out.push(TaskEffect::Net(client::Effect::Connect { conn: outer(conn), host, port }));
@@ -296,15 +298,16 @@ impl Attempt {
         Ok(())
     }
 
-    /// Takes what has happened on a connection, if it is one of this attempt.
-    fn hear(
+    /// Handles a network event, unless it belongs to a connection of an earlier attempt.
+    fn on_net(
         &mut self,
         now: Now,
         input: client::Input,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
         out: &mut Vec<TaskEffect>,
     ) -> Result<(), End> {
-        let inner = |conn: u64| (conn / ATTEMPTS_APART == u64::from(self.number)).then_some(conn % ATTEMPTS_APART);
+        let inner =
+            |conn: u64| (conn / CONN_IDS_PER_ATTEMPT == u64::from(self.number)).then_some(conn % CONN_IDS_PER_ATTEMPT);
         let input = match input {
             client::Input::Connected { conn } => inner(conn).map(|conn| client::Input::Connected { conn }),
             client::Input::Received { conn, bytes } => inner(conn).map(|conn| client::Input::Received { conn, bytes }),
@@ -316,114 +319,116 @@ impl Attempt {
             }
             client::Input::Wake | client::Input::Call { .. } | client::Input::Calls(_) => None,
         };
-        input.map_or(Ok(()), |input| self.step(now, input, wishes, out))
+        input.map_or(Ok(()), |input| self.step(now, input, actions, out))
     }
 
-    /// Does everything that can be done now.
-    fn drive(&mut self, now: Now, wishes: &mut Wishes, out: &mut Vec<TaskEffect>) -> Result<(), End> {
+    /// Steps the flow and the client until neither has more work.
+    fn drive(&mut self, now: Now, actions: &mut Actions, out: &mut Vec<TaskEffect>) -> Result<(), End> {
         loop {
-            self.flow.drive(now.mono, wishes)?;
-            let rings = self.alarm.take_if(|at| *at <= now.mono).is_some();
-            let input = match std::mem::take(&mut wishes.calls) {
+            self.flow.drive(now.mono, actions)?;
+            let alarm_due = self.alarm.take_if(|at| *at <= now.mono).is_some();
+            let input = match std::mem::take(&mut actions.calls) {
                 calls if !calls.is_empty() => client::Input::Calls(calls),
-                _ if rings => client::Input::Wake,
+                _ if alarm_due => client::Input::Wake,
                 _ => return Ok(()),
             };
-            self.step(now, input, wishes, out)?;
+            self.step(now, input, actions, out)?;
         }
     }
 
-    /// Says why nothing goes on, if that lasts, and when it does again.
-    fn tell(&mut self, now: Instant, wishes: &mut Wishes) {
-        if now < self.look_at {
+    /// Reports a persistent stall to the worker, and later the recovery from it.
+    fn check_stall(&mut self, now: Instant, actions: &mut Actions) {
+        if now < self.check_at {
             return;
         }
         let progress = std::mem::replace(&mut self.progress, self.flow.progress());
-        let trouble = || self.client.standstill().map(|it| format!("its brokers do not serve it ({it}): see to them"));
-        let obstacle = self.flow.obstacle().or_else(trouble).filter(|_| progress == self.progress);
-        self.standstill = match (obstacle, self.standstill) {
-            (None, Standstill::Told) => {
-                wishes.worker.push(FromTask::Is(State::Running));
-                Standstill::No
+        let broker_error =
+            || self.client.standstill().map(|it| format!("its brokers do not serve it ({it}): see to them"));
+        let stall_reason = self.flow.stall_reason().or_else(broker_error).filter(|_| progress == self.progress);
+        self.standstill = match (stall_reason, self.standstill) {
+            (None, Stall::Reported) => {
+                actions.worker.push(FromTask::Is(State::Running));
+                Stall::No
             }
-            (None, _) => Standstill::No,
-            (Some(_), Standstill::No) => Standstill::Once,
-            (Some(why), Standstill::Once) => {
-                wishes.worker.push(FromTask::Is(State::Waiting { why }));
-                Standstill::Told
+            (None, _) => Stall::No,
+            (Some(_), Stall::No) => Stall::Suspected,
+            (Some(why), Stall::Suspected) => {
+                actions.worker.push(FromTask::Is(State::Waiting { why }));
+                Stall::Reported
             }
-            (Some(_), Standstill::Told) => Standstill::Told,
+            (Some(_), Stall::Reported) => Stall::Reported,
         };
-        self.look_at = now + if self.standstill == Standstill::Told { LOOK_TOLD } else { LOOK };
+        self.check_at =
+            now + if self.standstill == Stall::Reported { RECOVERY_CHECK_INTERVAL } else { STALL_CHECK_INTERVAL };
     }
 }
 
 impl Flow {
-    fn ended(
+    fn on_completed(
         &mut self,
         now: Instant,
         call: CallId,
         result: Result<Outcome, Failure>,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
     ) -> Result<(), End> {
         match self {
-            Self::Source(source) => source.ended(now, call, result, wishes),
-            Self::Sink(sink) => sink.ended(now, call, result, wishes),
+            Self::Source(source) => source.on_completed(now, call, result, actions),
+            Self::Sink(sink) => sink.on_completed(now, call, result, actions),
         }
     }
 
-    fn said(&mut self, said: FromConnector, wishes: &mut Wishes) -> Result<(), End> {
-        match said {
+    fn on_message(&mut self, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+        match message {
             FromConnector::Note(text) => {
-                wishes.worker.push(FromTask::Note(text));
+                actions.worker.push(FromTask::Note(text));
                 Ok(())
             }
             FromConnector::Failed { class, why } => match self {
                 Self::Source(source) => {
-                    source.fails(End::Failed(class, why));
+                    source.on_connector_failed(End::Failed(class, why));
                     Ok(())
                 }
                 Self::Sink(_) => Err(End::Failed(class, why)),
             },
-            said => match self {
-                Self::Source(source) => source.said(said, wishes),
-                Self::Sink(sink) => sink.said(said, wishes),
+            message => match self {
+                Self::Source(source) => source.on_message(message, actions),
+                Self::Sink(sink) => sink.on_message(message, actions),
             },
         }
     }
 
-    fn drive(&mut self, now: Instant, wishes: &mut Wishes) -> Result<(), End> {
+    fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
         match self {
-            Self::Source(source) => source.drive(now, wishes),
-            Self::Sink(sink) => sink.drive(now, wishes),
+            Self::Source(source) => source.drive(now, actions),
+            Self::Sink(sink) => sink.drive(now, actions),
         }
     }
 
-    /// From now on it only finishes what is under way.
-    fn close(&mut self, wishes: &mut Wishes) {
+    /// Stops taking new records and finishes those in flight.
+    fn close(&mut self, actions: &mut Actions) {
         match self {
-            Self::Source(source) => source.close(wishes),
+            Self::Source(source) => source.close(actions),
             Self::Sink(sink) => sink.close(),
         }
     }
 
-    /// Whether it was closed, and everything is finished.
-    fn is_over(&self) -> bool {
+    /// Returns whether closing has completed.
+    fn is_finished(&self) -> bool {
         match self {
-            Self::Source(source) => source.is_over(),
-            Self::Sink(sink) => sink.is_over(),
+            Self::Source(source) => source.is_finished(),
+            Self::Sink(sink) => sink.is_finished(),
         }
     }
 
-    /// What keeps it from going on, if it is no broker.
-    fn obstacle(&self) -> Option<String> {
+    /// Returns the cause of a stall, other than unavailable brokers.
+    fn stall_reason(&self) -> Option<String> {
         match self {
-            Self::Source(source) => source.obstacle(),
-            Self::Sink(sink) => sink.obstacle(),
+            Self::Source(source) => source.stall_reason(),
+            Self::Sink(sink) => sink.stall_reason(),
         }
     }
 
-    /// How far it is: more each time it gets farther.
+    /// Returns a counter that increases as records are processed.
     fn progress(&self) -> u64 {
         match self {
             Self::Source(source) => source.progress(),
@@ -431,11 +436,11 @@ impl Flow {
         }
     }
 
-    /// Whether something was done for good.
-    fn has_moved(&self) -> bool {
+    /// Returns whether this attempt has committed any offsets.
+    fn has_committed(&self) -> bool {
         match self {
-            Self::Source(source) => source.has_moved(),
-            Self::Sink(sink) => sink.has_moved(),
+            Self::Source(source) => source.has_committed(),
+            Self::Sink(sink) => sink.has_committed(),
         }
     }
 
@@ -448,86 +453,86 @@ impl Flow {
 }
 
 impl Task {
-    /// A task that has not begun. Its first input is [`ToTask::Start`].
+    /// Creates an idle task. Its first input must be [`ToTask::Start`].
     pub fn new(spec: TaskSpec) -> Self {
         let restarts = Restarts::new(spec.client.seed, spec.restart_pause_max);
         Self {
             spec,
-            stage: Stage::Idle,
+            phase: Phase::Idle,
             attempts: 0,
             restarts,
             offsets: BTreeMap::new(),
-            goal: Goal::Works,
-            ends: None,
+            goal: Goal::Run,
+            stop_deadline: None,
             alarm: None,
         }
     }
 
-    /// Takes one input and appends what is to be done about it, in order.
+    /// Handles one input and appends the resulting effects to `out`, in order.
     pub fn step(&mut self, now: Now, input: TaskInput, out: &mut Vec<TaskEffect>) {
-        let mut wishes = Wishes::default();
+        let mut actions = Actions::default();
         let mut result = Ok(());
         match input {
             TaskInput::Wake => {}
             TaskInput::Worker(ToTask::Start(positions)) => {
-                self.remember(positions);
+                self.store_offsets(positions);
                 self.launch(now, out);
             }
             TaskInput::Worker(ToTask::Stop { leaves }) => {
-                if let Stage::Working(attempt) = &mut self.stage
+                if let Phase::Active(attempt) = &mut self.phase
                     && let Flow::Sink(sink) = &mut attempt.flow
                 {
                     sink.leaves = leaves;
                 }
-                self.aim(now, Goal::Stops, &mut wishes);
+                self.set_goal(now, Goal::Stop, &mut actions);
             }
-            TaskInput::Worker(ToTask::Pause) => self.aim(now, Goal::Rests, &mut wishes),
-            TaskInput::Worker(ToTask::Resume) => self.aim(now, Goal::Works, &mut wishes),
+            TaskInput::Worker(ToTask::Pause) => self.set_goal(now, Goal::Pause, &mut actions),
+            TaskInput::Worker(ToTask::Resume) => self.set_goal(now, Goal::Run, &mut actions),
             TaskInput::Worker(ToTask::Saved { attempt, through }) => {
                 if let Some(Flow::Source(source)) = self.attempt(attempt).map(|attempt| &mut attempt.flow) {
-                    let saved = source.saved(through, &mut wishes);
-                    self.remember(saved);
+                    let saved = source.saved(through, &mut actions);
+                    self.store_offsets(saved);
                 }
             }
             TaskInput::Net(input) => {
-                if let Stage::Working(attempt) = &mut self.stage {
-                    result = attempt.hear(now, input, &mut wishes, out);
+                if let Phase::Active(attempt) = &mut self.phase {
+                    result = attempt.on_net(now, input, &mut actions, out);
                 }
             }
             TaskInput::Connector { attempt, said } => {
                 if let Some(attempt) = self.attempt(attempt) {
-                    result = said.into_iter().try_for_each(|said| attempt.flow.said(said, &mut wishes));
+                    result = said.into_iter().try_for_each(|message| attempt.flow.on_message(message, &mut actions));
                 }
             }
         }
-        if matches!(self.stage, Stage::Waits(at) if at <= now.mono) && self.ends.is_none() {
+        if matches!(self.phase, Phase::Backoff(at) if at <= now.mono) && self.stop_deadline.is_none() {
             self.launch(now, out);
         }
-        if let Stage::Working(attempt) = &mut self.stage {
-            let result = result.and_then(|()| attempt.drive(now, &mut wishes, out));
-            attempt.tell(now.mono, &mut wishes);
+        if let Phase::Active(attempt) = &mut self.phase {
+            let result = result.and_then(|()| attempt.drive(now, &mut actions, out));
+            attempt.check_stall(now.mono, &mut actions);
             let number = attempt.number;
-            let tell = |message| TaskEffect::Connector { attempt: number, message };
-            out.extend(wishes.connector.into_iter().map(tell));
-            out.extend(wishes.worker.into_iter().map(TaskEffect::Worker));
+            let to_connector = |message| TaskEffect::Connector { attempt: number, message };
+            out.extend(actions.connector.into_iter().map(to_connector));
+            out.extend(actions.worker.into_iter().map(TaskEffect::Worker));
             if let Err(end) = result {
                 self.fail(now, end, out);
             }
         }
         self.finish(now, out);
-        self.ask_wake(now, out);
+        self.schedule_wake(now, out);
     }
 
-    /// The attempt of this number, if it has not ended.
+    /// Returns the current attempt if it has this number.
     fn attempt(&mut self, number: u32) -> Option<&mut Attempt> {
-        let trusts = self.spec.client.mutants.planted(Mutant::AttemptNotChecked);
-        match &mut self.stage {
-            Stage::Working(attempt) if attempt.number == number || trusts => Some(attempt),
+        let skips_check = self.spec.client.mutants.planted(Mutant::AttemptNotChecked);
+        match &mut self.phase {
+            Phase::Active(attempt) if attempt.number == number || skips_check => Some(attempt),
             _ => None,
         }
     }
 
-    fn remember(&mut self, positions: Positions) {
+    fn store_offsets(&mut self, positions: SourceOffsets) {
         for (partition, offset) in positions {
             let key = serde_json::to_string(&partition).unwrap_or_default();
             self.offsets.insert(key, (partition, offset));
@@ -539,8 +544,9 @@ impl Task {
         let number = self.attempts;
         let spec = &self.spec;
         let seed = spec.client.seed.wrapping_add(number.into());
-        // A topic may take smaller batches than others: what was refused comes in smaller ones, and at last all but small records come alone.
-        let batch_bytes = (spec.client.batch_bytes >> self.restarts.refused().saturating_mul(5).min(31)).max(1);
+        // The topic may have a lower size limit than the batch size. Each data failure divides the batch size by 32,
+        // until all but the smallest records are sent alone.
+        let batch_bytes = (spec.client.batch_bytes >> self.restarts.data_failures().saturating_mul(5).min(31)).max(1);
         let flow = if spec.builtin.is_sink() {
             Flow::Sink(Box::new(Sink::new(spec)))
         } else {
@@ -549,94 +555,94 @@ impl Task {
         let client = Client::new(client::Config { seed, batch_bytes, ..spec.client.clone() });
         let attempt = Attempt {
             number,
-            began: now.mono,
+            started_at: now.mono,
             client,
             conns: BTreeSet::new(),
             alarm: None,
-            look_at: now.mono + LOOK,
-            standstill: Standstill::No,
+            check_at: now.mono + STALL_CHECK_INTERVAL,
+            standstill: Stall::No,
             progress: 0,
             flow,
         };
-        self.stage = Stage::Working(Box::new(attempt));
+        self.phase = Phase::Active(Box::new(attempt));
         let offsets = if spec.builtin.is_sink() { Vec::new() } else { self.offsets.values().cloned().collect() };
         out.push(TaskEffect::Launch { attempt: number });
         out.push(TaskEffect::Connector { attempt: number, message: ToConnector::Open { offsets } });
         out.push(TaskEffect::Worker(FromTask::Is(State::Running)));
     }
 
-    /// An attempt has failed.
+    /// Ends the current attempt and schedules a restart if the policy allows one.
     fn fail(&mut self, now: Now, end: End, out: &mut Vec<TaskEffect>) {
-        let Stage::Working(attempt) = &self.stage else { return };
-        let moved = attempt.flow.has_moved();
-        let lived = self.end(now, out).unwrap_or_default();
+        let Phase::Active(attempt) = &self.phase else { return };
+        let committed = attempt.flow.has_committed();
+        let uptime = self.end(now, out).unwrap_or_default();
         let (pause, why) = match end {
-            End::Failed(class, why) => (self.restarts.pause(class, moved, lived), why),
-            End::Replaced(why) => (self.restarts.replaced(lived), why),
+            End::Failed(class, why) => (self.restarts.pause(class, committed, uptime), why),
+            End::Replaced(why) => (self.restarts.replaced(uptime), why),
         };
-        let none = self.spec.client.mutants.planted(Mutant::NoBackoff);
-        let pause = pause.map(|pause| if none { Duration::ZERO } else { pause });
-        let (stage, state) = match pause {
-            Some(pause) => (Stage::Waits(now.mono + pause), State::Restarting { why, pause }),
-            None => (Stage::Failed, State::Failed { why }),
+        let no_backoff = self.spec.client.mutants.planted(Mutant::NoBackoff);
+        let pause = pause.map(|pause| if no_backoff { Duration::ZERO } else { pause });
+        let (phase, state) = match pause {
+            Some(pause) => (Phase::Backoff(now.mono + pause), State::Restarting { why, pause }),
+            None => (Phase::Failed, State::Failed { why }),
         };
-        self.stage = stage;
+        self.phase = phase;
         out.push(TaskEffect::Worker(FromTask::Is(state)));
     }
 
-    /// Ends the attempt, if there is one. Gives how long it lived.
+    /// Ends the current attempt, if any, and returns how long it ran.
     fn end(&mut self, now: Now, out: &mut Vec<TaskEffect>) -> Option<Duration> {
-        let Stage::Working(attempt) = std::mem::replace(&mut self.stage, Stage::Idle) else { return None };
+        let Phase::Active(attempt) = std::mem::replace(&mut self.phase, Phase::Idle) else { return None };
         let number = attempt.number;
         out.push(TaskEffect::Kill { attempt: number });
         out.extend(attempt.conns.iter().map(|conn| {
-            TaskEffect::Net(client::Effect::Disconnect { conn: u64::from(number) * ATTEMPTS_APART + conn })
+            TaskEffect::Net(client::Effect::Disconnect { conn: u64::from(number) * CONN_IDS_PER_ATTEMPT + conn })
         }));
-        Some(now.mono.since(attempt.began))
+        Some(now.mono.since(attempt.started_at))
     }
 
-    /// It is to do something else: what is under way is finished first.
-    fn aim(&mut self, now: Now, goal: Goal, wishes: &mut Wishes) {
+    /// Changes the goal and starts closing the current attempt.
+    fn set_goal(&mut self, now: Now, goal: Goal, actions: &mut Actions) {
         let before = std::mem::replace(&mut self.goal, goal);
-        if before != goal && self.ends.is_none() {
-            self.ends = Some(now.mono + self.spec.grace);
-            if let Stage::Working(attempt) = &mut self.stage {
-                attempt.flow.close(wishes);
+        if before != goal && self.stop_deadline.is_none() {
+            self.stop_deadline = Some(now.mono + self.spec.grace);
+            if let Phase::Active(attempt) = &mut self.phase {
+                attempt.flow.close(actions);
             }
         }
     }
 
-    /// Does what it is to do instead, once everything is finished, or has to be.
+    /// Enters the goal state once the attempt has closed or the graceful shutdown timeout has expired.
     fn finish(&mut self, now: Now, out: &mut Vec<TaskEffect>) {
-        let Some(until) = self.ends else { return };
-        let over = match &self.stage {
-            Stage::Working(attempt) => attempt.flow.is_over() || until <= now.mono,
-            Stage::Idle | Stage::Waits(_) | Stage::Failed => true,
+        let Some(until) = self.stop_deadline else { return };
+        let over = match &self.phase {
+            Phase::Active(attempt) => attempt.flow.is_finished() || until <= now.mono,
+            Phase::Idle | Phase::Backoff(_) | Phase::Failed => true,
         };
         if !over {
             return;
         }
         self.end(now, out);
-        (self.stage, self.ends) = (Stage::Idle, None);
+        (self.phase, self.stop_deadline) = (Phase::Idle, None);
         match self.goal {
-            Goal::Works => self.launch(now, out),
-            Goal::Rests => out.push(TaskEffect::Worker(FromTask::Is(State::Paused))),
-            Goal::Stops => out.push(TaskEffect::Worker(FromTask::Stopped)),
+            Goal::Run => self.launch(now, out),
+            Goal::Pause => out.push(TaskEffect::Worker(FromTask::Is(State::Paused))),
+            Goal::Stop => out.push(TaskEffect::Worker(FromTask::Stopped)),
         }
     }
 
-    fn ask_wake(&mut self, now: Now, out: &mut Vec<TaskEffect>) {
-        let (alarm, deadline) = match &self.stage {
-            Stage::Working(attempt) => {
-                let look = Some(attempt.look_at).filter(|_| attempt.standstill != Standstill::No);
-                (attempt.alarm.into_iter().chain(look).min(), attempt.flow.deadline())
+    fn schedule_wake(&mut self, now: Now, out: &mut Vec<TaskEffect>) {
+        let (alarm, deadline) = match &self.phase {
+            Phase::Active(attempt) => {
+                let check = Some(attempt.check_at).filter(|_| attempt.standstill != Stall::No);
+                (attempt.alarm.into_iter().chain(check).min(), attempt.flow.deadline())
             }
-            Stage::Waits(at) => (Some(*at), None),
-            Stage::Idle | Stage::Failed => (None, None),
+            Phase::Backoff(at) => (Some(*at), None),
+            Phase::Idle | Phase::Failed => (None, None),
         };
-        let next = [alarm, deadline, self.ends].into_iter().flatten().min();
+        let next = [alarm, deadline, self.stop_deadline].into_iter().flatten().min();
         if let Some(at) = next
-            && self.alarm.is_none_or(|asked| asked != at || asked <= now.mono)
+            && self.alarm.is_none_or(|scheduled| scheduled != at || scheduled <= now.mono)
         {
             self.alarm = Some(at);
             out.push(TaskEffect::WakeAt(at));

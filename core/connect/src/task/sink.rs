@@ -1,17 +1,17 @@
-//! The way of records from the log to a connector.
+//! The data path of a sink task, from Kafka to the connector.
 //!
-//! What was fetched is put, one portion after the other, while the next is fetched. Now and then the connector makes everything durable; only then is
-//! the group told that it has been done.
+//! The task delivers one batch to the connector while it fetches the next. It periodically requests a flush, and
+//! commits offsets to the consumer group only after the connector has confirmed that flush.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 
+use super::pipeline::{Pipeline, RecordError};
 use super::source::class;
-use super::stage::{Misfit, Stage};
-use super::topics::{LOOK_AGAIN, Topics};
-use super::{End, FromTask, TaskSpec, Wishes};
+use super::topics::{TOPIC_CHECK_INTERVAL, Topics};
+use super::{Actions, End, FromTask, TaskSpec};
 use crate::Errors;
 use crate::client::{CallId, Consumed, Done, Failure, GroupConfig, Operation, Outcome, Position, Progress, Record};
 use crate::id::{Offset, TopicId};
@@ -19,80 +19,80 @@ use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant};
 
-/// How long a poll waits for records.
+/// The maximum time that a poll waits for records.
 const POLL_MAX: Duration = Duration::from_secs(10);
 
-/// So long others wait for a sink that died and does not come back. One that does has its partitions at once.
+/// The session timeout, after which the partitions of a dead task are reassigned. A task that restarts sooner gets them
+/// back at once, as a static member.
 const SESSION: Duration = Duration::from_secs(10);
-/// So long others wait at most for what it has under way. What it is not done with by then comes to them, too.
-const YIELD_MAX: Duration = Duration::from_secs(10);
-/// How long after one that failed the group is told again.
+/// How long a rebalance waits for in-flight records. Records that are still uncommitted are then redelivered to the new
+/// owner.
+const REVOKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The backoff after a failed commit or topic creation.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Up to where something was done in each partition: the next offset, and the id of the topic that it is one of.
-type Reached = BTreeMap<TopicPartition, (TopicId, i64)>;
+/// The topic id and the next offset of each partition.
+type NextOffsets = BTreeMap<TopicPartition, (TopicId, i64)>;
 
-/// What a call is for.
+/// The purpose of a pending client call.
 #[derive(Debug)]
 enum Call {
     Subscribe,
     Poll,
-    Commit(Reached),
-    /// Puts a record aside that cannot be read: of this topic and partition, from this offset.
-    Letter(String, i32, i64),
-    /// Makes the topic for such.
-    MakeTopic,
-    /// Lists all topics.
-    Look,
+    Commit(NextOffsets),
+    /// Produces the record from this topic, partition and offset to the dead letter queue.
+    DeadLetter(String, i32, i64),
+    CreateDlqTopic,
+    ListTopics,
     Leave,
 }
 
-/// See the module.
+/// The sink side of one attempt. Offsets advance through `fetched`, `put`, `flushed` and `committed`, in that order.
 #[derive(Debug)]
 pub(super) struct Sink {
     mutants: Mutants,
     group: GroupConfig,
     topics: Topics,
     flush_every: Duration,
-    stage: Stage,
-    /// When the topic of dead letters is to be made, or looked for.
-    letters_make_at: Option<Instant>,
-    /// It is as brokers make it, since this one knows less.
-    letters_plain: bool,
-    letters_refused: Option<String>,
+    pipeline: Pipeline,
+    /// When to create the dead letter queue topic, or to check again that it exists.
+    dlq_create_at: Option<Instant>,
+    /// Whether to create that topic without configs, because the broker has rejected them.
+    dlq_default_configs: bool,
+    dlq_create_error: Option<String>,
     opened: bool,
     subscribed: bool,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
     errors: Errors,
-    /// What was fetched and not put, and up to where that goes with what was left out.
-    portion: Vec<SinkRecord>,
-    portion_max: usize,
-    /// The same as it stands in the log, and what is being put: some of it may have to be put aside.
+    /// Records that are fetched but not yet delivered to the connector.
+    batch: Vec<SinkRecord>,
+    batch_max: usize,
+    /// The unconverted records of `batch` and of the `Put` in flight, kept for the dead letter queue.
     originals: Vec<Consumed>,
     originals_put: Vec<Consumed>,
-    fetched: Reached,
+    fetched: NextOffsets,
     last_put: u64,
     polled: bool,
-    /// The last one is not accepted yet.
+    /// Whether the last `Put` is still unacknowledged.
     putting: bool,
-    put: Reached,
-    /// What the connector is making durable.
-    flushing: Option<Reached>,
-    flushed: Reached,
-    committed: Reached,
-    /// Where this attempt began in each partition.
-    began: Reached,
+    put: NextOffsets,
+    /// The offsets covered by the flush in flight.
+    flushing: Option<NextOffsets>,
+    flushed: NextOffsets,
+    committed: NextOffsets,
+    /// The first offset that this attempt read in each partition.
+    start_offsets: NextOffsets,
     flush_at: Instant,
     retry_at: Instant,
-    /// Behind what was put and fetched comes a record that cannot be read.
-    stuck: Option<End>,
-    /// Others may read on in its partitions, as soon as the group knows what was done there, or then.
-    yields: Option<Instant>,
+    /// The failure of a bad record. It ends the attempt once all earlier records are committed.
+    pending_failure: Option<End>,
+    /// Set during a rebalance. The partitions are released once their offsets are committed, or at this deadline.
+    revoke_deadline: Option<Instant>,
     closing: bool,
-    /// Whether it leaves its group as it ends.
+    /// Whether to leave the consumer group on close.
     pub(super) leaves: bool,
-    told_close: bool,
+    close_sent: bool,
     closed: bool,
 }
 
@@ -114,51 +114,51 @@ impl Sink {
             group,
             topics: Topics::new(spec),
             flush_every: spec.flush_every,
-            stage: Stage::new(spec),
-            letters_make_at: Some(Instant(0)),
-            letters_plain: false,
-            letters_refused: None,
+            pipeline: Pipeline::new(spec),
+            dlq_create_at: Some(Instant(0)),
+            dlq_default_configs: false,
+            dlq_create_error: None,
             opened: false,
             subscribed: false,
             calls: BTreeMap::new(),
             last_call: 0,
             errors: spec.errors.clone(),
-            portion: Vec::new(),
-            portion_max: spec.overrides.portion(spec.builtin.portion()),
+            batch: Vec::new(),
+            batch_max: spec.overrides.max_put_records(spec.builtin.max_put_records()),
             originals: Vec::new(),
             originals_put: Vec::new(),
-            fetched: Reached::new(),
+            fetched: NextOffsets::new(),
             last_put: 0,
             polled: false,
             putting: false,
-            put: Reached::new(),
+            put: NextOffsets::new(),
             flushing: None,
-            flushed: Reached::new(),
-            committed: Reached::new(),
-            began: Reached::new(),
+            flushed: NextOffsets::new(),
+            committed: NextOffsets::new(),
+            start_offsets: NextOffsets::new(),
             flush_at: Instant(0),
             retry_at: Instant(0),
-            stuck: None,
-            yields: None,
+            pending_failure: None,
+            revoke_deadline: None,
             closing: false,
             leaves: false,
-            told_close: false,
+            close_sent: false,
             closed: false,
         }
     }
 
-    fn call(&mut self, what: Call, operation: Operation, wishes: &mut Wishes) {
+    fn call(&mut self, kind: Call, operation: Operation, actions: &mut Actions) {
         self.last_call += 1;
-        self.calls.insert(CallId(self.last_call), what);
-        wishes.calls.push((CallId(self.last_call), operation));
+        self.calls.insert(CallId(self.last_call), kind);
+        actions.calls.push((CallId(self.last_call), operation));
     }
 
-    pub(super) fn said(&mut self, said: FromConnector, wishes: &mut Wishes) -> Result<(), End> {
-        match said {
+    pub(super) fn on_message(&mut self, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+        match message {
             FromConnector::Opened => self.opened = true,
             FromConnector::Accepted { id, refused } if id == self.last_put && self.putting => {
                 self.putting = false;
-                self.refuse(refused, wishes);
+                self.on_rejected(refused, actions);
             }
             FromConnector::Flushed if self.flushing.is_some() => {
                 self.flushed = self.flushing.take().unwrap_or_default();
@@ -169,27 +169,27 @@ impl Sink {
         Ok(())
     }
 
-    /// The outside does not take some of what was put.
-    fn refuse(&mut self, refused: Vec<Refused>, wishes: &mut Wishes) {
+    /// Handles the records of a `Put` that the external system has rejected.
+    fn on_rejected(&mut self, refused: Vec<Refused>, actions: &mut Actions) {
         let originals = std::mem::take(&mut self.originals_put);
         if refused.is_empty() {
             return;
         }
         if self.errors.tolerates {
             for Refused { place, offset, why } in refused {
-                self.leave_out(&place, offset, &why, wishes);
-                let is_it = |it: &&Consumed| {
+                self.log_skipped(&place, offset, &why, actions);
+                let is_match = |it: &&Consumed| {
                     it.offset.0 == offset && it.partition == place.partition && *it.topic == *place.topic
                 };
-                if let Some(original) = originals.iter().find(is_it) {
+                if let Some(original) = originals.iter().find(is_match) {
                     let exception = "org.apache.kafka.connect.errors.ConnectException";
-                    self.put_aside(original.clone(), &Misfit { stage: "TASK_PUT", exception, why }, wishes);
+                    self.send_to_dlq(original.clone(), &RecordError { stage: "TASK_PUT", exception, why }, actions);
                 }
             }
             return;
         }
-        // What stands before these is done. What comes behind them comes again.
-        self.portion.clear();
+        // Rewind to the first rejected record of each partition, so that only earlier records are committed.
+        self.batch.clear();
         self.originals.clear();
         self.fetched = self.put.clone();
         for Refused { place, offset, .. } in &refused {
@@ -199,18 +199,18 @@ impl Sink {
             }
         }
         let Refused { place, offset, why } = &refused[0];
-        self.stuck = Some(stuck(place, *offset, "was refused", why));
+        self.pending_failure = Some(bad_record(place, *offset, "was refused", why));
     }
 
-    pub(super) fn ended(
+    pub(super) fn on_completed(
         &mut self,
         now: Instant,
         call: CallId,
         result: Result<Outcome, Failure>,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
     ) -> Result<(), End> {
-        let Some(what) = self.calls.remove(&call) else { return Ok(()) };
-        match (what, result) {
+        let Some(kind) = self.calls.remove(&call) else { return Ok(()) };
+        match (kind, result) {
             (_, Err(Failure::Definite { error: ErrorCode::FencedInstanceId, .. })) => {
                 let name = self.group.instance.as_deref().unwrap_or_default();
                 return Err(End::Replaced(format!(
@@ -219,22 +219,24 @@ impl Sink {
                 )));
             }
             (Call::Subscribe, Ok(_)) => self.subscribed = true,
-            // If it could not, its session ends by itself.
+            // If leaving failed, the session expires anyway.
             (Call::Leave, _) => (self.subscribed, self.polled) = (false, false),
-            (Call::Poll, Ok(Outcome::Polled { records, progress })) if !self.closing && self.stuck.is_none() => {
-                self.take(records, wishes);
-                self.mark(progress);
+            (Call::Poll, Ok(Outcome::Polled { records, progress }))
+                if !self.closing && self.pending_failure.is_none() =>
+            {
+                self.convert_fetched(records, actions);
+                self.pin_start_offsets(progress);
             }
-            (Call::Poll, Ok(Outcome::Rebalances)) => self.yields = Some(now + YIELD_MAX),
-            (Call::Commit(reached), Ok(Outcome::Committed { positions })) => {
+            (Call::Poll, Ok(Outcome::Rebalances)) => self.revoke_deadline = Some(now + REVOKE_TIMEOUT),
+            (Call::Commit(offsets), Ok(Outcome::Committed { positions })) => {
                 let taken = |place: &TopicPartition| {
                     positions.iter().any(|at| at.topic == *place.topic && at.partition == place.partition)
                 };
-                let news = reached.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
-                let lost = news.filter(|(place, _)| !taken(place)).map(|(place, (id, _))| (place.clone(), *id));
+                let changed = offsets.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
+                let lost = changed.filter(|(place, _)| !taken(place)).map(|(place, (id, _))| (place.clone(), *id));
                 let lost: Vec<(TopicPartition, TopicId)> = lost.collect();
-                self.committed = reached;
-                // Others have them by now, or this one begins there anew.
+                self.committed = offsets;
+                // These partitions were reassigned or restarted, so their tracked offsets are obsolete.
                 for (place, lost) in lost {
                     for known in [&mut self.fetched, &mut self.put, &mut self.flushed, &mut self.committed] {
                         if known.get(&place).is_some_and(|(id, _)| *id == lost) {
@@ -244,33 +246,33 @@ impl Sink {
                 }
             }
             (Call::Commit(_), Err(_)) => self.retry_at = now + RETRY,
-            (Call::Look, Ok(Outcome::Cluster { topics, .. })) => self.topics.found(&topics),
-            // They are looked for again.
-            (Call::Look, _) => {}
-            (Call::MakeTopic, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
-                self.letters_refused = None;
+            (Call::ListTopics, Ok(Outcome::Cluster { topics, .. })) => self.topics.update(&topics),
+            // The next refresh retries.
+            (Call::ListTopics, _) => {}
+            (Call::CreateDlqTopic, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
+                self.dlq_create_error = None;
             }
-            (Call::MakeTopic, Err(Failure::Definite { error: ErrorCode::InvalidConfig, .. }))
-                if !self.letters_plain =>
+            (Call::CreateDlqTopic, Err(Failure::Definite { error: ErrorCode::InvalidConfig, .. }))
+                if !self.dlq_default_configs =>
             {
-                (self.letters_plain, self.letters_make_at) = (true, Some(now));
+                (self.dlq_default_configs, self.dlq_create_at) = (true, Some(now));
             }
-            // Its letters wait, unless somebody else makes it.
-            (Call::MakeTopic, Err(failure)) => {
-                self.letters_make_at = Some(now + RETRY);
+            // Dead letters wait until a retry succeeds or another client creates the topic.
+            (Call::CreateDlqTopic, Err(failure)) => {
+                self.dlq_create_at = Some(now + RETRY);
                 let why = failure.to_string();
-                if self.letters_refused.as_ref() != Some(&why) {
+                if self.dlq_create_error.as_ref() != Some(&why) {
                     let note = format!("the topic of dead letters is not made yet, and tried again: {why}");
-                    wishes.worker.push(FromTask::Note(note));
-                    self.letters_refused = Some(why);
+                    actions.worker.push(FromTask::Note(note));
+                    self.dlq_create_error = Some(why);
                 }
             }
-            (Call::Poll | Call::Letter(..) | Call::Commit(_), Ok(_)) => {}
-            (Call::Letter(topic, partition, offset), Err(failure)) => {
+            (Call::Poll | Call::DeadLetter(..) | Call::Commit(_), Ok(_)) => {}
+            (Call::DeadLetter(topic, partition, offset), Err(failure)) => {
                 let why =
                     format!("the record at offset {offset} of {topic}/{partition} could not be put aside: {failure}");
-                let cure = "have the topic of dead letters take it, or leave out errors.deadletterqueue.topic.name";
-                return Err(End::Failed(class_of(&failure), format!("{why}: {cure}")));
+                let hint = "have the topic of dead letters take it, or leave out errors.deadletterqueue.topic.name";
+                return Err(End::Failed(class_of(&failure), format!("{why}: {hint}")));
             }
             (Call::Subscribe | Call::Poll, Err(_)) if self.closing => {}
             (Call::Subscribe | Call::Poll, Err(failure)) => {
@@ -280,9 +282,9 @@ impl Sink {
         Ok(())
     }
 
-    /// Reads what was fetched, up to a record that cannot be read, unless such are left out.
-    fn take(&mut self, records: Vec<Consumed>, wishes: &mut Wishes) {
-        self.portion.reserve(records.len());
+    /// Converts fetched records. Stops at the first bad record, unless errors are tolerated.
+    fn convert_fetched(&mut self, records: Vec<Consumed>, actions: &mut Actions) {
+        self.batch.reserve(records.len());
         for mut record in records {
             let topic = match self.topics.names().iter().find(|name| ***name == *record.topic) {
                 Some(name) => Arc::clone(name),
@@ -290,20 +292,21 @@ impl Sink {
             };
             let place = TopicPartition { topic, partition: record.partition };
             let next = (record.topic_id, record.offset.0 + 1);
-            self.began.entry(place.clone()).or_insert((record.topic_id, record.offset.0));
+            self.start_offsets.entry(place.clone()).or_insert((record.topic_id, record.offset.0));
             let original = self.errors.letters.as_ref().map(|_| record.clone());
-            match self.stage.read(&mut record, &place) {
+            match self.pipeline.read(&mut record, &place) {
                 Ok(Some(record)) => {
                     self.originals.extend(original);
-                    self.portion.push(record);
+                    self.batch.push(record);
                 }
                 Ok(None) => {}
-                Err(misfit) if self.errors.tolerates => {
-                    self.leave_out(&place, record.offset.0, &misfit.why, wishes);
-                    self.put_aside(record, &misfit, wishes);
+                Err(record_error) if self.errors.tolerates => {
+                    self.log_skipped(&place, record.offset.0, &record_error.why, actions);
+                    self.send_to_dlq(record, &record_error, actions);
                 }
-                Err(misfit) => {
-                    self.stuck = Some(stuck(&place, record.offset.0, "cannot be read", &misfit.why));
+                Err(record_error) => {
+                    self.pending_failure =
+                        Some(bad_record(&place, record.offset.0, "cannot be read", &record_error.why));
                     return;
                 }
             }
@@ -311,9 +314,10 @@ impl Sink {
         }
     }
 
-    /// Has the group told where partitions ended that have given nothing yet: who takes one over would begin behind what comes until then.
-    fn mark(&mut self, progress: Vec<Progress>) {
-        if self.group.reset != Position::Latest || self.stuck.is_some() {
+    /// With `auto.offset.reset=latest`, schedules a commit of the start offset of partitions that have returned no
+    /// records yet. Otherwise the next owner would reset to a later offset and skip records.
+    fn pin_start_offsets(&mut self, progress: Vec<Progress>) {
+        if self.group.reset != Position::Latest || self.pending_failure.is_some() {
             return;
         }
         for at in progress.into_iter().filter(|at| at.position.0 >= 0) {
@@ -322,178 +326,190 @@ impl Sink {
         }
     }
 
-    /// A record goes no farther, and people may want to know.
-    fn leave_out(
+    /// Logs a skipped record if `errors.log.enable` is set.
+    fn log_skipped(
         &self,
         TopicPartition { topic, partition }: &TopicPartition,
         offset: i64,
         why: &str,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
     ) {
         if self.errors.tells {
             let note = format!("the record at offset {offset} of {topic}/{partition} is left out: {why}");
-            wishes.worker.push(FromTask::Note(note));
+            actions.worker.push(FromTask::Note(note));
         }
     }
 
-    /// Puts a record where somebody looks for such, if there is such a place, under Kafka's headers.
-    fn put_aside(&mut self, record: Consumed, misfit: &Misfit, wishes: &mut Wishes) {
+    /// Produces a record to the dead letter queue, if one is configured.
+    fn send_to_dlq(&mut self, record: Consumed, record_error: &RecordError, actions: &mut Actions) {
         let (topic, partition, offset) = (record.topic, record.partition, record.offset.0);
-        let Some(letters) = self.errors.letters.clone() else { return };
+        let Some(dlq) = self.errors.letters.clone() else { return };
         let mut headers = record.headers;
-        if letters.headers {
-            headers
-                .extend(self.stage.letter_headers(misfit, [topic.clone(), partition.to_string(), offset.to_string()]));
+        if dlq.headers {
+            headers.extend(
+                self.pipeline
+                    .dead_letter_headers(record_error, [topic.clone(), partition.to_string(), offset.to_string()]),
+            );
         }
         let (key, value, timestamp) = (record.key, record.value, Some(record.timestamp));
-        let letter = Record { key, value, headers, timestamp };
-        let call = Call::Letter(topic, partition, offset);
-        self.call(call, Operation::Produce { topic: letters.topic, partition: None, record: letter }, wishes);
+        let dead_letter = Record { key, value, headers, timestamp };
+        let call = Call::DeadLetter(topic, partition, offset);
+        self.call(call, Operation::Produce { topic: dlq.topic, partition: None, record: dead_letter }, actions);
     }
 
-    pub(super) fn drive(&mut self, now: Instant, wishes: &mut Wishes) -> Result<(), End> {
+    pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
         if !self.opened {
             return Ok(());
         }
-        self.make_topic(now, wishes);
-        self.choose_topics(now, wishes);
+        self.create_dlq_topic(now, actions);
+        self.update_subscription(now, actions);
         if self.calls.is_empty() && !self.subscribed && !self.closing && !self.topics.names().is_empty() {
             let topics = self.topics.names().iter().map(ToString::to_string).collect();
-            self.call(Call::Subscribe, Operation::Subscribe { topics, group: self.group.clone() }, wishes);
+            self.call(Call::Subscribe, Operation::Subscribe { topics, group: self.group.clone() }, actions);
         }
         if !self.putting && self.put != self.fetched {
             self.put = self.fetched.clone();
         }
-        if !self.putting && !self.portion.is_empty() {
-            let mut records = std::mem::take(&mut self.portion);
+        if !self.putting && !self.batch.is_empty() {
+            let mut records = std::mem::take(&mut self.batch);
             if self.mutants.planted(Mutant::PutReordered) {
                 records.reverse();
             }
             self.originals_put = std::mem::take(&mut self.originals);
             (self.last_put, self.putting) = (self.last_put + 1, true);
-            wishes.connector.push(ToConnector::Put { id: self.last_put, records });
+            actions.connector.push(ToConnector::Put { id: self.last_put, records });
         }
-        // What is put aside takes memory until it is in the log.
-        let is_polled = || self.calls.values().any(|call| matches!(call, Call::Poll | Call::Letter(..)));
-        self.yields = self.yields.filter(|until| now < *until && !self.is_done());
-        if self.subscribed && !is_polled() && self.portion.is_empty() && !self.ends() {
-            // The first tells at once where it begins.
+        // Pending dead letters pause polling, which bounds their memory.
+        let is_polled = || self.calls.values().any(|call| matches!(call, Call::Poll | Call::DeadLetter(..)));
+        self.revoke_deadline = self.revoke_deadline.filter(|until| now < *until && !self.is_done());
+        if self.subscribed && !is_polled() && self.batch.is_empty() && !self.is_draining() {
+            // The first poll returns immediately, to report the start offsets.
             let max_wait = if self.polled { POLL_MAX } else { Duration::ZERO };
             self.polled = true;
-            let poll = Operation::Poll { max_records: self.portion_max, max_wait };
-            self.call(Call::Poll, poll, wishes);
+            let poll = Operation::Poll { max_records: self.batch_max, max_wait };
+            self.call(Call::Poll, poll, actions);
         }
-        self.commit(now, wishes);
+        self.commit(now, actions);
         if let Some(end) =
-            self.stuck.take_if(|_| self.portion.is_empty() && !self.putting && self.committed == self.fetched)
+            self.pending_failure.take_if(|_| self.batch.is_empty() && !self.putting && self.committed == self.fetched)
         {
             return Err(end);
         }
-        if self.closing && self.is_done() && !self.told_close {
+        if self.closing && self.is_done() && !self.close_sent {
             if self.leaves && self.is_member() {
                 if !self.calls.values().any(|call| matches!(call, Call::Leave)) {
-                    self.call(Call::Leave, Operation::Unsubscribe { for_good: true }, wishes);
+                    self.call(Call::Leave, Operation::Unsubscribe { for_good: true }, actions);
                 }
             } else {
-                self.told_close = true;
-                wishes.connector.push(ToConnector::Close);
+                self.close_sent = true;
+                actions.connector.push(ToConnector::Close);
             }
         }
         Ok(())
     }
 
-    /// Looks which topics there are, if that matters, and turns to others once all is done with those before.
-    fn choose_topics(&mut self, now: Instant, wishes: &mut Wishes) {
-        if !self.closing && self.topics.looks(now) && !self.calls.values().any(|call| matches!(call, Call::Look)) {
-            self.call(Call::Look, Operation::Describe { topics: None }, wishes);
+    /// Refreshes the topics that match the pattern, and changes the subscription once all fetched records are
+    /// committed.
+    fn update_subscription(&mut self, now: Instant, actions: &mut Actions) {
+        if !self.closing
+            && self.topics.refresh_due(now)
+            && !self.calls.values().any(|call| matches!(call, Call::ListTopics))
+        {
+            self.call(Call::ListTopics, Operation::Describe { topics: None }, actions);
         }
-        if !self.topics.turns() || self.closing {
+        if !self.topics.has_pending_change() || self.closing {
             return;
         }
         if !self.is_member() {
-            self.topics.turn();
+            self.topics.apply_change();
         } else if self.is_done() && self.calls.is_empty() {
-            // Who comes back under its name has the partitions that it had, whatever it wants to read now.
-            self.call(Call::Leave, Operation::Unsubscribe { for_good: true }, wishes);
+            // Leave the group first: a static member that rejoins keeps its old assignment, whatever its new
+            // subscription.
+            self.call(Call::Leave, Operation::Unsubscribe { for_good: true }, actions);
         }
     }
 
-    /// What it waits for, if that is no broker.
-    pub(super) fn obstacle(&self) -> Option<String> {
-        let why = self.letters_refused.as_ref().filter(|_| self.has_letters())?;
+    /// Returns the cause of a stall, other than unavailable brokers.
+    pub(super) fn stall_reason(&self) -> Option<String> {
+        let why = self.dlq_create_error.as_ref().filter(|_| self.has_pending_dead_letters())?;
         Some(format!("the topic of dead letters is not there and cannot be made: {why}"))
     }
 
-    /// Whether its group may count on it: while it joins, too, and until it has left.
+    /// Returns whether the task may be a group member, which includes while it is joining or leaving.
     fn is_member(&self) -> bool {
         self.subscribed || self.calls.values().any(|call| matches!(call, Call::Subscribe | Call::Leave))
     }
 
-    /// Makes the topic of dead letters, once there are any.
-    fn make_topic(&mut self, now: Instant, wishes: &mut Wishes) {
-        let Some(letters) = self.errors.letters.clone().filter(|_| self.has_letters()) else { return };
-        if self.letters_make_at.take_if(|at| *at <= now).is_none() {
+    /// Creates the dead letter queue topic while dead letters are pending.
+    fn create_dlq_topic(&mut self, now: Instant, actions: &mut Actions) {
+        let Some(dlq) = self.errors.letters.clone().filter(|_| self.has_pending_dead_letters()) else { return };
+        if self.dlq_create_at.take_if(|at| *at <= now).is_none() {
             return;
         }
-        // Somebody may delete it.
-        self.letters_make_at = Some(now + LOOK_AGAIN);
-        // Its records keep their times, whatever those are.
+        // Repeat periodically, in case the topic is deleted.
+        self.dlq_create_at = Some(now + TOPIC_CHECK_INTERVAL);
+        // Dead letters keep their original timestamps, which may be far in the future.
         let times = ("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string());
-        let configs = if self.letters_plain { Vec::new() } else { vec![times] };
-        let (name, replication_factor) = (letters.topic, letters.replicas);
-        self.call(Call::MakeTopic, Operation::CreateTopic { name, partitions: 1, replication_factor, configs }, wishes);
+        let configs = if self.dlq_default_configs { Vec::new() } else { vec![times] };
+        let (name, replication_factor) = (dlq.topic, dlq.replicas);
+        self.call(
+            Call::CreateDlqTopic,
+            Operation::CreateTopic { name, partitions: 1, replication_factor, configs },
+            actions,
+        );
     }
 
-    /// Whether it takes no more records for now.
-    fn ends(&self) -> bool {
-        self.closing || self.stuck.is_some() || self.yields.is_some() || self.topics.turns()
+    /// Returns whether polling is suspended until the fetched records are committed.
+    fn is_draining(&self) -> bool {
+        self.closing
+            || self.pending_failure.is_some()
+            || self.revoke_deadline.is_some()
+            || self.topics.has_pending_change()
     }
 
     fn is_done(&self) -> bool {
-        self.portion.is_empty() && !self.putting && self.committed == self.fetched
+        self.batch.is_empty() && !self.putting && self.committed == self.fetched
     }
 
-    /// Has durable what was put, and then tells the group.
-    fn commit(&mut self, now: Instant, wishes: &mut Wishes) {
-        let due = now >= self.flush_at || self.ends();
+    /// Requests a flush if one is due, and commits the flushed offsets.
+    fn commit(&mut self, now: Instant, actions: &mut Actions) {
+        let due = now >= self.flush_at || self.is_draining();
         if due && self.may_flush() {
             self.flush_at = now + self.flush_every;
             self.flushing = Some(self.put.clone());
-            wishes.connector.push(ToConnector::Flush);
+            actions.connector.push(ToConnector::Flush);
         }
         let done = self.done();
         if self.may_commit() && now >= self.retry_at {
-            // What stands as it did may be somebody else's by now.
-            let news = done.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
-            let at = news.map(|(place, (topic_id, next))| {
+            // Commit only changed offsets, because the other partitions may have been reassigned.
+            let changed = done.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
+            let at = changed.map(|(place, (topic_id, next))| {
                 let (topic, partition) = (place.topic.to_string(), place.partition);
                 Done { topic, topic_id: *topic_id, partition, next: Offset(*next) }
             });
             let (at, done) = (Some(at.collect()), done.clone());
-            self.call(Call::Commit(done), Operation::Commit { at }, wishes);
+            self.call(Call::Commit(done), Operation::Commit { at }, actions);
         }
     }
 
-    /// Whether there is something to make durable.
     fn may_flush(&self) -> bool {
-        self.flushing.is_none() && self.flushed != self.put && !self.has_letters()
+        self.flushing.is_none() && self.flushed != self.put && !self.has_pending_dead_letters()
     }
 
-    /// Whether the group is to be told something that it does not know.
     fn may_commit(&self) -> bool {
-        *self.done() != self.committed && !self.is_committing() && !self.has_letters()
+        *self.done() != self.committed && !self.is_committing() && !self.has_pending_dead_letters()
     }
 
-    /// Whether something is being put aside: it has to be in the log before its record counts as done.
-    fn has_letters(&self) -> bool {
-        let waits = self.calls.values().any(|call| matches!(call, Call::Letter(..)));
+    /// A skipped record's offset must not be committed until its dead letter is acknowledged.
+    fn has_pending_dead_letters(&self) -> bool {
+        let waits = self.calls.values().any(|call| matches!(call, Call::DeadLetter(..)));
         waits && !self.mutants.planted(Mutant::DeadLetterUnacked)
     }
 
-    /// Up to where the group may be told that it has been done.
-    fn done(&self) -> &Reached {
+    /// Returns the offsets that are safe to commit.
+    fn done(&self) -> &NextOffsets {
         let ahead = self.mutants.planted(Mutant::SinkOffsetAhead)
-            || (self.yields.is_some() && self.mutants.planted(Mutant::RevokeWithoutFlush));
+            || (self.revoke_deadline.is_some() && self.mutants.planted(Mutant::RevokeWithoutFlush));
         if ahead { &self.put } else { &self.flushed }
     }
 
@@ -505,29 +521,31 @@ impl Sink {
         self.closing = true;
     }
 
-    /// How far it is: more each time it gets farther.
+    /// Returns a counter that increases with each `Put`.
     pub(super) fn progress(&self) -> u64 {
         self.last_put
     }
 
-    /// Whether the group has moved by it.
-    pub(super) fn has_moved(&self) -> bool {
-        self.committed.iter().any(|(place, next)| self.began.get(place).is_some_and(|began| next.1 != began.1))
+    /// Returns whether this attempt has advanced any committed offset.
+    pub(super) fn has_committed(&self) -> bool {
+        self.committed
+            .iter()
+            .any(|(place, next)| self.start_offsets.get(place).is_some_and(|start_offsets| next.1 != start_offsets.1))
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.closed
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let flush = self.may_flush().then_some(self.flush_at);
         let commit = self.may_commit().then_some(self.retry_at);
-        let makes = self.letters_make_at.filter(|_| self.has_letters());
+        let create = self.dlq_create_at.filter(|_| self.has_pending_dead_letters());
         flush
             .into_iter()
             .chain(commit)
-            .chain(makes)
-            .chain(self.yields)
+            .chain(create)
+            .chain(self.revoke_deadline)
             .chain(self.topics.deadline().filter(|_| self.opened && !self.closing))
             .min()
     }
@@ -540,11 +558,11 @@ fn class_of(failure: &Failure) -> Class {
     }
 }
 
-/// An attempt ends at this record.
-fn stuck(TopicPartition { topic, partition }: &TopicPartition, offset: i64, what: &str, why: &str) -> End {
-    let ways = format!(
+/// Builds the failure for a record that the task cannot get past.
+fn bad_record(TopicPartition { topic, partition }: &TopicPartition, offset: i64, kind: &str, why: &str) -> End {
+    let hint = format!(
         "mend what refuses it, leave such records out (errors.tolerance=all, and errors.deadletterqueue.topic.name keeps them), or stop the connector and have it go on behind this one (offset {})",
         offset + 1
     );
-    End::Failed(Class::Data, format!("the record at offset {offset} of {topic}/{partition} {what}: {why}: {ways}"))
+    End::Failed(Class::Data, format!("the record at offset {offset} of {topic}/{partition} {kind}: {why}: {hint}"))
 }

@@ -1,7 +1,8 @@
-//! The way of records from a connector into the log.
+//! The data path of a source task, from the connector to Kafka.
 //!
-//! Records are numbered as they come. What is before the first one that is not acknowledged is settled; the positions that it covers are saved, and only
-//! then the connector is told that it is committed. Nothing has to be saved for that where offsets are empty, as those of a queue.
+//! Records are numbered in arrival order. A record is *settled* once it and all earlier records are acknowledged. The
+//! source offsets of settled records are saved, and only then is the connector notified that they are committed. Empty
+//! offsets, as used by queues, are committed without a save.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,75 +11,75 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 
-use super::stage::{Misfit, Ready, Stage};
-use super::topics::LOOK_AGAIN;
-use super::{End, FromTask, TaskSpec, Wishes};
+use super::pipeline::{ConvertedRecord, Pipeline, RecordError};
+use super::topics::TOPIC_CHECK_INTERVAL;
+use super::{Actions, End, FromTask, TaskSpec};
 use crate::client::{CallId, Failure, Operation, Outcome, Record};
 use crate::convert::Converter;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant, Timestamp};
-use crate::{Errors, Format, NewTopics, Positions};
+use crate::{Errors, Format, NewTopics, SourceOffsets};
 
-/// How much may be on its way: records, and bytes of them.
+/// The limit on in-flight records and on their size in bytes.
 const BUDGET: (u64, u64) = (100_000, 16 * 1024 * 1024);
-/// The calls that make topics bear numbers from here on; below are those of records.
-const TOPICS: u64 = 1 << 62;
+/// Call ids from here up belong to topic creation. Lower ids are record numbers.
+const FIRST_TOPIC_CALL: u64 = 1 << 62;
 
-/// How long after a refusal a topic is tried again.
-const MAKE_AGAIN: Duration = Duration::from_secs(1);
+/// The backoff after a failed topic creation.
+const CREATE_RETRY: Duration = Duration::from_secs(1);
 
-/// A record that is on its way.
 #[derive(Debug)]
-struct Sent {
+struct InFlight {
     bytes: u64,
     acked: bool,
-    /// It is so large that no other shares its batch.
+    /// Whether the record is large enough to have its own batch.
     alone: bool,
 }
 
-/// A topic that records go to.
+/// A destination topic, which is created on demand.
 #[derive(Debug)]
 struct Topic {
     name: Arc<str>,
-    /// It could not be made, for this reason, and is tried again then.
-    refused: Option<String>,
-    make_at: Option<Instant>,
-    /// Somebody is asked to make it, and has not answered.
-    making: bool,
-    /// How far records were when it was last looked at.
+    /// The error of the last creation attempt, which is retried at `create_at`.
+    create_error: Option<String>,
+    create_at: Option<Instant>,
+    /// Whether a CreateTopics request is in flight.
+    creating: bool,
+    /// The number of settled records at the last check.
     settled: Option<u64>,
 }
 
-/// See the module.
+/// The source side of one attempt.
 #[derive(Debug)]
 pub(super) struct Source {
     attempt: u32,
-    /// A record of so many stands alone in its batch.
+    /// A record of at least this size has its own batch.
     batch_bytes: usize,
     mutants: Mutants,
     flush_every: Duration,
-    stage: Stage,
-    /// How dead letters are written.
+    pipeline: Pipeline,
+    /// The converter for dead letters.
     json: Converter,
     topics: Vec<Topic>,
     new_topics: NewTopics,
     errors: Errors,
-    /// Records on their way: `settled` is the number of the first.
-    sent: VecDeque<Sent>,
+    /// The records that are not settled yet. The first one has the number `settled`.
+    sent: VecDeque<InFlight>,
     settled: u64,
-    /// Bytes of all before, and of all.
+    /// The total size of the settled records, and of all records.
     settled_bytes: u64,
     sent_bytes: u64,
     granted: (u64, u64),
-    /// Positions that are not saved, each with the number behind its record.
-    reached: VecDeque<(u64, Arc<SourcePartition>, Arc<SourceOffset>)>,
-    saving: Option<(u64, Positions)>,
+    /// Source offsets that are not saved yet, each with its record's number plus one.
+    unsaved: VecDeque<(u64, Arc<SourcePartition>, Arc<SourceOffset>)>,
+    saving: Option<(u64, SourceOffsets)>,
     has_saved: bool,
     flush_at: Instant,
-    /// A record that cannot be taken, and why. All before it are.
-    stuck: Option<(u64, End)>,
-    /// How long the connector may take to close, and until when it may before the attempt fails.
+    /// The number of the first failed record, and the failure. It ends the attempt once all earlier records are
+    /// settled.
+    pending_failure: Option<(u64, End)>,
+    /// How long the connector may take to close after a failure, and the resulting deadline.
     grace: Duration,
     fails_at: Option<Instant>,
     closed: bool,
@@ -86,13 +87,13 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// One whose client makes batches of so many bytes.
+    /// `batch_bytes` must be the batch size of the attempt's client.
     pub(super) fn new(spec: &TaskSpec, attempt: u32, batch_bytes: usize) -> Self {
         Self {
             attempt,
             mutants: spec.client.mutants,
             flush_every: spec.flush_every,
-            stage: Stage::new(spec),
+            pipeline: Pipeline::new(spec),
             json: Converter::new(Format::default()),
             batch_bytes,
             topics: Vec::new(),
@@ -103,11 +104,11 @@ impl Source {
             settled_bytes: 0,
             sent_bytes: 0,
             granted: (0, 0),
-            reached: VecDeque::new(),
+            unsaved: VecDeque::new(),
             saving: None,
             has_saved: false,
             flush_at: Instant(0),
-            stuck: None,
+            pending_failure: None,
             grace: spec.grace,
             fails_at: None,
             closed: false,
@@ -119,18 +120,18 @@ impl Source {
         self.settled + self.sent.len() as u64
     }
 
-    pub(super) fn said(&mut self, said: FromConnector, wishes: &mut Wishes) -> Result<(), End> {
-        match said {
-            FromConnector::Opened => self.grant(wishes),
+    pub(super) fn on_message(&mut self, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+        match message {
+            FromConnector::Opened => self.grant(actions),
             FromConnector::Closed => self.closed = true,
-            FromConnector::Batch { first, records } if self.stuck.is_none() => {
+            FromConnector::Batch { first, records } if self.pending_failure.is_none() => {
                 if first != self.next() {
                     return Err(bug(format!("record {first} came where {} was due", self.next())));
                 }
                 if self.next() >= self.granted.0 || self.sent_bytes >= self.granted.1 {
                     return Err(bug("it sent more than it had leave to".to_owned()));
                 }
-                self.send(records, wishes);
+                self.send(records, actions);
             }
             FromConnector::Batch { .. } => {}
             other => return Err(bug(format!("a source said {other:?}"))),
@@ -138,168 +139,177 @@ impl Source {
         Ok(())
     }
 
-    fn send(&mut self, records: Vec<SourceRecord>, wishes: &mut Wishes) {
-        let (mut all, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
+    fn send(&mut self, records: Vec<SourceRecord>, actions: &mut Actions) {
+        let (mut buffer, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
         for record in records {
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
             let (source, topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
             let original = self.errors.letters.as_ref().map(|_| record.clone());
-            let ready = match self.stage.write(record, &mut all) {
-                Ok(ready) => ready,
-                Err(misfit) if self.errors.tolerates => {
-                    self.leave_out(&misfit.why, wishes);
-                    original.and_then(|original| self.letter(original, &misfit, &mut all))
+            let converted = match self.pipeline.write(record, &mut buffer) {
+                Ok(converted) => converted,
+                Err(record_error) if self.errors.tolerates => {
+                    self.log_skipped(&record_error.why, actions);
+                    original.and_then(|original| self.dead_letter(original, &record_error, &mut buffer))
                 }
-                Err(misfit) => {
-                    self.stuck = Some((number, failed(Class::Data, &source, &topic, &misfit.why)));
+                Err(record_error) => {
+                    self.pending_failure = Some((number, failed(Class::Data, &source, &topic, &record_error.why)));
                     break;
                 }
             };
             self.sent_bytes += bytes;
-            let acked = ready.is_none() && !self.mutants.planted(Mutant::DroppedNeverSettles);
-            self.sent.push_back(Sent { bytes, acked, alone: false });
+            let acked = converted.is_none() && !self.mutants.planted(Mutant::DroppedNeverSettles);
+            self.sent.push_back(InFlight { bytes, acked, alone: false });
             if let Some(offset) = offset {
                 let covers = if self.mutants.planted(Mutant::TieSplit) { first } else { number };
-                self.reached.push_back((covers + 1, source, offset));
+                self.unsaved.push_back((covers + 1, source, offset));
             }
-            written.extend(ready.map(|ready| (CallId(number), ready)));
+            written.extend(converted.map(|converted| (CallId(number), converted)));
         }
-        let all = Bytes::from(all);
-        wishes.calls.reserve(written.len());
-        for (call, Ready { topic, partition, key, value, headers, timestamp }) in written {
+        let buffer = Bytes::from(buffer);
+        actions.calls.reserve(written.len());
+        for (call, ConvertedRecord { topic, partition, key, value, headers, timestamp }) in written {
             if !self.topics.iter().any(|known| known.name == topic) {
                 self.topics.push(Topic {
                     name: Arc::clone(&topic),
-                    refused: None,
-                    make_at: Some(Instant(0)),
+                    create_error: None,
+                    create_at: Some(Instant(0)),
                     settled: None,
-                    making: false,
+                    creating: false,
                 });
             }
             let timestamp = timestamp.map(Timestamp);
-            let record = Record { key: key.bytes(&all), value: value.bytes(&all), headers, timestamp };
+            let record = Record { key: key.bytes(&buffer), value: value.bytes(&buffer), headers, timestamp };
             let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
             self.sent[(call.0 - self.settled) as usize].alone = bytes >= self.batch_bytes;
-            wishes.calls.push((call, Operation::Produce { topic: topic.to_string(), partition, record }));
+            actions.calls.push((call, Operation::Produce { topic: topic.to_string(), partition, record }));
         }
-        self.settle(wishes);
+        self.settle(actions);
     }
 
-    /// What is written in place of a record that cannot be written as it should: all of it as JSON, where somebody looks for such.
-    fn letter(&mut self, record: SourceRecord, misfit: &Misfit, out: &mut Vec<u8>) -> Option<Ready> {
-        let letters = self.errors.letters.as_ref()?;
+    /// Builds the dead letter for a failed record, with its key and value as JSON. Returns `None` if no dead letter
+    /// queue is configured.
+    fn dead_letter(
+        &mut self,
+        record: SourceRecord,
+        record_error: &RecordError,
+        out: &mut Vec<u8>,
+    ) -> Option<ConvertedRecord> {
+        let dlq = self.errors.letters.as_ref()?;
         let SourceRecord { source, offset, topic, key, value, mut headers, timestamp, .. } = record;
-        if letters.headers {
+        if dlq.headers {
             let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
             let offset = offset.map(|offset| text(&offset)).unwrap_or_default();
-            headers.extend(self.stage.letter_headers(misfit, [topic.to_string(), text(&source), offset]));
+            headers.extend(self.pipeline.dead_letter_headers(record_error, [topic.to_string(), text(&source), offset]));
         }
-        // What is no JSON either is left out, as it would be without such a place.
+        // A record that cannot be written as JSON either is dropped.
         let (key, value) = (self.json.write(&key, out).ok()?, self.json.write(&value, out).ok()?);
-        Some(Ready { topic: Arc::from(letters.topic.as_str()), partition: None, key, value, headers, timestamp })
+        Some(ConvertedRecord { topic: Arc::from(dlq.topic.as_str()), partition: None, key, value, headers, timestamp })
     }
 
-    /// A record goes no farther, and nobody minds.
-    fn leave_out(&self, why: &str, wishes: &mut Wishes) {
+    /// Logs a skipped record if `errors.log.enable` is set.
+    fn log_skipped(&self, why: &str, actions: &mut Actions) {
         if self.errors.tells {
-            wishes.worker.push(FromTask::Note(format!("a record is left out: {why}")));
+            actions.worker.push(FromTask::Note(format!("a record is left out: {why}")));
         }
     }
 
-    pub(super) fn ended(
+    pub(super) fn on_completed(
         &mut self,
         now: Instant,
         call: CallId,
         result: Result<Outcome, Failure>,
-        wishes: &mut Wishes,
+        actions: &mut Actions,
     ) -> Result<(), End> {
-        if let Some(nth) = call.0.checked_sub(TOPICS) {
-            self.made(now, nth as usize, result, wishes);
+        if let Some(nth) = call.0.checked_sub(FIRST_TOPIC_CALL) {
+            self.on_create_topic(now, nth as usize, result, actions);
             return Ok(());
         }
         match result {
-            Ok(_) => self.ack(call.0, wishes),
-            Err(_) if self.stuck.as_ref().is_some_and(|(first, _)| *first <= call.0) => {}
+            Ok(_) => self.ack(call.0, actions),
+            Err(_) if self.pending_failure.as_ref().is_some_and(|(first, _)| *first <= call.0) => {}
             Err(failure) => {
-                let (class, why, larger) = match failure {
+                let (class, why, too_large) = match failure {
                     Failure::Definite { error, message } => (class(error), message, is_size(error)),
                     Failure::Unknown { why } => (Class::Retriable, why, false),
                 };
                 let sent = call.0.checked_sub(self.settled).and_then(|at| self.sent.get(at as usize));
                 let is_alone = sent.is_some_and(|sent| sent.alone);
                 if class != Class::Data {
-                    self.stuck = Some((call.0, End::Failed(class, why)));
+                    self.pending_failure = Some((call.0, End::Failed(class, why)));
                 } else if self.errors.tolerates && is_alone {
-                    self.leave_out(&format!("{}: {why}", self.origin(call.0)), wishes);
-                    self.ack(call.0, wishes);
+                    self.log_skipped(&format!("{}: {why}", self.describe_record(call.0)), actions);
+                    self.ack(call.0, actions);
                 } else {
-                    let cures = [
-                        Some("have the topic take larger ones (max.message.bytes)").filter(|_| larger),
+                    let hints = [
+                        Some("have the topic take larger ones (max.message.bytes)").filter(|_| too_large),
                         Some("leave such records out (errors.tolerance=all)").filter(|_| !self.errors.tolerates),
                     ];
-                    let cures: Vec<&str> = cures.into_iter().flatten().collect();
-                    let why = format!("{}: {why}: {}", self.origin(call.0), cures.join(", or "));
-                    self.stuck = Some((call.0, End::Failed(class, why)));
+                    let hints: Vec<&str> = hints.into_iter().flatten().collect();
+                    let why = format!("{}: {why}: {}", self.describe_record(call.0), hints.join(", or "));
+                    self.pending_failure = Some((call.0, End::Failed(class, why)));
                 }
             }
         }
         Ok(())
     }
 
-    /// A topic was made, or was there; or it was refused: then its records wait, unless somebody else makes it.
-    fn made(&mut self, now: Instant, nth: usize, result: Result<Outcome, Failure>, wishes: &mut Wishes) {
-        self.topics[nth].making = false;
+    /// Handles the result of creating a topic. After a failure, its records wait until a retry succeeds or another
+    /// client creates it.
+    fn on_create_topic(&mut self, now: Instant, nth: usize, result: Result<Outcome, Failure>, actions: &mut Actions) {
+        self.topics[nth].creating = false;
         let why = match result {
             Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
-                self.topics[nth].refused = None;
+                self.topics[nth].create_error = None;
                 return;
             }
             Err(failure) => failure.to_string(),
         };
         let topic = &mut self.topics[nth];
-        topic.make_at = Some(now + MAKE_AGAIN);
-        if topic.refused.as_ref() != Some(&why) {
-            wishes.worker.push(FromTask::Note(format!("topic {} is not made yet, and tried again: {why}", topic.name)));
-            topic.refused = Some(why);
+        topic.create_at = Some(now + CREATE_RETRY);
+        if topic.create_error.as_ref() != Some(&why) {
+            actions
+                .worker
+                .push(FromTask::Note(format!("topic {} is not made yet, and tried again: {why}", topic.name)));
+            topic.create_error = Some(why);
         }
     }
 
-    /// What a record is called, for people.
-    fn origin(&self, number: u64) -> String {
+    /// Describes a record by its source partition and offset, for error messages.
+    fn describe_record(&self, number: u64) -> String {
         let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
-        let known = self.reached.iter().find(|(behind, ..)| *behind > number);
+        let known = self.unsaved.iter().find(|(end_number, ..)| *end_number > number);
         let known = known.map(|(_, source, offset)| format!(" from {} before {}", text(source), text(offset)));
         format!("a record{}", known.unwrap_or_default())
     }
 
-    /// What it waits for, if that is no broker.
-    pub(super) fn obstacle(&self) -> Option<String> {
-        let refused = |topic: &Topic| Some((Arc::clone(&topic.name), topic.refused.clone()?));
-        let (name, why) = self.topics.iter().find_map(refused).filter(|_| !self.sent.is_empty())?;
+    /// Returns the cause of a stall, other than unavailable brokers.
+    pub(super) fn stall_reason(&self) -> Option<String> {
+        let create_error = |topic: &Topic| Some((Arc::clone(&topic.name), topic.create_error.clone()?));
+        let (name, why) = self.topics.iter().find_map(create_error).filter(|_| !self.sent.is_empty())?;
         Some(format!("topic {name} is not there and cannot be made: {why}"))
     }
 
-    fn ack(&mut self, number: u64, wishes: &mut Wishes) {
+    fn ack(&mut self, number: u64, actions: &mut Actions) {
         if let Some(sent) = number.checked_sub(self.settled).and_then(|at| self.sent.get_mut(at as usize)) {
             sent.acked = true;
         }
-        self.settle(wishes);
+        self.settle(actions);
     }
 
-    /// Counts what is acknowledged with all before it.
-    fn settle(&mut self, wishes: &mut Wishes) {
+    /// Settles the acknowledged prefix of the in-flight records.
+    fn settle(&mut self, actions: &mut Actions) {
         let acked = self.sent.iter().take_while(|sent| sent.acked).count();
         for sent in self.sent.drain(..acked) {
             self.settled += 1;
             self.settled_bytes += sent.bytes;
         }
-        self.grant(wishes);
+        self.grant(actions);
     }
 
-    /// Gives leave to send more, in large steps.
-    fn grant(&mut self, wishes: &mut Wishes) {
+    /// Grants the connector more credit, in steps of a quarter of the budget or when nothing is in flight.
+    fn grant(&mut self, actions: &mut Actions) {
         if self.mutants.planted(Mutant::ConfirmOnSettled) {
-            wishes.connector.push(ToConnector::Committed { through: self.settled });
+            actions.connector.push(ToConnector::Committed { through: self.settled });
         }
         let (from, bytes_from) = match self.mutants.planted(Mutant::CreditIgnored) {
             true => (self.next(), self.sent_bytes),
@@ -309,45 +319,46 @@ impl Source {
         let grown = records - self.granted.0 >= BUDGET.0 / 4 || bytes - self.granted.1 >= BUDGET.1 / 4;
         if grown || (self.sent.is_empty() && (records, bytes) != self.granted) {
             self.granted = (records, bytes);
-            wishes.connector.push(ToConnector::Credit { records, bytes });
+            actions.connector.push(ToConnector::Credit { records, bytes });
         }
     }
 
-    /// Up to which record positions may be remembered.
+    /// Returns the record number up to which source offsets may be saved.
     fn safe(&self) -> u64 {
         if self.mutants.planted(Mutant::SourceOffsetAhead) { self.next() } else { self.settled }
     }
 
-    pub(super) fn drive(&mut self, now: Instant, wishes: &mut Wishes) -> Result<(), End> {
-        for (nth, topic) in (TOPICS..).zip(&mut self.topics) {
-            if topic.make_at.is_none() && !self.sent.is_empty() {
-                topic.make_at = Some(now + LOOK_AGAIN);
+    pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
+        for (nth, topic) in (FIRST_TOPIC_CALL..).zip(&mut self.topics) {
+            if topic.create_at.is_none() && !self.sent.is_empty() {
+                topic.create_at = Some(now + TOPIC_CHECK_INTERVAL);
             }
-            if topic.make_at.take_if(|at| *at <= now).is_some() && !self.sent.is_empty() && !topic.making {
-                topic.make_at = Some(now + LOOK_AGAIN);
-                // While records get into the log, it is there; somebody may delete it.
+            if topic.create_at.take_if(|at| *at <= now).is_some() && !self.sent.is_empty() && !topic.creating {
+                topic.create_at = Some(now + TOPIC_CHECK_INTERVAL);
+                // Progress shows that the topic exists. Without progress it may have been deleted, so create it again.
                 if topic.settled.replace(self.settled).is_some_and(|before| before != self.settled) {
-                    topic.refused = None;
+                    topic.create_error = None;
                     continue;
                 }
-                let letters = self.errors.letters.as_ref().filter(|letters| letters.topic == *topic.name);
-                let (partitions, replicas, configs) = match letters {
-                    Some(letters) => (1, letters.replicas, Vec::new()),
+                let dlq = self.errors.letters.as_ref().filter(|dlq| dlq.topic == *topic.name);
+                let (partitions, replicas, configs) = match dlq {
+                    Some(dlq) => (1, dlq.replicas, Vec::new()),
                     None => self.new_topics.named(&topic.name),
                 };
-                topic.making = true;
+                topic.creating = true;
                 let name = topic.name.to_string();
                 let operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };
-                wishes.calls.push((CallId(nth), operation));
+                actions.calls.push((CallId(nth), operation));
             }
         }
         let safe = self.safe();
-        if self.wants_flush() && (now >= self.flush_at || self.closing || self.stuck.is_some()) {
-            let (mut positions, mut through) = (Positions::new(), safe);
-            let covered = self.reached.iter().take_while(|(behind, ..)| *behind <= safe).count();
-            for (behind, partition, offset) in self.reached.drain(..covered) {
-                // What follows the last of them is read again from there. The newest of each counts.
-                through = behind;
+        if self.wants_flush() && (now >= self.flush_at || self.closing || self.pending_failure.is_some()) {
+            let (mut positions, mut through) = (SourceOffsets::new(), safe);
+            let covered = self.unsaved.iter().take_while(|(end_number, ..)| *end_number <= safe).count();
+            for (end_number, partition, offset) in self.unsaved.drain(..covered) {
+                // Records after the last offset are replayed on restart, so they are not committed yet. The latest
+                // offset of each source partition wins.
+                through = end_number;
                 if !offset.is_empty() {
                     positions.retain(|(known, _)| *known != *partition);
                     positions.push((partition.as_ref().clone(), offset.as_ref().clone()));
@@ -357,66 +368,68 @@ impl Source {
             if positions.is_empty() {
                 self.has_saved = true;
                 if !self.mutants.planted(Mutant::QueueNeverTold) {
-                    wishes.connector.push(ToConnector::Committed { through });
+                    actions.connector.push(ToConnector::Committed { through });
                 }
             } else {
                 self.saving = Some((through, positions.clone()));
-                wishes.worker.push(FromTask::Save { attempt: self.attempt, through, positions });
+                actions.worker.push(FromTask::Save { attempt: self.attempt, through, positions });
             }
         }
-        let Some((_, end)) = self.stuck.clone().filter(|(number, _)| *number == self.settled && self.saving.is_none())
+        let Some((_, end)) =
+            self.pending_failure.clone().filter(|(number, _)| *number == self.settled && self.saving.is_none())
         else {
             return Ok(());
         };
-        // First it takes in what it was told: a queue would give all of that again.
+        // Let the connector process its commits and close before failing. Otherwise a queue would redeliver those
+        // records.
         let fails_at = *self.fails_at.get_or_insert(now + self.grace);
         if !self.closed {
-            self.close(wishes);
+            self.close(actions);
         }
         if self.closed || fails_at <= now { Err(end) } else { Ok(()) }
     }
 
-    /// Positions are durable. Gives them.
-    pub(super) fn saved(&mut self, through: u64, wishes: &mut Wishes) -> Positions {
+    /// Commits the records whose source offsets have become durable, and returns those offsets.
+    pub(super) fn saved(&mut self, through: u64, actions: &mut Actions) -> SourceOffsets {
         self.has_saved = true;
-        wishes.connector.push(ToConnector::Committed { through });
+        actions.connector.push(ToConnector::Committed { through });
         self.saving.take_if(|(saving, _)| *saving == through).map(|(_, positions)| positions).unwrap_or_default()
     }
 
-    /// Its connector has ended, for this reason. What it sent counts.
-    pub(super) fn fails(&mut self, end: End) {
+    /// Records that the connector has failed. The records that it has already sent are still delivered.
+    pub(super) fn on_connector_failed(&mut self, end: End) {
         self.closed = true;
-        self.stuck.get_or_insert((self.next(), end));
+        self.pending_failure.get_or_insert((self.next(), end));
     }
 
-    pub(super) fn close(&mut self, wishes: &mut Wishes) {
+    pub(super) fn close(&mut self, actions: &mut Actions) {
         if !std::mem::replace(&mut self.closing, true) {
-            wishes.connector.push(ToConnector::Close);
+            actions.connector.push(ToConnector::Close);
         }
     }
 
-    /// How far it is: more each time it gets farther.
+    /// Returns the number of settled records.
     pub(super) fn progress(&self) -> u64 {
         self.settled
     }
 
-    /// Whether a position was saved.
-    pub(super) fn has_moved(&self) -> bool {
+    /// Returns whether this attempt has committed any records.
+    pub(super) fn has_committed(&self) -> bool {
         self.has_saved
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        self.closed && self.sent.is_empty() && self.saving.is_none() && self.reached.is_empty()
+    pub(super) fn is_finished(&self) -> bool {
+        self.closed && self.sent.is_empty() && self.saving.is_none() && self.unsaved.is_empty()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let makes = self.topics.iter().filter_map(|topic| topic.make_at);
-        makes.chain(self.wants_flush().then_some(self.flush_at)).chain(self.fails_at).min()
+        let creates = self.topics.iter().filter_map(|topic| topic.create_at);
+        creates.chain(self.wants_flush().then_some(self.flush_at)).chain(self.fails_at).min()
     }
 
-    /// Whether more is settled than the connector was told of.
+    /// Returns whether settled records have unsaved offsets and no save is in flight.
     fn wants_flush(&self) -> bool {
-        self.saving.is_none() && self.reached.front().is_some_and(|(behind, ..)| *behind <= self.safe())
+        self.saving.is_none() && self.unsaved.front().is_some_and(|(end_number, ..)| *end_number <= self.safe())
     }
 }
 
@@ -433,12 +446,12 @@ fn is_size(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
 }
 
-/// What kind of failure an error of a broker is.
+/// Classifies a broker error for the restart policy.
 pub(super) fn class(error: ErrorCode) -> Class {
     match error {
         ErrorCode::InvalidRecord => Class::Data,
         error if is_size(error) => Class::Data,
-        // A clock is wrong, and will be set.
+        // Usually caused by clock skew, which is expected to be corrected.
         ErrorCode::InvalidTimestamp => Class::Retriable,
         error if error.is_retriable() => Class::Retriable,
         _ => Class::Config,

@@ -1,14 +1,14 @@
-//! What the items of a list have in common, so that one schema says what each of them is.
+//! Finds a common schema for the elements of a list or map.
 
 use crate::data::{Kind, Schema, Value};
 
-/// A value and its schema; none is null.
+/// A parsed value and its schema, or `None` for null.
 pub(super) type Found = Option<(Schema, Value)>;
 
-/// The text is no list, map or number after all.
+/// The text does not parse as a list, map or number.
 pub(super) struct NoValue;
 
-/// Stands for the schema that items without anything in common would need.
+/// The placeholder schema for elements that have no common type.
 fn unknown() -> Schema {
     Schema::new(Kind::Struct(Vec::new()))
 }
@@ -17,20 +17,20 @@ pub(super) fn is_unknown(schema: &Schema) -> bool {
     matches!(schema.kind, Kind::Struct(_))
 }
 
-pub(super) fn is_whole(schema: &Schema) -> bool {
+pub(super) fn is_fully_known(schema: &Schema) -> bool {
     match &schema.kind {
-        Kind::Array(items) => is_whole(items),
-        Kind::Map(keys, values) => is_whole(keys) && is_whole(values),
+        Kind::Array(items) => is_fully_known(items),
+        Kind::Map(keys, values) => is_fully_known(keys) && is_fully_known(values),
         _ => !is_unknown(schema),
     }
 }
 
-/// What the items of a list have in common.
+/// The common schema of the elements seen so far.
 pub(super) enum Common {
-    /// There was none.
+    /// No non-null element has been seen.
     Nothing,
     Schema(Schema),
-    /// They are of different kinds.
+    /// The elements have incompatible types.
     Different,
 }
 
@@ -45,13 +45,13 @@ impl Common {
         *self = wider.map_or(Self::Different, |schema| Self::Schema(schema.clone()));
     }
 
-    /// The schema that all items have, and the items as such.
+    /// Returns the common schema and the elements converted to it.
     pub(super) fn align(self, items: Vec<Found>) -> Result<(Schema, Vec<Value>), NoValue> {
         let Self::Schema(common) = self else {
             let values = items.into_iter().map(|item| item.map_or(Value::Null, |(_, value)| value));
             return Ok((unknown(), values.collect()));
         };
-        // A schema that wants a value does not let one be missing.
+        // Inferred schemas are required, so a null element is an error.
         let values = items.into_iter().map(|item| {
             let (schema, value) = item.ok_or(NoValue)?;
             widen(value, &schema, &common).ok_or(NoValue)
@@ -98,7 +98,7 @@ fn widen(value: Value, from: &Schema, to: &Schema) -> Option<Value> {
     })
 }
 
-/// Whether a value is what its schema says, which lists in lists need not be.
+/// Returns whether `value` matches `schema`. Nested lists may not.
 pub(super) fn fits(value: &Value, schema: &Schema) -> bool {
     match (value, &schema.kind) {
         (Value::Array(values), Kind::Array(items)) => values.iter().all(|value| fits(value, items)),

@@ -1,16 +1,17 @@
-//! What a text means: numbers of the least size, truth values, times, lists and maps of these; else it is a string.
+//! Infers the type of a header from its text: the narrowest number type, a boolean, a time, or a list or map of those.
+//! Anything else is a string.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::common::{Common, Found, NoValue, fits, is_unknown, is_whole};
+use super::common::{Common, Found, NoValue, fits, is_fully_known, is_unknown};
 use super::{DATE, DAY, FORMATS, TIME, TIMESTAMP, append};
 use crate::data::{Datum, Kind, Schema, Text, Value};
 use crate::decimal::Decimal;
 
-/// So deep may lists stand in lists.
+/// The maximum nesting depth of lists and maps.
 const DEPTH_MAX: usize = 64;
 
 pub(super) fn infer(bytes: &Bytes) -> Datum {
@@ -20,38 +21,38 @@ pub(super) fn infer(bytes: &Bytes) -> Datum {
     if text.is_empty() {
         return string();
     }
-    let mut reader = Reader { text, at: 0, depth: 0, needs_schema: false };
-    match reader.value(false) {
+    let mut parser = Parser { text, at: 0, depth: 0, needs_schema: false };
+    match parser.value(false) {
         Ok(None) => Datum::default(),
-        Ok(Some((schema, value))) if is_whole(&schema) && fits(&value, &schema) => {
+        Ok(Some((schema, value))) if is_fully_known(&schema) && fits(&value, &schema) => {
             Datum { schema: Some(Arc::new(schema)), value }
         }
-        Ok(Some((_, value))) if !reader.needs_schema => Datum { schema: None, value },
+        Ok(Some((_, value))) if !parser.needs_schema => Datum { schema: None, value },
         _ => string(),
     }
 }
 
-/// Reads words: brackets, colons, commas and quotes are words of their own unless a backslash stands before them.
-struct Reader<'a> {
+/// A recursive-descent parser. Brackets, colons, commas and quotes are separate tokens unless escaped with a backslash.
+struct Parser<'a> {
     text: &'a str,
-    /// Where the next word begins.
+    /// The byte offset of the next token.
     at: usize,
     depth: usize,
-    /// Whether a value was read that means something else without its schema.
+    /// Whether a logical type was parsed, which would be misread without its schema.
     needs_schema: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Parser<'a> {
     fn is_at_end(&self) -> bool {
         self.at == self.text.len()
     }
 
-    /// The next word, which is not taken.
-    fn word(&self) -> &'a str {
+    /// Returns the next token without consuming it.
+    fn token(&self) -> &'a str {
         let rest = &self.text[self.at..];
         let mut escaped = false;
-        for (at, letter) in rest.bytes().enumerate() {
-            match letter {
+        for (at, ch) in rest.bytes().enumerate() {
+            match ch {
                 b'\\' => escaped = !escaped,
                 b':' | b',' | b'{' | b'}' | b'[' | b']' | b'"' if !escaped => return &rest[..at.max(1)],
                 _ => escaped = false,
@@ -61,49 +62,49 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self) -> &'a str {
-        let word = self.word();
-        self.at += word.len();
-        word
+        let token = self.token();
+        self.at += token.len();
+        token
     }
 
-    /// Takes the next word if it is this one. Blanks before it are skipped, whether it is or not.
-    fn is_next(&mut self, wanted: &str) -> bool {
-        let mut word = self.word();
-        while is_blank(word) && self.at + word.len() < self.text.len() {
-            self.at += word.len();
-            word = self.word();
+    /// Consumes the next token if it equals `wanted`. Leading whitespace is skipped in either case.
+    fn accept(&mut self, wanted: &str) -> bool {
+        let mut token = self.token();
+        while is_blank(token) && self.at + token.len() < self.text.len() {
+            self.at += token.len();
+            token = self.token();
         }
-        let is_next = trim(word) == wanted;
-        self.at += if is_next { word.len() } else { 0 };
-        is_next
+        let accept = trim(token) == wanted;
+        self.at += if accept { token.len() } else { 0 };
+        accept
     }
 
-    /// A word that is a value of its own; outside lists, nothing may follow it.
-    fn is_literal(&mut self, inner: bool, literal: &str) -> bool {
+    /// Consumes `literal` if it is next. At the top level, it must also end the text.
+    fn is_literal(&mut self, nested: bool, literal: &str) -> bool {
         let before = self.at;
-        let is_literal = self.is_next(literal) && (inner || self.is_at_end());
+        let is_literal = self.accept(literal) && (nested || self.is_at_end());
         self.at = if is_literal { self.at } else { before };
         is_literal
     }
 
-    fn value(&mut self, inner: bool) -> Result<Found, NoValue> {
+    fn value(&mut self, nested: bool) -> Result<Found, NoValue> {
         if self.is_at_end() {
             return Ok(None);
         }
-        if inner && self.is_next("\"") {
+        if nested && self.accept("\"") {
             return Ok(Some(self.quoted()));
         }
-        if self.is_literal(inner, "null") {
+        if self.is_literal(nested, "null") {
             return Ok(None);
         }
         for value in [true, false] {
-            if self.is_literal(inner, if value { "true" } else { "false" }) {
+            if self.is_literal(nested, if value { "true" } else { "false" }) {
                 return Ok(Some((Schema::new(Kind::Boolean), Value::Boolean(value))));
             }
         }
         let before = self.at;
-        let is_list = self.is_next("[");
-        let is_map = !is_list && self.is_next("{");
+        let is_list = self.accept("[");
+        let is_map = !is_list && self.accept("{");
         if is_list || is_map {
             if self.depth == DEPTH_MAX {
                 return Err(NoValue);
@@ -116,50 +117,50 @@ impl<'a> Reader<'a> {
             }
             self.at = before;
         }
-        self.plain(inner)
+        self.plain(nested)
     }
 
-    /// A word that is a time or a number, or text.
-    fn plain(&mut self, inner: bool) -> Result<Found, NoValue> {
-        let word = self.take();
+    /// Parses an unquoted token as a time, a number or a string.
+    fn plain(&mut self, nested: bool) -> Result<Found, NoValue> {
+        let token = self.take();
         let string = |text: &str| Ok(Some((Schema::new(Kind::String), Value::String(Text::from(text)))));
-        if is_blank(word) {
-            return string(word);
+        if is_blank(token) {
+            return string(token);
         }
-        let word = trim(word);
-        let is_digit = word.starts_with(|letter: char| letter.is_ascii_digit());
+        let token = trim(token);
+        let is_digit = token.starts_with(|ch: char| ch.is_ascii_digit());
         if is_digit {
-            // A time has colons, which are words.
+            // The colons in a time split it into five tokens.
             let before = self.at;
             let more = (0..4).all(|_| !self.is_at_end() && !self.take().is_empty());
-            let time = more.then(|| self.time(&format!("{word}{}", &self.text[before..self.at]))).flatten();
+            let time = more.then(|| self.time(&format!("{token}{}", &self.text[before..self.at]))).flatten();
             if time.is_some() {
                 return Ok(time);
             }
             self.at = before;
-            if let Some(time) = self.time(word) {
+            if let Some(time) = self.time(token) {
                 return Ok(Some(time));
             }
         }
-        let number = (is_digit || word.starts_with(['+', '-'])).then(|| Decimal::parse(word)).flatten();
+        let number = (is_digit || token.starts_with(['+', '-'])).then(|| Decimal::parse(token)).flatten();
         match number {
             Some(number) => Ok(Some(self.number(&number))),
-            None if inner => Err(NoValue),
+            None if nested => Err(NoValue),
             None => string(self.text),
         }
     }
 
-    /// The least that holds a whole number, or the least that does not take it for infinite.
+    /// Picks the narrowest integer type that fits, else the narrowest float type that does not overflow, else Decimal.
     fn number(&mut self, number: &Decimal) -> (Schema, Value) {
-        if let Some(whole) = number.as_i64() {
-            return if let Ok(whole) = i8::try_from(whole) {
-                (Schema::new(Kind::Int8), Value::Int8(whole))
-            } else if let Ok(whole) = i16::try_from(whole) {
-                (Schema::new(Kind::Int16), Value::Int16(whole))
-            } else if let Ok(whole) = i32::try_from(whole) {
-                (Schema::new(Kind::Int32), Value::Int32(whole))
+        if let Some(integer) = number.as_i64() {
+            return if let Ok(integer) = i8::try_from(integer) {
+                (Schema::new(Kind::Int8), Value::Int8(integer))
+            } else if let Ok(integer) = i16::try_from(integer) {
+                (Schema::new(Kind::Int16), Value::Int16(integer))
+            } else if let Ok(integer) = i32::try_from(integer) {
+                (Schema::new(Kind::Int32), Value::Int32(integer))
             } else {
-                (Schema::new(Kind::Int64), Value::Int64(whole))
+                (Schema::new(Kind::Int64), Value::Int64(integer))
             };
         }
         let (short, long) = (number.to_f32(), number.to_f64());
@@ -173,7 +174,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A time in ISO 8601, which its length tells.
+    /// Parses an ISO 8601 date, time or timestamp. The length determines which.
     fn time(&mut self, text: &str) -> Option<(Schema, Value)> {
         let text = text.replace("\\:", ":");
         let named = |kind, name: &str| Schema { name: Some(name.to_owned()), version: Some(1), ..Schema::new(kind) };
@@ -190,10 +191,10 @@ impl<'a> Reader<'a> {
         Some(found)
     }
 
-    /// What stands before the next quote.
+    /// Parses the text up to the closing quote.
     fn quoted(&mut self) -> (Schema, Value) {
         let mut text = String::new();
-        while !self.is_at_end() && !self.is_next("\"") {
+        while !self.is_at_end() && !self.accept("\"") {
             text.push_str(self.take());
         }
         let time = self.time(&text);
@@ -203,20 +204,20 @@ impl<'a> Reader<'a> {
     fn list(&mut self) -> Result<Found, NoValue> {
         let (mut items, mut common) = (Vec::new(), Common::Nothing);
         while !self.is_at_end() {
-            if self.is_next("]") {
+            if self.accept("]") {
                 let (schema, values) = common.align(items)?;
                 return Ok(Some((Schema::new(Kind::Array(Arc::new(schema))), Value::Array(values))));
             }
-            if self.is_next(",") {
+            if self.accept(",") {
                 return Err(NoValue);
             }
             let item = self.value(true)?;
             common.add(&item);
             items.push(item);
             let before = self.at;
-            if self.is_next("]") {
+            if self.accept("]") {
                 self.at = before;
-            } else if !self.is_next(",") {
+            } else if !self.accept(",") {
                 return Err(NoValue);
             }
         }
@@ -228,28 +229,28 @@ impl<'a> Reader<'a> {
         let (mut common_key, mut common_value) = (Common::Nothing, Common::Nothing);
         let mut known = BTreeMap::new();
         while !self.is_at_end() {
-            if self.is_next("}") {
+            if self.accept("}") {
                 let (key, keys) = common_key.align(keys)?;
                 let common_value = if is_unknown(&key) { Common::Nothing } else { common_value };
                 let (value, values) = common_value.align(values)?;
                 let kind = Kind::Map(Arc::new(key), Arc::new(value));
                 return Ok(Some((Schema::new(kind), Value::Map(keys.into_iter().zip(values).collect()))));
             }
-            if self.is_next(",") {
+            if self.accept(",") {
                 return Err(NoValue);
             }
             let key = self.value(true)?.ok_or(NoValue)?;
-            if !self.is_next(":") {
+            if !self.accept(":") {
                 return Err(NoValue);
             }
             let value = self.value(true)?;
-            self.is_next(",");
+            self.accept(",");
             let mut text = Vec::new();
             append(&mut text, &key.1, Some(&key.0), true).map_err(|_| NoValue)?;
             let key = Some(key);
             common_key.add(&key);
             common_value.add(&value);
-            // The last one counts, where the first one stood.
+            // A duplicate key keeps its first position and takes the last value.
             let at = *known.entry(text).or_insert(keys.len());
             if at < keys.len() {
                 values[at] = value;
@@ -262,9 +263,9 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Blanks and control characters count as such (`String.trim`).
+/// Trims spaces and control characters, like Java's `String.trim`.
 fn trim(text: &str) -> &str {
-    text.trim_matches(|letter| letter <= ' ')
+    text.trim_matches(|ch| ch <= ' ')
 }
 
 fn is_blank(text: &str) -> bool {

@@ -1,10 +1,14 @@
-//! Days as dates: the Gregorian calendar from 15 October 1582 on, the Julian one before (`java.util.GregorianCalendar`).
+//! Converts between day numbers and dates like `java.util.GregorianCalendar`: Gregorian from 15 October 1582, and
+//! Julian before that.
 
 pub(super) const DAY: i64 = 86_400_000;
 /// The first day of the Gregorian calendar, in days since 1970.
 const GREGORIAN: i64 = -141_427;
 
-/// Years from March on, so that a leap day is the last: when the year 0 began, in days since 1970, and after how many years days repeat.
+/// The parameters of a calendar. Years start in March, so that a leap day is the last day of its year.
+///
+/// `zero` is the start of year 0 in days since 1970. The leap-year cycle repeats after `years` years, which is `days`
+/// days. `centuries` is 1 if the century rule applies.
 struct Calendar {
     zero: i64,
     years: i64,
@@ -16,7 +20,7 @@ const NEW: Calendar = Calendar { zero: -719_468, years: 400, days: 146_097, cent
 const OLD: Calendar = Calendar { zero: -719_470, years: 4, days: 1_461, centuries: 0 };
 
 impl Calendar {
-    /// The year, the month from 0 and the day from 1.
+    /// Returns the year, the zero-based month and the one-based day of the month.
     fn date(&self, day: i64) -> (i64, usize, i64) {
         let (cycle, day) = ((day - self.zero).div_euclid(self.days), (day - self.zero).rem_euclid(self.days));
         let leaps = day / 1_460 - self.centuries * (day / 36_524 - day / 146_096);
@@ -28,12 +32,12 @@ impl Calendar {
         (cycle * self.years + year + i64::from(january), month_in_year as usize, day - (153 * month + 2) / 5 + 1)
     }
 
-    /// When a year of a cycle began, in days since the cycle did.
+    /// Returns the first day of a year within a cycle, in days since the start of the cycle.
     fn start(&self, year: i64) -> i64 {
         365 * year + year / 4 - self.centuries * (year / 100)
     }
 
-    /// The first day of a month from 0, in days since 1970.
+    /// Returns the first day of a zero-based month, in days since 1970.
     fn first(&self, year: i64, month: i64) -> i64 {
         let (year, month) = if month < 2 { (year - 1, month + 10) } else { (year, month - 2) };
         let (cycle, year) = (year.div_euclid(self.years), year.rem_euclid(self.years));
@@ -41,22 +45,23 @@ impl Calendar {
     }
 }
 
-/// The day that so many days after the first of a month is; months from 0, and beyond 11 in later years.
+/// Returns the day `after` days past the first of a zero-based month, in days since 1970. Months above 11 roll over
+/// into later years.
 pub(super) fn day(year: i64, month: i64, after: i64) -> i64 {
     let (year, month) = (year + month.div_euclid(12), month.rem_euclid(12));
     let new = NEW.first(year, month) + after;
     if year >= 1582 && new >= GREGORIAN { new } else { OLD.first(year, month) + after }
 }
 
-/// A time, taken apart.
+/// A timestamp split into calendar fields.
 pub(super) struct Moment {
-    /// 0 is the year before the first.
+    /// Year 0 is 1 BC.
     pub(super) year: i64,
-    /// From 0.
+    /// Zero-based.
     pub(super) month: usize,
-    /// From 1.
+    /// One-based.
     pub(super) day: i64,
-    /// Since midnight.
+    /// Milliseconds since midnight.
     pub(super) millis: i64,
     days: i64,
 }
@@ -77,7 +82,7 @@ impl Moment {
         self.days - day(self.year, 0, 0) + 1
     }
 
-    /// Its week's year and number: weeks begin on Sundays, the first is that of 1 January.
+    /// Returns the week-based year and the week number. Weeks start on Sunday, and week 1 contains 1 January.
     pub(super) fn week(&self) -> (i64, i64) {
         let next = day(self.year + 1, 0, 0);
         if self.days >= next - weekday(next) as i64 {

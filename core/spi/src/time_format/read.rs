@@ -1,13 +1,13 @@
-//! Times from text, as leniently as Java reads them.
+//! Parses times as leniently as Java does.
 
 use super::calendar::{DAY, day, weekday};
 use super::{DAYS, ERAS, HALVES, MONTHS, Part};
 
-/// A year of two digits below this is after 2000.
+/// Two-digit years below this are in the 2000s.
 const CENTURY: i64 = 50;
-/// The letters that stand for numbers: where one follows, a number ends after as many digits as it has letters.
+/// The numeric pattern letters. A number that is directly followed by one is limited to its pattern width.
 const NUMBERS: &str = "yYwWDdFuHkKhmsS";
-/// Zones by name, and their hours from UTC.
+/// Named zones and their UTC offsets in hours.
 const ZONES: [(&str, i64); 10] = [
     ("UTC", 0),
     ("GMT", 0),
@@ -21,31 +21,31 @@ const ZONES: [(&str, i64); 10] = [
     ("PDT", -7),
 ];
 
-/// Which day it is: what stands last in the text counts.
+/// The day field. If the text has both kinds, the last one wins.
 enum Day {
     OfMonth(i64),
     OfYear(i64),
 }
 
-/// What was read.
+/// The fields parsed so far.
 #[derive(Default)]
 struct Fields {
     before_christ: bool,
     year: Option<i64>,
-    /// From 0.
+    /// Zero-based.
     month: i64,
     day: Option<Day>,
     /// 0 is Sunday.
     weekday: Option<i64>,
-    /// Of a day.
+    /// On the 24-hour clock.
     hour: Option<i64>,
-    /// Of half a day.
-    half_hour: i64,
+    /// On the 12-hour clock.
+    hour_of_half_day: i64,
     afternoon: bool,
     minute: i64,
     second: i64,
     milli: i64,
-    /// Minutes from UTC.
+    /// The UTC offset in minutes.
     zone: i64,
 }
 
@@ -60,9 +60,9 @@ pub(super) fn read(parts: &[Part], text: &str) -> Option<i64> {
                 at += literal.len();
             }
             Part::Field(letter, count) => {
-                let is_next = matches!(parts.get(nth + 1), Some(Part::Field(letter, count))
+                let is_adjacent = matches!(parts.get(nth + 1), Some(Part::Field(letter, count))
                     if NUMBERS.contains(*letter) || ("ML".contains(*letter) && *count < 3));
-                let end = if is_next { at + count } else { text.len() };
+                let end = if is_adjacent { at + count } else { text.len() };
                 at = fields.read(text, at, end, *letter, *count)?;
             }
         }
@@ -71,7 +71,7 @@ pub(super) fn read(parts: &[Part], text: &str) -> Option<i64> {
 }
 
 impl Fields {
-    /// Reads what a letter stands for, and gives where it ended. A number ends at `end` at the latest.
+    /// Parses one pattern field and returns the offset after it. A number does not extend past `end`.
     fn read(&mut self, text: &[u8], at: usize, end: usize, letter: char, count: usize) -> Option<usize> {
         let blanks = text.get(at..)?.iter().take_while(|letter| matches!(letter, b' ' | b'\t')).count();
         let start = at + blanks;
@@ -102,8 +102,8 @@ impl Fields {
             'u' => self.weekday = Some(value % 7),
             'H' => self.hour = Some(value),
             'k' => self.hour = Some(if value == 24 { 0 } else { value }),
-            'K' => self.half_hour = value,
-            'h' => self.half_hour = if value == 12 { 0 } else { value },
+            'K' => self.hour_of_half_day = value,
+            'h' => self.hour_of_half_day = if value == 12 { 0 } else { value },
             'm' => self.minute = value,
             's' => self.second = value,
             'S' => self.milli = value,
@@ -112,33 +112,35 @@ impl Fields {
         Some(end)
     }
 
-    /// Since 1970; wraps around as Java's.
+    /// Returns milliseconds since the Unix epoch. Overflow wraps around, as in Java.
     fn millis(&self) -> i64 {
         let year = self.year.unwrap_or(1970);
         let year = if self.before_christ { 1 - year } else { year };
         let day = match self.day {
             Some(Day::OfYear(of_year)) => day(year, 0, of_year - 1),
             Some(Day::OfMonth(of_month)) => day(year, self.month, of_month - 1),
-            // The first such day of the month.
+            // Default to the first day of the month that has the parsed weekday.
             None => {
                 let first = day(year, self.month, 0);
                 first + self.weekday.map_or(0, |wanted| (wanted - weekday(first) as i64).rem_euclid(7))
             }
         };
-        let hour = self.hour.unwrap_or(self.half_hour + if self.afternoon { 12 } else { 0 });
+        let hour = self.hour.unwrap_or(self.hour_of_half_day + if self.afternoon { 12 } else { 0 });
         let seconds = (hour * 60 + self.minute - self.zone) * 60 + self.second;
         day.wrapping_mul(DAY).wrapping_add(seconds * 1_000 + self.milli)
     }
 }
 
-/// Which of the names stands there, whole or its first letters, in capitals or not, and where it ends.
+/// Matches one of `names`, in full or abbreviated to `short` letters, ignoring case. Returns its index and the offset
+/// after it.
 fn name(text: &[u8], at: usize, names: &[&str], short: usize) -> Option<(usize, usize)> {
-    let stands = |name: &str| text.get(at..at + name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    let ends = |name: &str| [name, &name[..short]].into_iter().find(|name| stands(name)).map(str::len);
+    let matches_at =
+        |name: &str| text.get(at..at + name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let ends = |name: &str| [name, &name[..short]].into_iter().find(|name| matches_at(name)).map(str::len);
     names.iter().enumerate().find_map(|(nth, name)| Some((nth, at + ends(name)?)))
 }
 
-/// A number with its sign, and where it ends. What 32 bits do not hold wraps around.
+/// Parses a signed integer and returns it with the offset after it. Values beyond 32 bits wrap around.
 fn number(text: &[u8], at: usize) -> Option<(i64, usize)> {
     let is_negative = text.get(at) == Some(&b'-');
     let start = at + usize::from(is_negative);
@@ -149,7 +151,7 @@ fn number(text: &[u8], at: usize) -> Option<(i64, usize)> {
     Some((if is_negative { -value } else { value }, start + digits.len()))
 }
 
-/// `GMT`, `GMT+1:00`, `+0100` or a name, in minutes from UTC, and where it ends.
+/// Parses `GMT`, `GMT+1:00`, `+0100` or a zone name. Returns the UTC offset in minutes and the end of the match.
 fn zone(text: &[u8], at: usize) -> Option<(i64, usize)> {
     if let Some(sign) = sign(text, at) {
         return hours(text, at + 1, 2, false).map(|(minutes, end)| (sign * minutes, end));
@@ -163,7 +165,7 @@ fn zone(text: &[u8], at: usize) -> Option<(i64, usize)> {
     }
 }
 
-/// `Z`, or hours, minutes and a colon as there are letters.
+/// Parses `Z` or an ISO 8601 offset: `+01`, `+0100` or `+01:00` for a `count` of 1, 2 or 3.
 fn iso_zone(text: &[u8], at: usize, count: usize) -> Option<(i64, usize)> {
     if text.get(at) == Some(&b'Z') {
         return Some((0, at + 1));
@@ -184,7 +186,7 @@ fn sign(text: &[u8], at: usize) -> Option<i64> {
     }
 }
 
-/// Hours of at least so many digits, a colon if there has to be one, and minutes.
+/// Parses hours, a colon if `colon` is set, and minutes. Returns the total minutes and the end of the match.
 fn hours(text: &[u8], at: usize, digits_min: usize, colon: bool) -> Option<(i64, usize)> {
     let one_digit = || (digits_min == 1).then(|| two_digits(&[b'0', *text.get(at)?], 0)).flatten();
     let (hours, end) = two_digits(text, at).map(|hours| (hours, at + 2)).or_else(|| Some((one_digit()?, at + 1)))?;

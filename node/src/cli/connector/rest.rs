@@ -1,12 +1,12 @@
 //! A blocking client for the REST API of a Connect worker.
 
 use serde_json::Value as Json;
-use tidelog_core::connect::builtin::{Request, Secret, Web as _};
+use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
 use tidelog_core::connect::encoded;
 use tidelog_core::time::Duration;
 use tidelog_spi::json::base64;
 
-use crate::web::HttpClient;
+use crate::web::UreqClient;
 
 /// Longer than the 90 seconds after which a worker times out a request itself.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
@@ -30,7 +30,7 @@ pub(super) fn connector_path(connector: &str, suffix: &str) -> String {
 pub(super) struct RestClient {
     url: String,
     headers: Vec<(String, Secret)>,
-    http: HttpClient,
+    http: UreqClient,
 }
 
 impl RestClient {
@@ -46,7 +46,7 @@ impl RestClient {
             }
             None => rest,
         };
-        Self { url: format!("{scheme}://{host}"), headers, http: HttpClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT) }
+        Self { url: format!("{scheme}://{host}"), headers, http: UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT) }
     }
 
     /// Sends a request and returns the status code and the JSON body.

@@ -1,7 +1,7 @@
 //! A file on the machine of a connect worker: it may be full, and loses with the power what was not made durable.
 
 use bytes::Bytes;
-use tidelog_core::connect::builtin::{File, Worked, Written};
+use tidelog_core::connect::builtin::{File, FileResult, OpenedFile};
 use tidelog_core::rng::Rng;
 use tidelog_spi::contract::Class;
 
@@ -28,24 +28,24 @@ impl Disk {
 }
 
 impl File for Disk {
-    fn open(&mut self) -> Worked<Option<u64>> {
+    fn open(&mut self) -> FileResult<Option<u64>> {
         Ok(Some(self.bytes.len() as u64))
     }
 
-    fn open_to_write(&mut self) -> Worked<Written> {
-        Ok(Written { length: self.bytes.len() as u64, own: true })
+    fn open_to_write(&mut self) -> FileResult<OpenedFile> {
+        Ok(OpenedFile { length: self.bytes.len() as u64, own: true })
     }
 
-    fn read(&mut self, at: u64, room: usize) -> Worked<Bytes> {
+    fn read(&mut self, at: u64, room: usize) -> FileResult<Bytes> {
         let rest = self.bytes.get(at as usize..).unwrap_or_default();
         Ok(Bytes::copy_from_slice(&rest[..rest.len().min(room)]))
     }
 
-    fn is_replaced(&mut self, length: u64) -> Worked<bool> {
+    fn is_replaced(&mut self, length: u64) -> FileResult<bool> {
         Ok((self.bytes.len() as u64) < length)
     }
 
-    fn cut(&mut self, from: u64, to: u64) -> Worked<()> {
+    fn cut(&mut self, from: u64, to: u64) -> FileResult<()> {
         if self.bytes.len() as u64 == from {
             self.bytes.truncate(to as usize);
             self.durable = self.durable.min(self.bytes.len());
@@ -53,7 +53,7 @@ impl File for Disk {
         Ok(())
     }
 
-    fn append(&mut self, bytes: &[u8]) -> Worked<()> {
+    fn append(&mut self, bytes: &[u8]) -> FileResult<()> {
         self.writing = Some(self.bytes.len());
         if std::mem::take(&mut self.full) {
             return Err((Class::Retriable, "the disk is full".to_owned()));
@@ -62,7 +62,7 @@ impl File for Disk {
         Ok(())
     }
 
-    fn sync(&mut self) -> Worked<()> {
+    fn sync(&mut self) -> FileResult<()> {
         self.durable = self.bytes.len();
         Ok(())
     }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Outcome};
-use tidelog_core::connect::builtin::{Builtin, Connector, File, Next, Outside, Web};
+use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, HttpClient, Next};
 use tidelog_core::connect::{
-    ConnectorConfig, FromTask, Providers, RestRequest, Settings, State, TargetState, Task, TaskEffect, TaskId,
-    TaskInput, ToTask, Values, Worker as Machine, WorkerConfig, WorkerEffect, WorkerInput,
+    ConnectorConfig, FromTask, ProviderValues, Providers, RestRequest, Settings, State, TargetState, Task, TaskEffect,
+    TaskId, TaskInput, ToTask, Worker as Machine, WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
@@ -42,12 +42,12 @@ const BUSY: u64 = 50_000;
 /// What a connector has to do with.
 struct Around<'a>(&'a mut Disk, &'a mut Server);
 
-impl Outside for Around<'_> {
+impl ConnectorIo for Around<'_> {
     fn file(&mut self) -> &mut dyn File {
         self.0
     }
 
-    fn web(&mut self) -> &mut dyn Web {
+    fn web(&mut self) -> &mut dyn HttpClient {
         self.1
     }
 }
@@ -232,7 +232,7 @@ impl Worker {
             query: query.to_owned(),
             body: Bytes::copy_from_slice(body.as_bytes()),
         };
-        self.later(now, Event::Worker(WorkerInput::Ask { id: now, request, found: Values::new() }));
+        self.later(now, Event::Worker(WorkerInput::Ask { id: now, request, found: ProviderValues::new() }));
     }
 
     /// Somebody writes to the file that the source reads; now and then only half a line at first.
@@ -439,7 +439,7 @@ impl Worker {
                     let system = System::numbered(self.spec.upstream).filter(|_| task.id.connector == "source");
                     let code = match system {
                         Some(system) => Code::Model(upstream::Reader::new(system)),
-                        None => Code::Real(task.builtin.begin()),
+                        None => Code::Real(task.builtin.start()),
                     };
                     (task.attempt, task.connector, task.told) = (attempt, Some(code), Vec::new());
                 }

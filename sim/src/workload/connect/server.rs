@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
-use tidelog_core::connect::builtin::{Request, Response, Secret, Web};
+use tidelog_core::connect::builtin::{HttpClient, Request, Response, Secret};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
@@ -89,7 +89,7 @@ fn answer(code: u16, body: Json) -> Response {
     Response { code, pause: None, body: body.to_string().into() }
 }
 
-impl Web for Server {
+impl HttpClient for Server {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
         if !self.rng.per_mille(self.moods) {
             return Ok(self.take(request));

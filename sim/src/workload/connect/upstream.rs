@@ -99,7 +99,7 @@ impl Reader {
 
     /// Takes what it is told, and reads on.
     pub(super) fn step(&mut self, lines: &mut Lines<'_>, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
-        if let Some(offsets) = self.outbox.hear(told, out) {
+        if let Some(offsets) = self.outbox.handle(told, out) {
             let known = offsets.into_iter().find(|(of, _)| *of == partition());
             let position = known.and_then(|(_, offset)| offset.get("position")?.as_u64()).unwrap_or_default();
             match self.open(position, lines) {
@@ -116,7 +116,7 @@ impl Reader {
             let committed = self.outbox.committed().checked_sub(1).and_then(|last| self.sent.get(last as usize));
             *lines.gone = (*lines.gone).max(committed.copied().unwrap_or_default());
         }
-        if self.outbox.closes() {
+        if self.outbox.is_closing() {
             if self.system == System::Queue && self.outbox.committed() < self.outbox.sent() {
                 // What is not committed by then comes again.
                 return Next::Listen;
@@ -124,7 +124,7 @@ impl Reader {
             self.outbox.close(out);
             return Next::End;
         }
-        let Some(next) = self.next.filter(|_| self.outbox.leave() > 0) else { return Next::Listen };
+        let Some(next) = self.next.filter(|_| self.outbox.credit() > 0) else { return Next::Listen };
         let records = self.read(next, lines);
         if records.is_empty() {
             return Next::Look(PAUSE);

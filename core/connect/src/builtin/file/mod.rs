@@ -1,7 +1,7 @@
-//! Lines of files as records, and back.
+//! The `FileStreamSource` and `FileStreamSink` connectors.
 //!
-//! Promises that a line is read once it is whole, and in order; that a source goes on where it was although its file was cut short or replaced
-//! meanwhile; and that no line of a sink is glued to one that was cut off by the end of a process.
+//! The source emits only complete lines, in order. It resumes from its stored offset, and detects a file that was
+//! truncated or replaced in the meantime. The sink never appends a record to a partial line left by a crash.
 
 pub(super) mod sink;
 mod source;
@@ -17,7 +17,6 @@ use tidelog_spi::definition::{Key, Type};
 
 use super::{Builtin, Plugin};
 
-/// Each line of a file becomes a record.
 pub(super) const SOURCE: Plugin = Plugin {
     class: "org.apache.kafka.connect.file.FileStreamSourceConnector",
     is_sink: false,
@@ -27,12 +26,11 @@ pub(super) const SOURCE: Plugin = Plugin {
         Key::new("batch.size", Type::Int, Low, "Accepted: lines are sent as they come.").or("2000"),
     ],
     read: |settings| {
-        let (file, topic) = (settings.needed("file")?.to_owned(), Arc::from(settings.needed("topic")?));
+        let (file, topic) = (settings.required("file")?.to_owned(), Arc::from(settings.required("topic")?));
         Ok(Builtin::FileSource { file, topic })
     },
 };
 
-/// Each record becomes a line of a file.
 pub(super) const SINK: Plugin = Plugin {
     class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
     is_sink: true,
@@ -40,8 +38,9 @@ pub(super) const SINK: Plugin = Plugin {
     read: |settings| Ok(Builtin::FileSink { file: settings.get("file").map(str::to_owned) }),
 };
 
-/// A position that somebody wants a file to be read from. Nobody knows what stands before it: so it has no mark.
-pub(super) fn position(partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, String> {
+/// Validates and normalizes an offset that was submitted through the REST API. The result has no `mark` checksum,
+/// because the file's contents are not known here.
+pub(super) fn validate_offset(partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, String> {
     if !partition.contains_key("filename") {
         return Err("the partition has no filename: name the file that the position is in".to_owned());
     }
@@ -50,38 +49,38 @@ pub(super) fn position(partition: &SourcePartition, offset: &SourceOffset) -> Re
     Ok(SourceOffset::from([("position".to_owned(), position.clone())]))
 }
 
-/// Why a file does not do what it is asked for: the kind of failure, and a sentence with cause and cure.
-pub type Worked<T> = Result<T, (Class, String)>;
+/// The result of a file operation. An error holds the failure class and a one-line message.
+pub type FileResult<T> = Result<T, (Class, String)>;
 
-/// What was there of a file to write to.
+/// The state of a file that was opened for appending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Written {
-    /// Its length.
+pub struct OpenedFile {
+    /// The length in bytes.
     pub length: u64,
-    /// Whether sinks alone have written it, as far as that can be known.
+    /// Whether the file is known to have been written only by sinks.
     pub own: bool,
 }
 
-/// A file with a name, as a host gives it. Calls may wait for a disk.
+/// Access to the file at a connector's configured path, provided by the host. Calls may block on disk I/O.
 pub trait File {
-    /// Opens what bears the name now, in place of what was open. Gives its length; nothing if there is no such file.
-    fn open(&mut self) -> Worked<Option<u64>>;
-    /// Opens it to write at its end, and makes it if it is missing.
-    fn open_to_write(&mut self) -> Worked<Written>;
-    /// At most `room` bytes from there on; none at the end.
-    fn read(&mut self, at: u64, room: usize) -> Worked<Bytes>;
-    /// Whether the name stands for another file by now, and that is written to; or the file is shorter than this.
-    fn is_replaced(&mut self, length: u64) -> Worked<bool>;
-    /// Cuts the file from one length to another. If it has another length, or ends in a whole line, somebody else has written to it: then nothing
-    /// happens.
-    fn cut(&mut self, from: u64, to: u64) -> Worked<()>;
-    /// Writes all of this at the end, or nothing, behind a whole line: one that somebody left open is ended.
-    fn append(&mut self, bytes: &[u8]) -> Worked<()>;
-    /// Makes durable what was written.
-    fn sync(&mut self) -> Worked<()>;
+    /// Opens the file that is currently at the path, closing the previous one. Returns its length, or `None` if it does
+    /// not exist.
+    fn open(&mut self) -> FileResult<Option<u64>>;
+    /// Opens the file for appending, and creates it if necessary.
+    fn open_to_write(&mut self) -> FileResult<OpenedFile>;
+    /// Reads up to `max_bytes` bytes from offset `at`. The result is empty at the end of the file.
+    fn read(&mut self, at: u64, max_bytes: usize) -> FileResult<Bytes>;
+    /// Returns whether the path now refers to a different, non-empty file, or the open file is shorter than `length`.
+    fn is_replaced(&mut self, length: u64) -> FileResult<bool>;
+    /// Truncates the file from length `from` to length `to`. Does nothing if the length is not `from` or the file ends
+    /// with a newline, because another writer has then appended to it.
+    fn cut(&mut self, from: u64, to: u64) -> FileResult<()>;
+    /// Appends all of `bytes` or nothing. If another writer left a partial line, terminates that line first.
+    fn append(&mut self, bytes: &[u8]) -> FileResult<()>;
+    /// Makes all previous writes durable.
+    fn sync(&mut self) -> FileResult<()>;
 }
 
-/// What a connector says that cannot go on.
 fn failed((class, why): (Class, String)) -> FromConnector {
     FromConnector::Failed { class, why }
 }

@@ -1,20 +1,20 @@
-//! Writes each record as a line of a file.
+//! Writes each record as one line of a file.
 //!
-//! A process may end in the middle of a write. What is left of the last line then belongs to a record that comes again, and is cut off. Of a file that
-//! others made nothing is taken away: the line is ended.
+//! A crash can leave a partial last line. If only sinks have written the file, that line is truncated, because its
+//! record will be redelivered. In any other file the line is kept and terminated with a newline.
 
 use tidelog_spi::contract::{Class, FromConnector, SinkRecord, ToConnector};
 
-use super::{File, Worked, Written, failed};
+use super::{File, FileResult, OpenedFile, failed};
 use crate::builtin::Next;
 
-/// Within so much of the end its last line is looked for at first.
-const END_BYTES: u64 = 64 * 1024;
+/// The initial size of the window that is searched for the last newline.
+const TAIL_BYTES: u64 = 64 * 1024;
 
-/// Takes what it is told, and does it. Nothing is remembered between two steps: the file is all there is.
-pub(in crate::builtin) fn step(file: &mut dyn File, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
-    for message in told {
-        let said = match message {
+/// Handles messages from the runtime. The sink keeps no state between steps.
+pub(in crate::builtin) fn step(file: &mut dyn File, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+    for message in messages {
+        let reply = match message {
             ToConnector::Open { .. } => open(file).map(|()| FromConnector::Opened),
             ToConnector::Put { id, records } => {
                 put(file, &records).map(|()| FromConnector::Accepted { id, refused: Vec::new() })
@@ -28,8 +28,8 @@ pub(in crate::builtin) fn step(file: &mut dyn File, told: Vec<ToConnector>, out:
                 Err((Class::Bug, "a sink was told to read".to_owned()))
             }
         };
-        match said {
-            Ok(said) => out.push(said),
+        match reply {
+            Ok(reply) => out.push(reply),
             Err(failure) => {
                 out.push(failed(failure));
                 return Next::End;
@@ -39,30 +39,30 @@ pub(in crate::builtin) fn step(file: &mut dyn File, told: Vec<ToConnector>, out:
     Next::Listen
 }
 
-fn open(file: &mut dyn File) -> Worked<()> {
-    let Written { length, own } = file.open_to_write()?;
-    match last_line(file, length)? {
-        begins if begins == length => Ok(()),
-        begins if own => file.cut(length, begins),
+fn open(file: &mut dyn File) -> FileResult<()> {
+    let OpenedFile { length, own } = file.open_to_write()?;
+    match partial_line_start(file, length)? {
+        start if start == length => Ok(()),
+        start if own => file.cut(length, start),
         _ => file.append(b"\n"),
     }
 }
 
-/// Where the last line begins; at the end if the one before it is whole.
-fn last_line(file: &mut dyn File, length: u64) -> Worked<u64> {
-    let mut room = END_BYTES;
+/// Returns the offset after the last newline, which is `length` if the file has no partial line.
+fn partial_line_start(file: &mut dyn File, length: u64) -> FileResult<u64> {
+    let mut window = TAIL_BYTES;
     loop {
-        let from = length.saturating_sub(room);
+        let from = length.saturating_sub(window);
         let end = file.read(from, (length - from) as usize)?;
         match end.iter().rposition(|byte| *byte == b'\n') {
             Some(at) => return Ok(from + at as u64 + 1),
             None if from == 0 => return Ok(0),
-            None => room *= 2,
+            None => window *= 2,
         }
     }
 }
 
-fn put(file: &mut dyn File, records: &[SinkRecord]) -> Worked<()> {
+fn put(file: &mut dyn File, records: &[SinkRecord]) -> FileResult<()> {
     let mut text = Vec::new();
     for record in records {
         record.value.value.write_text(&mut text);

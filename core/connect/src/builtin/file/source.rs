@@ -1,7 +1,7 @@
-//! Reads the lines of a file as they are written.
+//! Tails a file and emits each line as a record.
 //!
-//! A position is a number of bytes, with a checksum of what stands before it: a file that has the same there is the same file, whatever became
-//! of its name; another is read from its start.
+//! A source offset holds a byte position and a checksum (`mark`) of the bytes just before it. If the checksum matches,
+//! the source treats the file as the same one and resumes. Otherwise it reads the file from the start.
 
 use std::sync::Arc;
 
@@ -11,39 +11,41 @@ use tidelog_spi::Outbox;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
 
-use super::{File, Worked, failed};
+use super::{File, FileResult, failed};
 use crate::builtin::Next;
 use crate::time::Duration;
 
-/// How much is read at a time.
+/// The initial size of each read.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The longest line. No record takes as much.
+/// The maximum line length, which is above any record size limit.
 const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// So much of what stands before a position tells the file.
-const MARK_BYTES: usize = 256;
-/// The pauses at the end of the file: short ones first, since whoever writes often writes on.
+/// The number of bytes before the position that the checksum covers.
+const CHECKSUM_BYTES: usize = 256;
+/// The bounds of the polling backoff at the end of the file. It starts short, because an active writer is likely to
+/// write again soon.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// One attempt of a file source task.
 #[derive(Debug)]
 pub(in crate::builtin) struct Source {
     name: String,
     topic: Arc<str>,
     partition: Arc<SourcePartition>,
     schema: Arc<Schema>,
-    /// Whether what bears the name is open, or did: then it is read to its end, which comes once its writer has turned to the new one.
+    /// Whether a file is open. After a rotation, the old file stays open and is read to its end once the writer has
+    /// switched to the new one.
     open: bool,
     replaced: bool,
-    /// It stood at the end, or waited for leave, and somebody may have written the file anew meanwhile.
-    rested: bool,
+    /// The source has waited for data or credit, so the file may have been rewritten in the meantime.
+    was_idle: bool,
     missing: bool,
     position: u64,
-    /// What stands before the position.
-    before: Vec<u8>,
-    /// A checksum of that from an earlier attempt, until the file is compared with it.
-    mark: Option<u32>,
-    room: usize,
+    /// Up to [`CHECKSUM_BYTES`] bytes that precede `position`.
+    tail: Vec<u8>,
+    /// The checksum from the stored offset, until it has been verified against the file.
+    checksum: Option<u32>,
+    read_size: usize,
     pause: Duration,
     outbox: Outbox,
 }
@@ -57,12 +59,12 @@ impl Source {
             schema: Arc::new(Schema::new(Kind::String)),
             open: false,
             replaced: false,
-            rested: false,
+            was_idle: false,
             missing: false,
             position: 0,
-            before: Vec::new(),
-            mark: None,
-            room: CHUNK_BYTES,
+            tail: Vec::new(),
+            checksum: None,
+            read_size: CHUNK_BYTES,
             pause: PAUSE_MIN,
             outbox: Outbox::default(),
         }
@@ -71,23 +73,23 @@ impl Source {
     pub(in crate::builtin) fn step(
         &mut self,
         file: &mut dyn File,
-        told: Vec<ToConnector>,
+        messages: Vec<ToConnector>,
         out: &mut Vec<FromConnector>,
     ) -> Next {
-        if let Some(offsets) = self.outbox.hear(told, out) {
-            let known = offsets.into_iter().find(|(partition, _)| *partition == *self.partition);
-            if let Some((_, offset)) = known {
+        if let Some(offsets) = self.outbox.handle(messages, out) {
+            let stored = offsets.into_iter().find(|(partition, _)| *partition == *self.partition);
+            if let Some((_, offset)) = stored {
                 self.position = offset.get("position").and_then(Json::as_u64).unwrap_or_default();
-                self.mark = offset.get("mark").and_then(Json::as_u64).map(|mark| mark as u32);
+                self.checksum = offset.get("mark").and_then(Json::as_u64).map(|checksum| checksum as u32);
             }
             out.push(FromConnector::Opened);
         }
-        if self.outbox.closes() {
+        if self.outbox.is_closing() {
             self.outbox.close(out);
             return Next::End;
         }
-        if self.outbox.leave() == 0 {
-            self.rested = true;
+        if self.outbox.credit() == 0 {
+            self.was_idle = true;
             return Next::Listen;
         }
         self.read(file, out).unwrap_or_else(|failure| {
@@ -96,58 +98,58 @@ impl Source {
         })
     }
 
-    /// Reads what there is, up to a chunk.
-    fn read(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> Worked<Next> {
+    /// Reads up to one chunk and sends its complete lines.
+    fn read(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<Next> {
         if !self.open && !self.open(file, out)? {
             return Ok(Next::Look(PAUSE_MAX));
         }
-        let chunk = file.read(self.position, self.room)?;
-        if std::mem::take(&mut self.rested) && !chunk.is_empty() && !self.is_same(file)? {
+        let chunk = file.read(self.position, self.read_size)?;
+        if std::mem::take(&mut self.was_idle) && !chunk.is_empty() && !self.tail_is_unchanged(file)? {
             self.open = false;
             return Ok(Next::Work);
         }
-        let is_last = chunk.len() < self.room && self.replaced;
-        if chunk.len() < self.room && !self.replaced && file.is_replaced(self.position + chunk.len() as u64)? {
-            // What was written since it was read comes first.
+        let is_last = chunk.len() < self.read_size && self.replaced;
+        if chunk.len() < self.read_size && !self.replaced && file.is_replaced(self.position + chunk.len() as u64)? {
+            // Read the old file once more, in case it has grown since the read above.
             self.replaced = true;
             return Ok(Next::Work);
         }
         let (lines, used) = lines(&chunk, is_last);
         if used > 0 {
             self.send(&chunk, &lines, used, out);
-            (self.room, self.pause) = (CHUNK_BYTES, PAUSE_MIN);
+            (self.read_size, self.pause) = (CHUNK_BYTES, PAUSE_MIN);
             return Ok(Next::Work);
         }
         if is_last {
-            // All of it was read, down to a last line that has no end.
+            // The old file is exhausted, including any unterminated last line.
             self.open = false;
             return Ok(Next::Work);
         }
-        if chunk.len() < self.room {
+        if chunk.len() < self.read_size {
             let pause = self.pause;
             self.pause = Duration(pause.0 * 2).min(PAUSE_MAX);
-            self.rested = true;
+            self.was_idle = true;
             return Ok(Next::Look(pause));
         }
-        if self.room >= LINE_BYTES_MAX {
+        if self.read_size >= LINE_BYTES_MAX {
             let why = format!(
                 "{} has a line of more than {LINE_BYTES_MAX} bytes at byte {}: no record is as large, so take it out",
                 self.name, self.position
             );
             return Err((Class::Data, why));
         }
-        self.room *= 2;
+        self.read_size *= 2;
         Ok(Next::Work)
     }
 
-    /// Whether what stood before the position still does.
-    fn is_same(&self, file: &mut dyn File) -> Worked<bool> {
-        let from = self.position - self.before.len() as u64;
-        Ok(file.read(from, self.before.len())? == self.before)
+    /// Returns whether the bytes before the position are still the ones that were read.
+    fn tail_is_unchanged(&self, file: &mut dyn File) -> FileResult<bool> {
+        let from = self.position - self.tail.len() as u64;
+        Ok(file.read(from, self.tail.len())? == self.tail)
     }
 
-    /// Opens what bears the name now. False if nothing does.
-    fn open(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> Worked<bool> {
+    /// Opens the file that is currently at the path. Returns `false` if there is none.
+    fn open(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<bool> {
         let Some(length) = file.open()? else {
             if !std::mem::replace(&mut self.missing, true) {
                 out.push(FromConnector::Note(format!("{} is not there: waiting for it", self.name)));
@@ -158,33 +160,33 @@ impl Source {
         if self.position == 0 {
             return Ok(true);
         }
-        let from = self.position.saturating_sub(MARK_BYTES as u64);
-        let before =
+        let from = self.position.saturating_sub(CHECKSUM_BYTES as u64);
+        let tail =
             if length < self.position { Bytes::new() } else { file.read(from, (self.position - from) as usize)? };
-        let mark =
-            self.mark.take().or_else(|| Some(&self.before).filter(|it| !it.is_empty()).map(|it| crc32c::crc32c(it)));
-        if length < self.position || mark.is_some_and(|mark| crc32c::crc32c(&before) != mark) {
-            let what = if length < self.position {
+        let checksum =
+            self.checksum.take().or_else(|| Some(&self.tail).filter(|it| !it.is_empty()).map(|it| crc32c::crc32c(it)));
+        if length < self.position || checksum.is_some_and(|checksum| crc32c::crc32c(&tail) != checksum) {
+            let reason = if length < self.position {
                 "is shorter than what was read of it"
             } else {
                 "is another file than before"
             };
-            out.push(FromConnector::Note(format!("{} {what}: it is read from its start", self.name)));
+            out.push(FromConnector::Note(format!("{} {reason}: it is read from its start", self.name)));
             self.position = 0;
-            self.before.clear();
+            self.tail.clear();
         } else {
-            self.before = before.to_vec();
+            self.tail = tail.to_vec();
         }
         Ok(true)
     }
 
-    /// Sends lines of a chunk, of which so many bytes are used then.
+    /// Sends `lines` and advances the position by `used` bytes.
     fn send(&mut self, chunk: &Bytes, lines: &[(usize, usize)], used: usize, out: &mut Vec<FromConnector>) {
         self.position += used as u64;
-        self.before.extend_from_slice(&chunk[used.saturating_sub(MARK_BYTES)..used]);
-        self.before.drain(..self.before.len().saturating_sub(MARK_BYTES));
-        let mark = crc32c::crc32c(&self.before);
-        let offset = [("position".to_owned(), Json::from(self.position)), ("mark".to_owned(), Json::from(mark))];
+        self.tail.extend_from_slice(&chunk[used.saturating_sub(CHECKSUM_BYTES)..used]);
+        self.tail.drain(..self.tail.len().saturating_sub(CHECKSUM_BYTES));
+        let checksum = crc32c::crc32c(&self.tail);
+        let offset = [("position".to_owned(), Json::from(self.position)), ("mark".to_owned(), Json::from(checksum))];
         let offset = Arc::new(SourceOffset::from(offset));
         let record = |(nth, (from, to)): (usize, &(usize, usize))| SourceRecord {
             source: Arc::clone(&self.partition),
@@ -204,15 +206,15 @@ impl Source {
     }
 }
 
-/// Where lines begin and end, and how many bytes they take with their ends: `\n`, `\r\n`, or `\r` alone. What has no end is a line only if
-/// nothing will follow.
+/// Returns the byte range of each line, and the number of bytes consumed including terminators (`\n`, `\r\n` or `\r`).
+/// Unterminated text counts as a line only if `is_last` is set.
 fn lines(chunk: &[u8], is_last: bool) -> (Vec<(usize, usize)>, usize) {
     let (mut lines, mut from) = (Vec::new(), 0);
     while let Some(length) = chunk[from..].iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
         let to = from + length;
         let next = match (chunk[to], chunk.get(to + 1)) {
             (b'\r', Some(b'\n')) => to + 2,
-            // Its other half may follow.
+            // A `\n` may follow in the next chunk.
             (b'\r', None) if !is_last => break,
             _ => to + 1,
         };
@@ -231,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_ends_as_it_does_for_java() {
+    fn line_terminators_match_java() {
         let text = b"a\nb\r\nc\rd\n\ne\r";
         let cut = |(from, to): &(usize, usize)| String::from_utf8_lossy(&text[*from..*to]).into_owned();
         let (found, used) = lines(text, false);

@@ -1,7 +1,7 @@
-//! Records out over HTTP: to any server that takes them, or into an index of Elasticsearch or OpenSearch.
+//! Sinks that deliver records over HTTP, either to a generic endpoint or to Elasticsearch or OpenSearch.
 //!
-//! Promises that records of a partition arrive in their order, or as documents of which the last record counts, and that each has been answered
-//! before it counts as written. One whose answer was lost is sent again.
+//! The records of a partition arrive in order, or as versioned documents for which the last record wins. A record
+//! counts as written only after the server has acknowledged it, and is sent again if the response is lost.
 
 mod elasticsearch;
 mod plain;
@@ -22,7 +22,6 @@ use crate::settings::Settings;
 use crate::settings::providers::SECRET_BYTES_MIN;
 use crate::time::Duration;
 
-/// Records to a server.
 pub(super) const SINK: Plugin = Plugin {
     class: "io.aiven.kafka.connect.http.HttpSinkConnector",
     is_sink: true,
@@ -30,7 +29,6 @@ pub(super) const SINK: Plugin = Plugin {
     read: |settings| Plain::read(settings).map(sink),
 };
 
-/// Records into an index.
 pub(super) const ELASTICSEARCH: Plugin = Plugin {
     class: "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
     is_sink: true,
@@ -38,65 +36,67 @@ pub(super) const ELASTICSEARCH: Plugin = Plugin {
     read: |settings| Elasticsearch::read(settings).map(sink),
 };
 
-/// The same, by its other name.
 pub(super) const OPENSEARCH: Plugin =
     Plugin { class: "io.aiven.kafka.connect.opensearch.OpensearchSinkConnector", ..ELASTICSEARCH };
 
-fn sink((target, patience): (Target, Patience)) -> Builtin {
+fn sink((target, patience): (Target, RetryPolicy)) -> Builtin {
     Builtin::HttpSink { target, patience }
 }
 
-/// What a server is asked.
+/// An HTTP request from a sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// In capitals.
+    /// The HTTP method, in upper case.
     pub method: &'static str,
-    /// From `http://` or `https://` on.
+    /// The absolute URL, starting with `http://` or `https://`.
     pub url: String,
-    /// Besides those that every request has.
+    /// Headers to send in addition to the client's standard ones.
     pub headers: Vec<(String, Secret)>,
-    /// Empty where the method has none.
+    /// The request body, which may be empty.
     pub body: Bytes,
 }
 
-/// What it answers.
+/// The HTTP response to a [`Request`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response {
-    /// The status code.
+    /// The HTTP status code.
     pub code: u16,
-    /// How long it asks to be left alone, if it does (`Retry-After`).
+    /// The delay requested by a `Retry-After` header.
     pub pause: Option<Duration>,
-    /// The body, cut off where it is very long.
+    /// The response body, truncated if it is very long.
     pub body: Bytes,
 }
 
 impl Response {
-    /// The same without the headers of the request, which some servers repeat when they refuse it.
-    fn discreet(self, request: &Request) -> Self {
+    /// Hides the request's header values in an error body, because some servers echo them.
+    fn redact(self, request: &Request) -> Self {
         if self.code < 300 {
             return self;
         }
-        let mut said = String::from_utf8_lossy(&self.body).into_owned();
+        let mut text = String::from_utf8_lossy(&self.body).into_owned();
         for (_, Secret(value)) in request.headers.iter().filter(|(name, _)| name != "Content-Type") {
-            // Behind the kind of the credentials, too.
+            // Also hide the credentials on their own, without the scheme (such as `Bearer`).
             for secret in [Some(value.as_str()), value.split_once(' ').map(|(_, rest)| rest)].into_iter().flatten() {
                 if secret.len() >= SECRET_BYTES_MIN {
-                    said = said.replace(secret, "[hidden]");
+                    text = text.replace(secret, "[hidden]");
                 }
             }
         }
-        Self { body: Bytes::from(said), ..self }
+        Self { body: Bytes::from(text), ..self }
     }
 }
 
-/// Servers, as a host reaches them.
-pub trait Web {
-    /// Asks, and waits for the whole answer, but no longer than it was told when it was made. Without one, gives a sentence that says why: the server
-    /// may have done what it was asked, or not.
+/// A blocking HTTP client, provided by the host.
+pub trait HttpClient {
+    /// Sends a request and waits for the complete response, within the timeouts of the connector's [`RetryPolicy`].
+    ///
+    /// # Errors
+    ///
+    /// Returns a one-line message if no response was received. The server may still have processed the request.
     fn ask(&mut self, request: &Request) -> Result<Response, String>;
 }
 
-/// A text that stands in no log.
+/// A string that is hidden in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 
@@ -106,83 +106,83 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// How long servers may take, and how often they are asked again.
+/// The timeouts and retry settings of an HTTP sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Patience {
-    /// For a connection.
+pub struct RetryPolicy {
+    /// The timeout for establishing a connection.
     pub connect: Duration,
-    /// For a whole answer.
+    /// The timeout for receiving a complete response.
     pub answer: Duration,
-    /// So often a request is repeated before its attempt is over, which is followed by another.
+    /// The number of retries before the attempt fails and the task restarts.
     pub(super) retries: u32,
-    /// The pause before the first time; each next one is twice as long.
+    /// The delay before the first retry. It doubles with each retry.
     pub(super) pause: Duration,
 }
 
-/// Where records go.
+/// The destination of an HTTP sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// A server that takes what stands in them.
+    /// A generic endpoint that receives record values.
     Plain(Plain),
-    /// An index.
+    /// An Elasticsearch or OpenSearch cluster.
     Elasticsearch(Elasticsearch),
 }
 
-/// What is sent of records that stand in a row.
+/// A request built from a prefix of the pending records. Indices refer to the pending records.
 #[derive(Debug, Default)]
-struct Letter {
-    /// How many of them are done with this.
+struct PreparedRequest {
+    /// The length of that prefix, including skipped and rejected records.
     covers: usize,
-    /// None if there is nothing to send of them.
+    /// `None` if all covered records were skipped or rejected.
     request: Option<Request>,
-    /// Which of them the request is about.
+    /// The indices of the records in the request.
     items: Vec<usize>,
-    /// Those that cannot be sent, and why.
+    /// The records that cannot be encoded, with the reason.
     refused: Vec<(usize, String)>,
 }
 
-/// What became of a record, or of all in a request.
+/// The result of sending a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Fate {
-    /// It is written.
+enum Status {
+    /// The record was written.
     Done,
-    /// It is refused, for this reason, and will always be.
+    /// The record was rejected permanently.
     Refused(String),
-    /// The same, which nobody minds, but people are told.
+    /// The record was rejected permanently, and the configuration says to log and skip it.
     Ignored(String),
-    /// It is not, and may be if it is sent again.
-    Again(String),
-    /// None will be, until somebody changes something.
-    Never(String),
+    /// The write failed and can be retried.
+    Retry(String),
+    /// No write can succeed until an operator intervenes.
+    Fatal(String),
 }
 
-/// What an answer says.
+/// The result of a request.
 #[derive(Debug)]
-enum Answer {
-    /// The same of all.
-    All(Fate),
-    /// Of each in its turn.
-    Each(Vec<Fate>),
+enum BatchStatus {
+    /// One status for all records.
+    All(Status),
+    /// One status per record, in request order.
+    Each(Vec<Status>),
 }
 
 impl Target {
-    /// At most so many records as one request, to one of its servers.
-    fn letter(&self, records: &[SinkRecord], most: usize, server: usize) -> Letter {
+    /// Builds a request of at most `max_records` records. `server` selects the node if there are several.
+    fn prepare(&self, records: &[SinkRecord], max_records: usize, server: usize) -> PreparedRequest {
         match self {
-            Self::Plain(plain) => plain.letter(records, most),
-            Self::Elasticsearch(index) => index.letter(records, most, server),
+            Self::Plain(plain) => plain.prepare(records, max_records),
+            Self::Elasticsearch(index) => index.prepare(records, max_records, server),
         }
     }
 
-    /// How many records are put at a time.
-    pub(super) fn portion(&self) -> usize {
+    /// Returns the maximum number of records per `Put`.
+    pub(super) fn max_put_records(&self) -> usize {
         match self {
-            Self::Plain(plain) => plain.most().max(100),
-            Self::Elasticsearch(index) => index.most(),
+            Self::Plain(plain) => plain.max_records().max(100),
+            Self::Elasticsearch(index) => index.max_records(),
         }
     }
 
-    /// Whether none of these may come before one that stands in front of it.
+    /// Returns whether these records must be applied in order.
     fn keeps_order(&self, records: &[SinkRecord]) -> bool {
         match self {
             Self::Plain(_) => true,
@@ -190,29 +190,29 @@ impl Target {
         }
     }
 
-    fn judge(&self, response: &Response) -> Answer {
+    fn classify(&self, response: &Response) -> BatchStatus {
         match self {
-            Self::Plain(_) => Answer::All(fate(response)),
-            Self::Elasticsearch(index) => index.judge(response),
+            Self::Plain(_) => BatchStatus::All(status_of(response)),
+            Self::Elasticsearch(index) => index.classify(response),
         }
     }
 }
 
-/// What a status code says of all that was asked.
-fn fate(response: &Response) -> Fate {
-    let said = String::from_utf8_lossy(&response.body[..response.body.len().min(300)]).trim().to_owned();
-    let said = if said.is_empty() { response.code.to_string() } else { format!("{}: {said}", response.code) };
+/// Classifies a response by its status code.
+fn status_of(response: &Response) -> Status {
+    let text = String::from_utf8_lossy(&response.body[..response.body.len().min(300)]).trim().to_owned();
+    let text = if text.is_empty() { response.code.to_string() } else { format!("{}: {text}", response.code) };
     match response.code {
-        200..300 => Fate::Done,
-        300..=399 => Fate::Never(format!("the server sends elsewhere ({said}): name the address that it means")),
-        401 | 403 | 407 => Fate::Never(format!("the server wants other credentials ({said})")),
-        404 | 405 => Fate::Never(format!("the server has nothing at this address that takes records ({said})")),
-        408 | 425 | 429 | 500.. => Fate::Again(format!("the server answered {said}")),
-        _ => Fate::Refused(format!("the server answered {said}")),
+        200..300 => Status::Done,
+        300..=399 => Status::Fatal(format!("the server sends elsewhere ({text}): name the address that it means")),
+        401 | 403 | 407 => Status::Fatal(format!("the server wants other credentials ({text})")),
+        404 | 405 => Status::Fatal(format!("the server has nothing at this address that takes records ({text})")),
+        408 | 425 | 429 | 500.. => Status::Retry(format!("the server answered {text}")),
+        _ => Status::Refused(format!("the server answered {text}")),
     }
 }
 
-/// An address of a server.
+/// Validates the URL in setting `key`.
 fn url(key: &str, value: &str) -> Result<String, String> {
     let rest = value.strip_prefix("http://").or_else(|| value.strip_prefix("https://"));
     let rest = rest.ok_or_else(|| format!("{key}={value} is no address: begin it with http:// or https://"))?;
@@ -220,18 +220,18 @@ fn url(key: &str, value: &str) -> Result<String, String> {
     if host.contains('@') {
         return Err(format!("{key} has a password that everybody can read: there are keys for it"));
     }
-    if host.is_empty() || value.contains(|letter: char| letter.is_whitespace() || letter.is_control()) {
+    if host.is_empty() || value.contains(|ch: char| ch.is_whitespace() || ch.is_control()) {
         return Err(format!("{key}={value:?} is no address: write it as http://HOST:PORT/PATH"));
     }
     Ok(value.to_owned())
 }
 
-/// The header that a user and a password make (RFC 7617).
+/// Builds the header for HTTP basic authentication (RFC 7617).
 fn basic(user: &str, password: &str) -> (String, Secret) {
     ("Authorization".to_owned(), Secret(format!("Basic {}", base64(format!("{user}:{password}").as_bytes()))))
 }
 
-/// A whole number from a setting, as a size.
-fn size(settings: &Settings, key: &str, default: usize, most: usize) -> Result<usize, String> {
-    settings.number(key, default as u64, (1, most as u64)).map(|number| number as usize)
+/// Reads a positive integer setting as `usize`.
+fn size(settings: &Settings, key: &str, default: usize, max: usize) -> Result<usize, String> {
+    settings.number(key, default as u64, (1, max as u64)).map(|number| number as usize)
 }

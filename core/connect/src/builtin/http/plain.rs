@@ -1,4 +1,4 @@
-//! What stands in records, POSTed to a server: one by one, or many in a body. Heeds the keys of Aiven's HTTP sink.
+//! A sink that POSTs record values to an HTTP endpoint, singly or in batches. Uses the settings of Aiven's HTTP sink.
 
 use bytes::Bytes;
 use tidelog_spi::contract::SinkRecord;
@@ -6,11 +6,10 @@ use tidelog_spi::data::Value;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::json;
 
-use super::{Letter, Patience, Request, Secret, Target, size, url};
+use super::{PreparedRequest, Request, RetryPolicy, Secret, Target, size, url};
 use crate::settings::Settings;
 use crate::time::Duration;
 
-/// What it can be told.
 pub(in crate::builtin) const KEYS: [Key; 13] = [
     Key::new("http.url", Type::String, Importance::High, "Where records are sent.").required(),
     Key::new(
@@ -51,20 +50,19 @@ pub(in crate::builtin) const KEYS: [Key; 13] = [
     Key::new("http.timeout", Type::Int, Importance::Low, "How many seconds an answer may take.").or("30"),
 ];
 
-/// See the module.
+/// The configuration of a generic HTTP sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plain {
     url: String,
     headers: Vec<(String, Secret)>,
-    /// The most records of a request.
-    most: usize,
-    /// What stands before, between and behind them.
-    around: [String; 3],
+    max_records: usize,
+    /// The prefix, separator and suffix of a batch.
+    delimiters: [String; 3],
 }
 
 impl Plain {
-    pub(in crate::builtin) fn read(settings: &Settings) -> Result<(Target, Patience), String> {
-        let address = settings.needed("http.url")?;
+    pub(in crate::builtin) fn read(settings: &Settings) -> Result<(Target, RetryPolicy), String> {
+        let address = settings.required("http.url")?;
         let mut headers = Vec::new();
         let authorization = settings.get("http.headers.authorization");
         match (settings.get("http.authorization.type").unwrap_or("none"), authorization) {
@@ -83,68 +81,68 @@ impl Plain {
                 .ok_or("http.headers.additional has a header without a colon: write name:value,name:value")?;
             headers.push((name.trim().to_owned(), Secret(value.trim().to_owned())));
         }
-        if headers.iter().any(|(name, Secret(value))| !is_header(name, value)) {
+        if headers.iter().any(|(name, Secret(value))| !is_valid_header(name, value)) {
             return Err("a header has letters that none may have: use plain ones".to_owned());
         }
-        let many = settings.flag("batching.enabled", false)?;
-        let most = size(settings, "batch.max.size", 500, 1_000_000)?;
-        // An empty one is one, too.
-        let told = |key| settings.all().find(|(known, _)| *known == key).map(|(_, value)| value);
-        let text = |key, default: &str| told(key).unwrap_or(default).replace("\\n", "\n").replace("\\t", "\t");
-        let around = [text("batch.prefix", ""), text("batch.separator", "\n"), text("batch.suffix", "\n")];
+        let batching = settings.flag("batching.enabled", false)?;
+        let max_records = size(settings, "batch.max.size", 500, 1_000_000)?;
+        // `Settings::get` treats an empty value as unset, but an empty delimiter is meaningful.
+        let raw = |key| settings.all().find(|(known, _)| *known == key).map(|(_, value)| value);
+        let text = |key, default: &str| raw(key).unwrap_or(default).replace("\\n", "\n").replace("\\t", "\t");
+        let delimiters = [text("batch.prefix", ""), text("batch.separator", "\n"), text("batch.suffix", "\n")];
         let plain = Self {
             url: url("http.url", address)?,
             headers,
-            most: if many { most } else { 1 },
-            around: if many { around } else { Default::default() },
+            max_records: if batching { max_records } else { 1 },
+            delimiters: if batching { delimiters } else { Default::default() },
         };
-        let answer = settings.number("http.timeout", 30, (1, 3_600))?;
-        let patience = Patience {
-            connect: Duration::from_secs(answer.min(10)),
-            answer: Duration::from_secs(answer),
+        let timeout_secs = settings.number("http.timeout", 30, (1, 3_600))?;
+        let policy = RetryPolicy {
+            connect: Duration::from_secs(timeout_secs.min(10)),
+            answer: Duration::from_secs(timeout_secs),
             retries: settings.number("max.retries", 1, (0, 1_000_000))? as u32,
             pause: settings.millis("retry.backoff.ms", 3_000)?,
         };
-        Ok((Target::Plain(plain), patience))
+        Ok((Target::Plain(plain), policy))
     }
 
-    /// The most records of a request.
-    pub(super) fn most(&self) -> usize {
-        self.most
+    /// Returns the maximum number of records per request.
+    pub(super) fn max_records(&self) -> usize {
+        self.max_records
     }
 
-    pub(super) fn letter(&self, records: &[SinkRecord], most: usize) -> Letter {
-        let [before, between, behind] = &self.around;
-        let (mut letter, mut body) = (Letter::default(), before.clone().into_bytes());
+    pub(super) fn prepare(&self, records: &[SinkRecord], max_records: usize) -> PreparedRequest {
+        let [prefix, separator, suffix] = &self.delimiters;
+        let (mut prepared, mut body) = (PreparedRequest::default(), prefix.clone().into_bytes());
         for (nth, record) in records.iter().enumerate() {
-            if letter.items.len() >= self.most.min(most) {
+            if prepared.items.len() >= self.max_records.min(max_records) {
                 break;
             }
-            letter.covers = nth + 1;
+            prepared.covers = nth + 1;
             let from = body.len();
-            if !letter.items.is_empty() {
-                body.extend_from_slice(between.as_bytes());
+            if !prepared.items.is_empty() {
+                body.extend_from_slice(separator.as_bytes());
             }
             match write(&record.value.value, record, &mut body) {
-                Ok(()) => letter.items.push(nth),
+                Ok(()) => prepared.items.push(nth),
                 Err(why) => {
                     body.truncate(from);
-                    letter.refused.push((nth, why));
+                    prepared.refused.push((nth, why));
                 }
             }
         }
-        body.extend_from_slice(behind.as_bytes());
-        letter.request = (!letter.items.is_empty()).then(|| Request {
+        body.extend_from_slice(suffix.as_bytes());
+        prepared.request = (!prepared.items.is_empty()).then(|| Request {
             method: "POST",
             url: self.url.clone(),
             headers: self.headers.clone(),
             body: Bytes::from(body),
         });
-        letter
+        prepared
     }
 }
 
-/// Text and bytes as they are, all else as JSON.
+/// Writes strings and bytes unchanged, and other values as JSON.
 fn write(value: &Value, record: &SinkRecord, out: &mut Vec<u8>) -> Result<(), String> {
     match value {
         Value::Null => return Err("it has no value, and there is nothing to send".to_owned()),
@@ -155,8 +153,8 @@ fn write(value: &Value, record: &SinkRecord, out: &mut Vec<u8>) -> Result<(), St
     Ok(())
 }
 
-/// Whether a header may be called and be so (RFC 9110).
-fn is_header(name: &str, value: &str) -> bool {
+/// Checks a header against the syntax of RFC 9110.
+fn is_valid_header(name: &str, value: &str) -> bool {
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte));
     is_name && value.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte))
 }

@@ -1,61 +1,72 @@
-//! Sends records, one request after the other, and repeats what was not answered well.
+//! Sends requests one at a time and retries them with exponential backoff.
 //!
-//! A request that is refused as a whole is sent again in halves, until the record is found that is the reason: the others arrive.
+//! If the server rejects a whole request, the batch is halved until the offending record is isolated, so that the other
+//! records are still delivered.
 
 use std::collections::VecDeque;
 
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector};
 
-use super::{Answer, Fate, Letter, Patience, Target, Web};
+use super::{BatchStatus, HttpClient, PreparedRequest, RetryPolicy, Status, Target};
 use crate::builtin::Next;
 use crate::time::Duration;
 
-/// The longest pause between two requests.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The maximum delay between retries.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// Records that were put together.
+/// The records of one [`ToConnector::Put`].
 #[derive(Debug)]
 struct Put {
     id: u64,
-    /// Those that are not done with.
+    /// The records that are not yet written, skipped or rejected.
     records: Vec<SinkRecord>,
     refused: Vec<Refused>,
 }
 
-/// See the module.
+/// One attempt of an HTTP sink task.
 #[derive(Debug)]
 pub(in crate::builtin) struct Sink {
     target: Target,
-    patience: Patience,
+    policy: RetryPolicy,
     puts: VecDeque<Put>,
-    flushes: bool,
-    /// How often the request was repeated that is under way.
-    tries: u32,
-    /// The most records of a request, since a larger one was refused.
-    most: usize,
-    /// Which of its servers is asked: the next, once one has not answered.
+    flush_requested: bool,
+    /// The number of consecutive retries without progress.
+    retries: u32,
+    /// The current batch size limit. It is halved when a request is rejected or gets no response, and doubled after a
+    /// success.
+    max_records: usize,
+    /// The index of the node to use. It advances when a node does not respond.
     server: usize,
 }
 
 impl Sink {
-    pub(in crate::builtin) fn new(target: Target, patience: Patience) -> Self {
-        Self { target, patience, puts: VecDeque::new(), flushes: false, tries: 0, most: usize::MAX, server: 0 }
+    pub(in crate::builtin) fn new(target: Target, policy: RetryPolicy) -> Self {
+        Self {
+            target,
+            policy,
+            puts: VecDeque::new(),
+            flush_requested: false,
+            retries: 0,
+            max_records: usize::MAX,
+            server: 0,
+        }
     }
 
-    /// Takes what it is told, and sends a request at most. Whoever is told something while a server rests asks it at once.
+    /// Handles messages and sends at most one request. A message that arrives during a backoff triggers the retry
+    /// immediately.
     pub(in crate::builtin) fn step(
         &mut self,
-        web: &mut dyn Web,
-        told: Vec<ToConnector>,
+        web: &mut dyn HttpClient,
+        messages: Vec<ToConnector>,
         out: &mut Vec<FromConnector>,
     ) -> Next {
-        for message in told {
+        for message in messages {
             match message {
                 ToConnector::Open { .. } => out.push(FromConnector::Opened),
                 ToConnector::Put { id, records } => {
                     self.puts.push_back(Put { id, records, refused: Vec::new() });
                 }
-                ToConnector::Flush => self.flushes = true,
+                ToConnector::Flush => self.flush_requested = true,
                 ToConnector::Close => {
                     out.push(FromConnector::Closed);
                     return Next::End;
@@ -66,7 +77,7 @@ impl Sink {
             }
         }
         let Some(put) = self.puts.front_mut() else {
-            if std::mem::take(&mut self.flushes) {
+            if std::mem::take(&mut self.flush_requested) {
                 out.push(FromConnector::Flushed);
             }
             return Next::Listen;
@@ -77,57 +88,63 @@ impl Sink {
             self.puts.pop_front();
             return Next::Work;
         }
-        let letter = self.target.letter(&put.records, self.most, self.server);
-        let (answer, pause) = match &letter.request {
-            None => (Answer::Each(Vec::new()), None),
+        let prepared = self.target.prepare(&put.records, self.max_records, self.server);
+        let (result, pause) = match &prepared.request {
+            None => (BatchStatus::Each(Vec::new()), None),
             Some(request) => match web.ask(request) {
                 Ok(response) => {
-                    let response = response.discreet(request);
-                    (self.target.judge(&response), response.pause)
+                    let response = response.redact(request);
+                    (self.target.classify(&response), response.pause)
                 }
                 Err(why) => {
-                    // Perhaps it is too much for the time that an answer may take.
-                    (self.most, self.server) = ((letter.items.len() / 2).max(1), self.server.wrapping_add(1));
-                    (Answer::All(Fate::Again(why)), None)
+                    // The batch may be too large to process within the timeout.
+                    (self.max_records, self.server) = ((prepared.items.len() / 2).max(1), self.server.wrapping_add(1));
+                    (BatchStatus::All(Status::Retry(why)), None)
                 }
             },
         };
-        self.take(&letter, answer, pause, out)
+        self.apply_result(&prepared, result, pause, out)
     }
 
-    /// Counts what became of the records of a request.
-    fn take(&mut self, letter: &Letter, answer: Answer, pause: Option<Duration>, out: &mut Vec<FromConnector>) -> Next {
-        let fates = match answer {
-            // One of them is the reason, or they are too many.
-            Answer::All(Fate::Refused(_)) if letter.items.len() > 1 => {
-                self.most = letter.items.len() / 2;
+    /// Applies the result of a request to the pending records.
+    fn apply_result(
+        &mut self,
+        prepared: &PreparedRequest,
+        result: BatchStatus,
+        pause: Option<Duration>,
+        out: &mut Vec<FromConnector>,
+    ) -> Next {
+        let statuses = match result {
+            // Either one record is invalid or the batch is too large.
+            BatchStatus::All(Status::Refused(_)) if prepared.items.len() > 1 => {
+                self.max_records = prepared.items.len() / 2;
                 return Next::Work;
             }
-            Answer::All(fate) => vec![fate; letter.items.len()],
-            Answer::Each(fates) if fates.len() == letter.items.len() => fates,
-            Answer::Each(fates) => {
-                let why = format!("the server answered for {} records of {}", fates.len(), letter.items.len());
-                vec![Fate::Again(why); letter.items.len()]
+            BatchStatus::All(status) => vec![status; prepared.items.len()],
+            BatchStatus::Each(statuses) if statuses.len() == prepared.items.len() => statuses,
+            BatchStatus::Each(statuses) => {
+                let why = format!("the server answered for {} records of {}", statuses.len(), prepared.items.len());
+                vec![Status::Retry(why); prepared.items.len()]
             }
         };
-        let mut refused = letter.refused.clone();
+        let mut refused = prepared.refused.clone();
         let put = self.puts.front_mut().expect("its records were sent");
-        let keeps_order = self.target.keeps_order(&put.records[..letter.covers]);
-        let (mut done, mut again, mut late) = (letter.covers, Vec::new(), None);
-        for (item, fate) in letter.items.iter().zip(fates) {
-            match fate {
-                Fate::Done => {}
-                Fate::Refused(why) => refused.push((*item, why)),
-                Fate::Ignored(why) => out.push(FromConnector::Note(format!("a record is left out: {why}"))),
-                Fate::Never(why) => return fail(Class::Config, why, out),
-                Fate::Again(why) => {
-                    late.get_or_insert(why);
+        let keeps_order = self.target.keeps_order(&put.records[..prepared.covers]);
+        let (mut done, mut to_retry, mut retry_reason) = (prepared.covers, Vec::new(), None);
+        for (item, status) in prepared.items.iter().zip(statuses) {
+            match status {
+                Status::Done => {}
+                Status::Refused(why) => refused.push((*item, why)),
+                Status::Ignored(why) => out.push(FromConnector::Note(format!("a record is left out: {why}"))),
+                Status::Fatal(why) => return fail(Class::Config, why, out),
+                Status::Retry(why) => {
+                    retry_reason.get_or_insert(why);
                     if keeps_order {
-                        // What follows is sent again with it.
+                        // Resend all later records too, to preserve order.
                         done = *item;
                         break;
                     }
-                    again.push(*item);
+                    to_retry.push(*item);
                 }
             }
         }
@@ -136,21 +153,21 @@ impl Sink {
             let record = &put.records[item];
             Refused { place: record.place.clone(), offset: record.offset, why }
         }));
-        if done > again.len() {
-            self.tries = 0;
+        if done > to_retry.len() {
+            self.retries = 0;
         }
         let mut items = 0..;
-        put.records.retain(|_| items.next().is_some_and(|item| item >= done || again.binary_search(&item).is_ok()));
-        let Some(why) = late else {
-            self.most = self.most.saturating_mul(2);
+        put.records.retain(|_| items.next().is_some_and(|item| item >= done || to_retry.binary_search(&item).is_ok()));
+        let Some(why) = retry_reason else {
+            self.max_records = self.max_records.saturating_mul(2);
             return Next::Work;
         };
-        if self.tries >= self.patience.retries {
+        if self.retries >= self.policy.retries {
             return fail(Class::Retriable, why, out);
         }
-        let next = Duration(self.patience.pause.0 << self.tries.min(16)).min(PAUSE_MAX);
-        self.tries += 1;
-        Next::Look(pause.map_or(next, |pause| pause.max(next)).min(PAUSE_MAX))
+        let next = Duration(self.policy.pause.0 << self.retries.min(16)).min(BACKOFF_MAX);
+        self.retries += 1;
+        Next::Look(pause.map_or(next, |pause| pause.max(next)).min(BACKOFF_MAX))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What happens to a record between the log and a connector: it is converted and transformed, and whoever cannot take it says at which stage.
+//! Applies converters and transforms to records, and reports the stage at which a record fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,34 +9,34 @@ use tidelog_transforms::{Failed, Record, Transforms};
 
 use super::{TaskId, TaskSpec};
 use crate::client::Consumed;
-use crate::convert::{Converter, HeaderFormat, Written};
+use crate::convert::{Converter, HeaderFormat, Serialized};
 
 const DATA: &str = "org.apache.kafka.connect.errors.DataException";
 
-/// Why a record goes no farther, as Kafka's headers of dead letters have it.
+/// The failure of one record, with the details for Kafka's dead letter headers.
 #[derive(Debug)]
-pub(super) struct Misfit {
-    /// Where it failed.
+pub(super) struct RecordError {
+    /// Kafka's name for the failed stage, such as `VALUE_CONVERTER`.
     pub(super) stage: &'static str,
-    /// By what.
+    /// The class of the exception that Kafka would report.
     pub(super) exception: &'static str,
     pub(super) why: String,
 }
 
-/// A record as it will stand in the log.
+/// A source record that is ready to be produced.
 #[derive(Debug)]
-pub(super) struct Ready {
+pub(super) struct ConvertedRecord {
     pub(super) topic: Arc<str>,
     pub(super) partition: Option<i32>,
-    pub(super) key: Written,
-    pub(super) value: Written,
+    pub(super) key: Serialized,
+    pub(super) value: Serialized,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
     pub(super) timestamp: Option<i64>,
 }
 
-/// See the module. Remembers what records have in common.
+/// The converters and transforms of one attempt.
 #[derive(Debug)]
-pub(super) struct Stage {
+pub(super) struct Pipeline {
     key: Converter,
     value: Converter,
     headers: HeaderFormat,
@@ -44,11 +44,11 @@ pub(super) struct Stage {
     task: TaskId,
 }
 
-fn misfit(stage: &'static str) -> impl Fn(String) -> Misfit {
-    move |why| Misfit { stage, exception: DATA, why }
+fn record_error(stage: &'static str) -> impl Fn(String) -> RecordError {
+    move |why| RecordError { stage, exception: DATA, why }
 }
 
-impl Stage {
+impl Pipeline {
     pub(super) fn new(spec: &TaskSpec) -> Self {
         let transforms =
             |settings: &BTreeMap<String, String>| Transforms::read(settings).map(|(transforms, _)| transforms);
@@ -61,29 +61,34 @@ impl Stage {
         }
     }
 
-    /// What Kafka's headers of dead letters say: what is wrong, and where the record comes from.
-    pub(super) fn letter_headers(
+    /// Returns Kafka's `__connect.errors.*` headers, which describe the origin of a record and its failure.
+    pub(super) fn dead_letter_headers(
         &self,
-        misfit: &Misfit,
+        record_error: &RecordError,
         [topic, partition, offset]: [String; 3],
     ) -> impl Iterator<Item = (String, Option<Bytes>)> + use<> {
-        let about = [
+        let context = [
             ("topic", topic),
             ("partition", partition),
             ("offset", offset),
             ("connector.name", self.task.connector.clone()),
             ("task.id", self.task.nth.to_string()),
-            ("stage", misfit.stage.to_owned()),
-            ("exception.class.name", misfit.exception.to_owned()),
-            ("exception.message", misfit.why.clone()),
+            ("stage", record_error.stage.to_owned()),
+            ("exception.class.name", record_error.exception.to_owned()),
+            ("exception.message", record_error.why.clone()),
         ];
-        about.into_iter().map(|(name, value)| (format!("__connect.errors.{name}"), Some(Bytes::from(value))))
+        context.into_iter().map(|(name, value)| (format!("__connect.errors.{name}"), Some(Bytes::from(value))))
     }
 
-    /// A record that stands there in the log, for a connector; nothing if it is filtered out. Takes its headers, unless it fails.
-    pub(super) fn read(&mut self, record: &mut Consumed, place: &TopicPartition) -> Result<Option<SinkRecord>, Misfit> {
-        let key = self.key.read(record.key.as_ref()).map_err(misfit("KEY_CONVERTER"))?;
-        let value = self.value.read(record.value.as_ref()).map_err(misfit("VALUE_CONVERTER"))?;
+    /// Converts and transforms a consumed record for a sink. Returns `None` if it is filtered out. On success, the
+    /// headers may have been moved out of `record`.
+    pub(super) fn read(
+        &mut self,
+        record: &mut Consumed,
+        place: &TopicPartition,
+    ) -> Result<Option<SinkRecord>, RecordError> {
+        let key = self.key.read(record.key.as_ref()).map_err(record_error("KEY_CONVERTER"))?;
+        let value = self.value.read(record.value.as_ref()).map_err(record_error("VALUE_CONVERTER"))?;
         let (offset, timestamp) = (record.offset.0, record.timestamp.0);
         let (place, topic) = (place.clone(), Arc::clone(&place.topic));
         if self.transforms.is_empty() {
@@ -108,8 +113,13 @@ impl Stage {
         Ok(Some(SinkRecord { place, offset, topic, timestamp: changed.unwrap_or(timestamp), key, value, headers }))
     }
 
-    /// A record of a connector, for the log; nothing if it is filtered out. Keys and values that have to be written are written behind others.
-    pub(super) fn write(&mut self, record: SourceRecord, out: &mut Vec<u8>) -> Result<Option<Ready>, Misfit> {
+    /// Transforms and converts a source record, appending serialized data to `out`. Returns `None` if it is filtered
+    /// out.
+    pub(super) fn write(
+        &mut self,
+        record: SourceRecord,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<ConvertedRecord>, RecordError> {
         let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = record;
         if self.transforms.is_empty() {
             return self.convert(
@@ -130,27 +140,27 @@ impl Stage {
         record: Record,
         headers: Vec<(String, Option<Bytes>)>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<Ready>, Misfit> {
+    ) -> Result<Option<ConvertedRecord>, RecordError> {
         let Record { topic, partition, key, value, timestamp, .. } = record;
         let from = out.len();
-        let key = self.key.write(&key, out).map_err(misfit("KEY_CONVERTER"))?;
-        let value = self.value.write(&value, out).map_err(misfit("VALUE_CONVERTER"));
+        let key = self.key.write(&key, out).map_err(record_error("KEY_CONVERTER"))?;
+        let value = self.value.write(&value, out).map_err(record_error("VALUE_CONVERTER"));
         if value.is_err() {
             out.truncate(from);
         }
-        Ok(Some(Ready { topic, partition, key, value: value?, headers, timestamp }))
+        Ok(Some(ConvertedRecord { topic, partition, key, value: value?, headers, timestamp }))
     }
 
-    fn transform(&mut self, record: Record) -> Result<Option<Record>, Misfit> {
-        let failed = |failed: Failed| misfit("TRANSFORMATION")(failed.to_string());
+    fn transform(&mut self, record: Record) -> Result<Option<Record>, RecordError> {
+        let failed = |failed: Failed| record_error("TRANSFORMATION")(failed.to_string());
         self.transforms.apply(record).map_err(failed)
     }
 
     fn write_headers(
         &self,
         headers: Vec<(String, tidelog_spi::Datum)>,
-    ) -> Result<Vec<(String, Option<Bytes>)>, Misfit> {
+    ) -> Result<Vec<(String, Option<Bytes>)>, RecordError> {
         let written = headers.into_iter().map(|(name, value)| Ok((name, self.headers.write(&value)?)));
-        written.collect::<Result<_, String>>().map_err(misfit("HEADER_CONVERTER"))
+        written.collect::<Result<_, String>>().map_err(record_error("HEADER_CONVERTER"))
     }
 }
