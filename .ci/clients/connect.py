@@ -294,7 +294,7 @@ def bad_records(checks, program, directory):
             status = f"http://127.0.0.1:{port}/connectors/local-file-sink/tasks/0/status"
             until("REST", lambda: serves(port))
             until("it fails", lambda: b"FAILED" in urllib.request.urlopen(status, timeout=10).read())
-            assert "offset 1 of connect-test/0" in json.load(urllib.request.urlopen(status, timeout=10))["trace"]
+            assert "offset 1 of connect-test-0" in json.load(urllib.request.urlopen(status, timeout=10))["trace"]
             expect_equal(b"one\n", worker.read())
             worker.kill(signal.SIGTERM)
         with checks.check("connect: with errors.tolerance=all it becomes a dead letter, and the others go on"):
@@ -485,7 +485,7 @@ def commands(checks, program, directory):
             assert "USER:PASSWORD@HOST" in run("list", code=1, account=account)
         files, made = ("source", "sink"), "local-file-source: {0}\na sink/1: {0}\n"
         expect_equal(made.format("would be created"), run("diff", *files, code=1))
-        expect_equal(made.format("valid"), run("validate", *files).replace("  the.token means nothing to it\n", ""))
+        expect_equal(made.format("valid"), run("validate", *files).replace("  the.token is unknown and will be ignored\n", ""))
         for what in ("created", "unchanged"):
             expect_equal(made.format(what), run("apply", *files))
         expect_equal(made.format("unchanged"), run("diff", *files))
@@ -569,10 +569,10 @@ def mistakes(checks, program, directory):
     """What is refused at once, in one sentence that has the cure."""
     cases = {
         "an unknown class": (SOURCE.replace("FileStreamSource", "FileStreamSorce"), "did you mean FileStreamSource?"),
-        "a class that is not here": (SOURCE.replace("FileStreamSource", "io.debezium.connector.postgresql.PostgresConnector"), "not here yet"),
+        "a class that is not here": (SOURCE.replace("FileStreamSource", "io.debezium.connector.postgresql.PostgresConnector"), "is not supported yet"),
         "no file": (SOURCE.replace("file=", "fil="), "add file="),
         "a transform without a class": (SOURCE + "transforms=a\n", "transforms.a.type"),
-        "broken JSON": ('{"name": "a",', "it begins as JSON"),
+        "broken JSON": ('{"name": "a",', "invalid JSON"),
     }
     for what, (source, cure) in cases.items():
         with checks.check(f"connect: {what}: one sentence with the cure, and exit code 1"):

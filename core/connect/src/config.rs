@@ -65,25 +65,27 @@ impl Listener {
             {
                 Some(Secret(account.to_owned()))
             }
-            Some(_) => return Err(format!("{AUTH} is neither none nor USER:PASSWORD: set one of them")),
+            Some(_) => return Err(format!("{AUTH} is invalid: must be none or USER:PASSWORD")),
         };
         let Some(text) = settings.get("listeners") else {
             return Ok(Self { host: "127.0.0.1".to_owned(), port: 8083, is_default: true, account });
         };
-        let hint = "give one http://HOST:PORT";
+        let hint = "specify one listener as http://HOST:PORT";
         if text.contains(',') {
-            return Err(format!("listeners={text} are several: {hint}"));
+            return Err(format!("listeners={text} has more than one listener: {hint}"));
         }
         let lower = text.to_lowercase();
-        let address =
-            lower.strip_prefix("http://").ok_or_else(|| format!("listeners={text} is not spoken here: {hint}"))?;
+        let address = lower
+            .strip_prefix("http://")
+            .ok_or_else(|| format!("listeners={text} uses an unsupported protocol: {hint}"))?;
         let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("listeners={text} has no port: {hint}"))?;
-        let port = port.parse().map_err(|_| format!("listeners={text} has no port: {hint}"))?;
+        let port = port.parse().map_err(|_| format!("listeners={text} has an invalid port: {hint}"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
         if !is_loopback && settings.get(AUTH).is_none() {
             return Err(format!(
-                "listeners={text} lets everybody who reaches it command this worker: add {AUTH}=USER:PASSWORD, or {AUTH}=none if you want that"
+                "listeners={text} would expose the REST API to other hosts without authentication: add \
+                     {AUTH}=USER:PASSWORD, or {AUTH}=none to allow this"
             ));
         }
         let host = if host.is_empty() { "0.0.0.0" } else { host };
@@ -127,12 +129,13 @@ impl WorkerConfig {
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
         if let Some(group) = settings.get("group.id") {
             return Err(format!(
-                "group.id={group} asks for several workers that share connectors, which comes later: leave it out, and run one worker"
+                "group.id={group} selects distributed mode, which is not supported yet: remove it to run a \
+                     standalone worker"
             ));
         }
         if let Some(protocol) = settings.get("security.protocol").filter(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
             return Err(format!(
-                "security.protocol={protocol} is not spoken here: give brokers that listen to PLAINTEXT"
+                "security.protocol={protocol} is not supported: use brokers with a PLAINTEXT listener"
             ));
         }
         let servers = settings.get("bootstrap.servers").unwrap_or("127.0.0.1:9092").split(',').map(str::trim);
@@ -142,7 +145,7 @@ impl WorkerConfig {
             Some((host.to_owned(), port.parse().ok().filter(|port| *port > 0)?)).filter(|_| !host.is_empty())
         };
         let servers = servers.filter(|it| !it.is_empty()).map(|it| {
-            server(it).ok_or_else(|| format!("bootstrap.servers names {it:?}, which is no HOST:PORT: set it right"))
+            server(it).ok_or_else(|| format!("bootstrap.servers has an invalid entry {it:?}: expected HOST:PORT"))
         });
         let (overrides, unrecognized) = Overrides::read(settings, "")?;
         let config = Self {
@@ -158,7 +161,7 @@ impl WorkerConfig {
             overrides,
         };
         if config.bootstrap.is_empty() {
-            return Err("bootstrap.servers names no broker: give HOST:PORT of one".to_owned());
+            return Err("bootstrap.servers is empty: specify at least one HOST:PORT".to_owned());
         }
         let mut unknown = settings.unknown(&WORKER_KEYS, &["config.providers.", "producer.", "consumer."]);
         unknown.extend(unrecognized);
@@ -244,7 +247,7 @@ impl Errors {
         let tolerates = match settings.get(TOLERANCE) {
             None | Some("none") => false,
             Some("all") => true,
-            Some(other) => return Err(format!("{TOLERANCE}={other} is neither none nor all: set one of them")),
+            Some(other) => return Err(format!("{TOLERANCE}={other} is invalid: must be none or all")),
         };
         let letters = settings.get(DLQ_TOPIC).map(|topic| {
             let replicas = settings.or_default(DLQ_REPLICAS, i16::MAX.into())? as i16;
@@ -273,17 +276,17 @@ impl ConnectorConfig {
     }
 
     fn of(settings: &Settings) -> Result<(Self, Vec<String>), String> {
-        let name = settings.get("name").ok_or("a connector has no name: add name=...")?;
+        let name = settings.get("name").ok_or("the connector name is missing: add name=...")?;
         if name.chars().any(char::is_control) {
-            return Err(format!("the name {name:?} has control characters: leave them out"));
+            return Err(format!("the connector name {name:?} contains control characters: remove them"));
         }
         let with_name = |why: String| format!("connector {name}: {why}");
         let class = settings.get("connector.class");
-        let class = class.ok_or_else(|| with_name("it has no connector.class: name what it is to do".to_owned()))?;
+        let class = class.ok_or_else(|| with_name("connector.class is missing: add connector.class=...".to_owned()))?;
         if let Some(key) =
             settings.unknown(&[], &[]).iter().find(|key| UNSUPPORTED.iter().any(|it| key.starts_with(it)))
         {
-            return Err(with_name(format!("settings of \"{key}\" are not understood yet: leave them out")));
+            return Err(with_name(format!("{key} is not supported yet: remove it")));
         }
         let plugin = Plugin::named(class).map_err(with_name)?;
         let keys = keys::of(plugin);
@@ -293,9 +296,9 @@ impl ConnectorConfig {
         let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
         let pattern = settings.get(PATTERN).filter(|_| plugin.is_sink);
         match (plugin.is_sink, topics.is_empty(), pattern) {
-            (true, true, None) => return Err(with_name("it reads no topic: add topics=...".to_owned())),
+            (true, true, None) => return Err(with_name("a sink needs at least one topic: add topics=...".to_owned())),
             (true, false, Some(_)) => {
-                return Err(with_name(format!("it has topics and {PATTERN}: leave one of them out")));
+                return Err(with_name(format!("topics and {PATTERN} are mutually exclusive: remove one of them")));
             }
             _ => {}
         }
@@ -306,18 +309,20 @@ impl ConnectorConfig {
         };
         let (overrides, unrecognized) = Overrides::read(settings, "override.").map_err(with_name)?;
         if let Some(key) = unrecognized.first() {
-            return Err(with_name(format!("settings of \"{key}\" are not understood yet: leave them out")));
+            return Err(with_name(format!("{key} is not supported yet: remove it")));
         }
         let errors = Errors::read(settings).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters
             && (reads(topic) || builtin.topic() == Some(topic))
         {
             return Err(with_name(format!(
-                "{DLQ_TOPIC}={topic} is a topic of its own, and each letter would be another record: name another"
+                "{DLQ_TOPIC}={topic} is also a topic that this connector reads or writes: use a separate \
+                     topic for the dead letter queue"
             )));
         }
-        let unused = (settings.get(DLQ_TOPIC).is_some() && !errors.tolerates)
-            .then(|| format!("{DLQ_TOPIC} does nothing while the first bad record ends the task: add {TOLERANCE}=all"));
+        let unused = (settings.get(DLQ_TOPIC).is_some() && !errors.tolerates).then(|| {
+            format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
+        });
         let notes = keys::unknown(&keys, settings).into_iter().chain(unused);
         let notes = notes.map(|note| format!("connector {name}: {note}")).collect();
         let headers = settings.get("header.converter").map(HeaderFormat::named);

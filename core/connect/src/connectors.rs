@@ -42,7 +42,7 @@ impl TargetState {
             None | Some("RUNNING") => Ok(Self::Started),
             Some("PAUSED") => Ok(Self::Paused),
             Some("STOPPED") => Ok(Self::Stopped),
-            Some(_) => Err("initial_state is none of RUNNING, PAUSED and STOPPED: set one of them".to_owned()),
+            Some(_) => Err("initial_state is invalid: must be RUNNING, PAUSED or STOPPED".to_owned()),
         }
     }
 }

@@ -24,16 +24,20 @@ pub(super) const CLASSES: [(&str, &[Key]); 10] = [
     ("org.apache.kafka.connect.converters.DoubleConverter", &[]),
 ];
 const SCHEMAS: Key =
-    Key::new("schemas.enable", Type::Boolean, Importance::High, "Whether each value has its schema with it.")
+    Key::new("schemas.enable", Type::Boolean, Importance::High, "Whether to include the schema with each value.")
         .or("true");
-const DECIMALS: Key =
-    Key::new("decimal.format", Type::String, Importance::Low, "Decimals are text (BASE64) or numbers (NUMERIC).")
-        .or("BASE64");
+const DECIMALS: Key = Key::new(
+    "decimal.format",
+    Type::String,
+    Importance::Low,
+    "How to write decimals: BASE64 for strings, or NUMERIC for numbers.",
+)
+.or("BASE64");
 const DEFAULTS: Key = Key::new(
     "replace.null.with.default",
     Type::Boolean,
     Importance::Low,
-    "Whether a missing value becomes the default that its schema has.",
+    "Whether to replace null values with the schema's default.",
 )
 .or("true");
 
@@ -75,7 +79,8 @@ impl HeaderFormat {
             "StringConverter" => Ok(Self::String),
             "ByteArrayConverter" => Ok(Self::ByteArray),
             _ => Err(format!(
-                "header.converter={class} is not here: use SimpleHeaderConverter, StringConverter or ByteArrayConverter"
+                "header.converter={class} is not supported: use SimpleHeaderConverter, StringConverter or \
+                     ByteArrayConverter"
             )),
         }
     }
@@ -95,7 +100,9 @@ impl HeaderFormat {
             (_, Value::Null) => Ok(None),
             (Self::Simple, _) => header::write(datum),
             (_, Value::Bytes(bytes)) => Ok(Some(bytes.clone())),
-            (Self::ByteArray, _) => Err("ByteArrayConverter takes bytes alone: use SimpleHeaderConverter".to_owned()),
+            (Self::ByteArray, _) => {
+                Err("ByteArrayConverter accepts only byte arrays: use SimpleHeaderConverter".to_owned())
+            }
             (Self::String, value) => {
                 let mut text = Vec::new();
                 value.write_text(&mut text);
@@ -119,7 +126,8 @@ impl Format {
             "StringConverter" => Ok(Self::String),
             "ByteArrayConverter" => Ok(Self::ByteArray),
             _ => Number::named(class).map(Self::Number).ok_or_else(|| {
-                "is not here: use JsonConverter, StringConverter, ByteArrayConverter, or LongConverter and its like"
+                "is not supported: use JsonConverter, StringConverter, ByteArrayConverter, or a number \
+                     converter such as LongConverter"
                     .to_owned()
             }),
         }
@@ -180,7 +188,7 @@ impl Converter {
             (Format::String, value) => value.write_text(out),
             (Format::ByteArray, _) => {
                 let hint = "use StringConverter";
-                return Err(format!("ByteArrayConverter takes bytes alone, and this is something else: {hint}"));
+                return Err(format!("ByteArrayConverter accepts only byte arrays: {hint}"));
             }
         }
         Ok(Serialized::Buffered(from..out.len()))
@@ -193,7 +201,7 @@ impl Converter {
         }
         let Some(bytes) = bytes else { return Ok(Datum::default()) };
         match self.format {
-            Format::Number(_) => unreachable!("it was read above"),
+            Format::Number(_) => unreachable!("number formats are handled above"),
             Format::Json { schemas: true, .. } => self.envelope.read(bytes),
             Format::Json { schemas: false, .. } => Ok(Datum { schema: None, value: json::read(bytes)? }),
             Format::String => {

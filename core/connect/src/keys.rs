@@ -19,98 +19,206 @@ pub(super) const DLQ_REPLICAS: &str = "errors.deadletterqueue.topic.replication.
 pub(super) const DLQ_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
 
 const COMMON_KEYS: [Key; 23] = [
-    Key::new("name", Type::String, High, "What it is called, and no other.").required().in_group("Common", "Name"),
-    Key::new("connector.class", Type::String, High, "What it does.").required().in_group("Common", "Class"),
-    Key::new("tasks.max", Type::Int, High, "At most so many tasks share its work.").or("1").in_group("Common", "Tasks"),
-    Key::new("key.converter", Type::Class, Low, "How keys are written into records; without it as the worker says.")
-        .in_group("Common", "Keys"),
-    Key::new("key.converter.schemas.enable", Type::Boolean, High, "Whether each key has its schema with it, in JSON.")
-        .or("true")
-        .in_group("Common", "Schemas of keys"),
-    Key::new("key.converter.decimal.format", Type::String, Low, "In JSON: BASE64, or NUMERIC for numbers.")
-        .or("BASE64")
-        .in_group("Common", "Decimals of keys"),
-    Key::new("key.converter.replace.null.with.default", Type::Boolean, Low, "In JSON: what a missing value becomes.")
-        .or("true")
-        .in_group("Common", "Defaults of keys"),
-    Key::new("value.converter", Type::Class, Low, "How values are written; without it as the worker says.")
-        .in_group("Common", "Values"),
-    Key::new("value.converter.schemas.enable", Type::Boolean, High, "The same for values.")
-        .or("true")
-        .in_group("Common", "Schemas of values"),
-    Key::new("value.converter.decimal.format", Type::String, Low, "In JSON: BASE64, or NUMERIC for numbers.")
-        .or("BASE64")
-        .in_group("Common", "Decimals of values"),
-    Key::new("value.converter.replace.null.with.default", Type::Boolean, Low, "In JSON: what a missing value becomes.")
-        .or("true")
-        .in_group("Common", "Defaults of values"),
+    Key::new("name", Type::String, High, "The unique name of the connector.").required().in_group("Common", "Name"),
+    Key::new("connector.class", Type::String, High, "The name or alias of the connector class.")
+        .required()
+        .in_group("Common", "Class"),
+    Key::new("tasks.max", Type::Int, High, "The maximum number of tasks for this connector.")
+        .or("1")
+        .in_group("Common", "Tasks"),
+    Key::new(
+        "key.converter",
+        Type::Class,
+        Low,
+        "The converter class for record keys. Defaults to the worker's key converter.",
+    )
+    .in_group("Common", "Keys"),
+    Key::new(
+        "key.converter.schemas.enable",
+        Type::Boolean,
+        High,
+        "Whether JsonConverter includes the schema with each key.",
+    )
+    .or("true")
+    .in_group("Common", "Key schemas"),
+    Key::new(
+        "key.converter.decimal.format",
+        Type::String,
+        Low,
+        "How JsonConverter writes decimals in keys: BASE64 or NUMERIC.",
+    )
+    .or("BASE64")
+    .in_group("Common", "Key decimal format"),
+    Key::new(
+        "key.converter.replace.null.with.default",
+        Type::Boolean,
+        Low,
+        "Whether JsonConverter replaces nulls in keys with the schema's default.",
+    )
+    .or("true")
+    .in_group("Common", "Replace null keys with default"),
+    Key::new(
+        "value.converter",
+        Type::Class,
+        Low,
+        "The converter class for record values. Defaults to the worker's value converter.",
+    )
+    .in_group("Common", "Values"),
+    Key::new(
+        "value.converter.schemas.enable",
+        Type::Boolean,
+        High,
+        "Whether JsonConverter includes the schema with each value.",
+    )
+    .or("true")
+    .in_group("Common", "Value schemas"),
+    Key::new(
+        "value.converter.decimal.format",
+        Type::String,
+        Low,
+        "How JsonConverter writes decimals in values: BASE64 or NUMERIC.",
+    )
+    .or("BASE64")
+    .in_group("Common", "Value decimal format"),
+    Key::new(
+        "value.converter.replace.null.with.default",
+        Type::Boolean,
+        Low,
+        "Whether JsonConverter replaces nulls in values with the schema's default.",
+    )
+    .or("true")
+    .in_group("Common", "Replace null values with default"),
     Key::new(
         "header.converter",
         Type::Class,
         Low,
-        "How headers are written; it matters where a transform looks at them.",
+        "The converter class for record headers. Used only if the connector has transforms.",
     )
     .or("org.apache.kafka.connect.storage.SimpleHeaderConverter")
     .in_group("Common", "Headers"),
-    Key::new("transforms", Type::List, Low, "Names of transforms, in their order; each has settings of its own.")
-        .or("")
-        .in_group("Transforms", "Transforms"),
-    Key::new("predicates", Type::List, Low, "Names of predicates, which say for what records a transform is.")
-        .or("")
-        .in_group("Predicates", "Predicates"),
+    Key::new(
+        "transforms",
+        Type::List,
+        Low,
+        "The aliases of the transforms to apply, in order. Configure each under transforms.ALIAS.",
+    )
+    .or("")
+    .in_group("Transforms", "Transforms"),
+    Key::new(
+        "predicates",
+        Type::List,
+        Low,
+        "The aliases of the predicates that transforms can use. Configure each under predicates.ALIAS.",
+    )
+    .or("")
+    .in_group("Predicates", "Predicates"),
     Key::new(
         TOLERANCE,
         Type::String,
         Medium,
-        "all leaves records out that cannot be converted or are refused; none ends the task.",
+        "How to handle a record that fails to convert or is rejected: none fails the task, and all skips the \
+             record.",
     )
     .or("none")
     .in_group("Errors", "Tolerance"),
-    Key::new(LOG_ENABLE, Type::Boolean, Medium, "Whether the log tells of each record that is left out.")
+    Key::new(LOG_ENABLE, Type::Boolean, Medium, "Whether to log each skipped record.")
         .or("false")
         .in_group("Errors", "Log"),
     // The next four have no effect: retriable errors are retried indefinitely, and records are never logged.
-    Key::new("errors.log.include.messages", Type::Boolean, Medium, "Accepted: records are never written to the log.")
-        .or("false")
-        .in_group("Errors", "Log records"),
-    Key::new("errors.retry.timeout", Type::Long, Medium, "Accepted: what may work later is tried for ever.")
-        .or("0")
-        .in_group("Errors", "Patience"),
-    Key::new("errors.retry.delay.max.ms", Type::Long, Medium, "Accepted: the worker sets the longest pause.")
-        .or("60000")
-        .in_group("Errors", "Longest pause"),
-    Key::new("config.action.reload", Type::String, Low, "Accepted: no secret is renewed while a connector runs.")
-        .or("restart")
-        .in_group("Common", "Renewed secrets"),
-    Key::new(DLQ_TOPIC, Type::String, Medium, "The topic for records that are left out.")
+    Key::new(
+        "errors.log.include.messages",
+        Type::Boolean,
+        Medium,
+        "Accepted for compatibility and ignored. Records are never written to the worker's log.",
+    )
+    .or("false")
+    .in_group("Errors", "Log error details"),
+    Key::new(
+        "errors.retry.timeout",
+        Type::Long,
+        Medium,
+        "Accepted for compatibility and ignored. Retriable errors are retried indefinitely.",
+    )
+    .or("0")
+    .in_group("Errors", "Retry timeout"),
+    Key::new(
+        "errors.retry.delay.max.ms",
+        Type::Long,
+        Medium,
+        "Accepted for compatibility and ignored. The worker's tidelog.restart.pause.max.ms limits the backoff.",
+    )
+    .or("60000")
+    .in_group("Errors", "Maximum retry delay"),
+    Key::new(
+        "config.action.reload",
+        Type::String,
+        Low,
+        "Accepted for compatibility and ignored. Config provider values are not reloaded while a connector runs.",
+    )
+    .or("restart")
+    .in_group("Common", "Reload action"),
+    Key::new(DLQ_TOPIC, Type::String, Medium, "The dead letter queue topic, which receives skipped records.")
         .or("")
-        .in_group("Errors", "Topic of dead letters"),
-    Key::new(DLQ_REPLICAS, Type::Short, Medium, "Its replicas, if it is made for this; -1 is the broker's default.")
-        .or("-1")
-        .in_group("Errors", "Replicas of that topic"),
-    Key::new(DLQ_HEADERS, Type::Boolean, Medium, "Whether headers say whence it comes, and what is wrong.")
-        .or("false")
-        .in_group("Errors", "Headers of dead letters"),
+        .in_group("Errors", "Dead letter queue topic"),
+    Key::new(
+        DLQ_REPLICAS,
+        Type::Short,
+        Medium,
+        "The replication factor for creating the dead letter queue topic. -1 uses the broker's default.",
+    )
+    .or("-1")
+    .in_group("Errors", "Dead letter queue replication factor"),
+    Key::new(
+        DLQ_HEADERS,
+        Type::Boolean,
+        Medium,
+        "Whether to add headers with the origin and the error to records in the dead letter queue.",
+    )
+    .or("false")
+    .in_group("Errors", "Error context headers"),
 ];
 
 const SINK_KEYS: [Key; 2] = [
-    Key::new("topics", Type::List, High, "The topics that it reads.").or("").in_group("Common", "Topics"),
-    Key::new(PATTERN, Type::String, High, "Or a pattern: it reads all topics with such names, also those made later.")
+    Key::new("topics", Type::List, High, "A comma-separated list of topics to consume.")
         .or("")
-        .in_group("Common", "Pattern of topics"),
+        .in_group("Common", "Topics"),
+    Key::new(
+        PATTERN,
+        Type::String,
+        High,
+        "A regular expression for the topics to consume, including topics created later. Cannot be combined with \
+         topics.",
+    )
+    .or("")
+    .in_group("Common", "Topics regex"),
 ];
 
 /// Other keys under `topic.creation.<group>.` are passed on as topic configs.
 const SOURCE_KEYS: [Key; 3] = [
-    Key::new(TOPIC_GROUPS, Type::List, Low, "Groups of topics it makes, each with topic.creation.GROUP.include.")
-        .or("")
-        .in_group("New topics", "Groups"),
-    Key::new("topic.creation.default.partitions", Type::Int, Low, "Of topics it makes; -1: as the broker has it.")
-        .or("-1")
-        .in_group("New topics", "Partitions"),
-    Key::new("topic.creation.default.replication.factor", Type::Short, Low, "Of each partition, likewise.")
-        .or("-1")
-        .in_group("New topics", "Replicas"),
+    Key::new(
+        TOPIC_GROUPS,
+        Type::List,
+        Low,
+        "The names of the topic creation groups. Each group needs topic.creation.GROUP.include.",
+    )
+    .or("")
+    .in_group("New topics", "Groups"),
+    Key::new(
+        "topic.creation.default.partitions",
+        Type::Int,
+        Low,
+        "The number of partitions of topics that the connector creates. -1 uses the broker's default.",
+    )
+    .or("-1")
+    .in_group("New topics", "Partitions"),
+    Key::new(
+        "topic.creation.default.replication.factor",
+        Type::Short,
+        Low,
+        "The replication factor of topics that the connector creates. -1 uses the broker's default.",
+    )
+    .or("-1")
+    .in_group("New topics", "Replicas"),
 ];
 
 /// Returns all settings of a connector class.
@@ -123,7 +231,7 @@ pub(super) fn of(plugin: &Plugin) -> Vec<Key> {
 pub(super) fn check(key: &Key, settings: &Settings) -> Result<(), String> {
     let integer = |min: i64, max: i64| match settings.get(key.name) {
         Some(value) if !value.parse().is_ok_and(|number| (min..=max).contains(&number)) => {
-            Err(format!("{}={value} is no whole number, or too large a one: set it right or leave it out", key.name))
+            Err(format!("{}={value} is invalid: must be an integer between {min} and {max}", key.name))
         }
         _ => Ok(()),
     };
@@ -155,8 +263,8 @@ pub(super) fn unknown(keys: &[Key], settings: &Settings) -> Vec<String> {
     };
     let known: Vec<&str> = keys.iter().map(|key| key.name).chain(recognized.iter().map(String::as_str)).collect();
     let note = |key: String| match nearest(&key, &known) {
-        Some(suggestion) => format!("{key} means nothing to it; did you mean {suggestion}?"),
-        None => format!("{key} means nothing to it"),
+        Some(suggestion) => format!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
+        None => format!("{key} is unknown and will be ignored"),
     };
     settings.unknown(&known, &known_prefixes).into_iter().map(note).collect()
 }

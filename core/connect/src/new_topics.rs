@@ -34,7 +34,7 @@ impl NewTopics {
         let mut groups = Vec::new();
         for name in names(settings) {
             if name == "default" {
-                return Err(format!("{TOPIC_GROUPS} has default, which is what others are not in: leave it out"));
+                return Err(format!("{TOPIC_GROUPS} must not list the default group, which always exists: remove it"));
             }
             groups.push(CreationGroup::read(settings, name, Some(&default))?);
         }
@@ -76,7 +76,10 @@ impl CreationGroup {
             Some(_) => {
                 let include = patterns(&key("include"))?;
                 let include = include.ok_or_else(|| {
-                    format!("the group {name} of new topics has no {}: add it, a pattern of names", key("include"))
+                    format!(
+                        "topic creation group {name} is missing {}: add a pattern for the topics of this group",
+                        key("include")
+                    )
                 })?;
                 Some((include, patterns(&key("exclude"))?.unwrap_or_default()))
             }

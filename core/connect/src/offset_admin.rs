@@ -117,14 +117,16 @@ impl PendingRequest {
                 ..
             }) => {
                 self.next_at = now + GROUP_EMPTY_RETRY;
-                let why =
-                    format!("group connect-{} has members: stop this connector on other workers, too", self.connector);
+                let why = format!(
+                    "consumer group connect-{} still has members: stop this connector on all other workers too",
+                    self.connector
+                );
                 let timed_out = self.started_at.is_some_and(|started_at| started_at + GROUP_EMPTY_TIMEOUT <= now);
                 timed_out.then(|| RestResponse::error(500, why))
             }
             Err(failure) => {
-                let group = format!("group connect-{}", self.connector);
-                Some(RestResponse::error(500, format!("the offsets of {group} cannot be read or changed: {failure}")))
+                let group = format!("consumer group connect-{}", self.connector);
+                Some(RestResponse::error(500, format!("cannot read or modify the offsets of {group}: {failure}")))
             }
         }
     }
@@ -177,10 +179,11 @@ impl OffsetAdmin {
         for expired in self.pending.extract_if(.., |request| request.deadline <= now.mono) {
             let (seconds, last_error) =
                 (REQUEST_TIMEOUT.as_millis() / 1_000, self.client.troubles().into_iter().next());
-            let last_error =
-                last_error.map_or("its tasks have not ended".to_owned(), |last_error| last_error.to_string());
+            let last_error = last_error
+                .map_or("the connector's tasks have not stopped".to_owned(), |last_error| last_error.to_string());
             let why = format!(
-                "this took longer than {seconds} seconds ({last_error}): see to that, and look before you ask again"
+                "the request timed out after {seconds} seconds ({last_error}): fix the cause, then check the \
+                     offsets before retrying"
             );
             out.push(WorkerEffect::Answer { id: expired.id, answer: RestResponse::error(500, why) });
         }

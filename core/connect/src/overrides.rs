@@ -59,11 +59,11 @@ impl Overrides {
                 read.reset = Some(match value {
                     "earliest" => Position::Earliest,
                     "latest" => Position::Latest,
-                    _ => return Err(format!("{key}={value} is neither earliest nor latest: set one of them")),
+                    _ => return Err(format!("{key}={value} is invalid: must be earliest or latest")),
                 });
             } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {
                 if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
-                    return Err(format!("{key}={value} is not here: it is {}, so leave it out", allowed[0]));
+                    return Err(format!("{key}={value} is not supported: the only supported value is {}", allowed[0]));
                 }
             } else {
                 unknown.push(key.to_owned());

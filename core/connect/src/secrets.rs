@@ -28,8 +28,9 @@ impl Settings {
             self.all().filter(|(_, value)| *value == HIDDEN).map(|(key, _)| key.to_owned()).collect();
         for key in hidden {
             let known = previous.and_then(|previous| previous.written().get(&key));
-            let known =
-                known.ok_or_else(|| format!("{key} is {HIDDEN}, and there was nothing before: give it a value"))?;
+            let known = known.ok_or_else(|| {
+                format!("{key} is {HIDDEN}, but there is no previous value to keep: provide the actual value")
+            })?;
             self.set(&key, known);
         }
         Ok(())

@@ -44,8 +44,8 @@ impl Worker {
         client: &client::Config,
         name: &str,
     ) -> Result<Self, String> {
-        let (offsets, rewrite, notes) = Offsets::read(offsets_file, client.seed)
-            .map_err(|why| format!("the file of positions cannot be used: {why}"))?;
+        let (offsets, rewrite, notes) =
+            Offsets::read(offsets_file, client.seed).map_err(|why| format!("cannot use the offsets file: {why}"))?;
         let mut all = Connectors::new(config.clone(), client.clone());
         connectors.iter().for_each(|(connector, target)| all.put(connector.clone(), Some(*target)));
         let offset_writer = OffsetWriter::new(offsets, rewrite);
@@ -106,7 +106,7 @@ impl Worker {
         let existing = self.connectors.settings(&task);
         let redact = |text: String| match existing {
             Some(existing) => existing.redact(text),
-            None => "it is gone".to_owned(),
+            None => "the task no longer exists".to_owned(),
         };
         let message = match message {
             FromTask::Is(State::Restarting { why, pause }) => {
@@ -120,23 +120,23 @@ impl Worker {
         let effect = match message {
             FromTask::Is(state) => {
                 let effect = match &state {
-                    State::Running => WorkerEffect::Note(format!("{task} runs")),
-                    State::Paused => WorkerEffect::Note(format!("{task} is paused")),
+                    State::Running => WorkerEffect::Note(format!("task {task} is running")),
+                    State::Paused => WorkerEffect::Note(format!("task {task} is paused")),
                     State::Waiting { why } => {
-                        WorkerEffect::Warning(format!("{task} waits, and goes on as soon as it can: {why}"))
+                        WorkerEffect::Warning(format!("task {task} is stalled and will continue when possible: {why}"))
                     }
                     State::Restarting { why, pause } => {
                         let pause = pause.as_millis();
-                        WorkerEffect::Warning(format!("{task} failed and begins again in {pause} ms: {why}"))
+                        WorkerEffect::Warning(format!("task {task} failed and will restart in {pause} ms: {why}"))
                     }
                     State::Failed { why } => {
-                        WorkerEffect::Warning(format!("{task} FAILED, and stays so until it is restarted: {why}"))
+                        WorkerEffect::Warning(format!("task {task} is FAILED and must be restarted manually: {why}"))
                     }
                 };
                 self.connectors.set_state(now, &task, state);
                 effect
             }
-            FromTask::Note(text) => WorkerEffect::Note(format!("{task}: {text}")),
+            FromTask::Note(text) => WorkerEffect::Note(format!("task {task}: {text}")),
             FromTask::Save { attempt, through, positions } => {
                 return self.offset_writer.add(task, attempt, through, positions);
             }

@@ -245,7 +245,7 @@ pub(crate) fn float(digits: &str, value: f64) -> String {
     let mut text = sign.to_owned();
     if value != 0.0 && !(-3..7).contains(&exponent) {
         let rest = if rest.is_empty() { "0" } else { rest };
-        write!(text, "{integer}.{rest}E{exponent}").expect("strings take everything");
+        write!(text, "{integer}.{rest}E{exponent}").expect("writing to a String cannot fail");
         return text;
     }
     let digits = format!("{integer}{rest}");

@@ -58,7 +58,7 @@ impl Decimal {
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Result<Self, String> {
         if bytes.is_empty() || bytes.len() > DIGITS_MAX / 3 {
             return Err(format!(
-                "a decimal of {} bytes is none: it has to have from 1 to {}",
+                "invalid decimal of {} bytes: the length must be between 1 and {}",
                 bytes.len(),
                 DIGITS_MAX / 3
             ));

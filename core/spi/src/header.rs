@@ -34,7 +34,7 @@ struct Formats {
 
 /// The ISO 8601 formats of the logical time types.
 static FORMATS: LazyLock<Formats> = LazyLock::new(|| {
-    let format = |pattern| TimeFormat::new(pattern).expect("a pattern of ours");
+    let format = |pattern| TimeFormat::new(pattern).expect("the built-in time patterns are valid");
     Formats {
         date: format("yyyy-MM-dd"),
         time: format("HH:mm:ss.SSS'Z'"),
@@ -128,7 +128,7 @@ fn append(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>, nested: boo
         }
         Value::Struct(schema, values) => {
             let Kind::Struct(fields) = &schema.kind else {
-                return Err("a struct has a schema of another kind".to_owned());
+                return Err("a struct value has a schema that is not of type struct".to_owned());
             };
             entries(out, *b"{}", fields.iter().zip(values), |out, (field, value)| {
                 append(out, &Value::String(field.name.as_str().into()), None, true)?;

@@ -20,8 +20,8 @@ pub fn base64(bytes: &[u8]) -> String {
 }
 
 /// The error for input that is not a schema envelope.
-const NO_ENVELOPE: &str = "it is no object of \"schema\" and \"payload\" alone, which schemas.enable=true wants: set schemas.enable=false in the \
-    configuration of the converter for plain JSON";
+const NO_ENVELOPE: &str = "JsonConverter with schemas.enable=true requires an object with only \"schema\" and \
+    \"payload\" fields; to read plain JSON, set schemas.enable=false in the converter configuration";
 
 /// The options of `JsonConverter` that affect values.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -59,7 +59,7 @@ fn write_value(value: &Value, schema: Option<&Schema>, style: Style, out: &mut V
             Some(Schema { default: Some(default), .. }) if *default != Value::Null && !style.nulls => {
                 write_value(default, schema, style, out)
             }
-            Some(Schema { optional: false, .. }) => Err("a value is missing that its schema wants".to_owned()),
+            Some(Schema { optional: false, .. }) => Err("a required value is null".to_owned()),
             _ => {
                 out.extend_from_slice(b"null");
                 Ok(())
@@ -98,7 +98,7 @@ fn write_value(value: &Value, schema: Option<&Schema>, style: Style, out: &mut V
         Value::Map(entries) => return write_map(entries, schema, style, out),
         Value::Struct(schema, values) => {
             let Kind::Struct(fields) = &schema.kind else {
-                return Err("a struct has a schema of another kind".to_owned());
+                return Err("a struct value has a schema that is not of type struct".to_owned());
             };
             out.push(b'{');
             list(out, fields.iter().zip(values), b",", |out, (field, value)| {
@@ -256,7 +256,7 @@ fn write_schema(schema: &Schema, field: Option<&str>, style: Style, out: &mut Ve
 pub fn read(bytes: &Bytes) -> Result<Value, String> {
     let mut reader = serde_json::Deserializer::from_slice(bytes);
     let value = Seed(bytes).deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
-    value.map_err(|error| format!("it is no JSON ({error})"))
+    value.map_err(|error| format!("invalid JSON ({error})"))
 }
 
 #[derive(Clone, Copy)]
@@ -274,7 +274,7 @@ impl<'de> Visitor<'de> for Seed<'de> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any JSON")
+        f.write_str("any JSON value")
     }
 
     fn visit_unit<E>(self) -> Result<Value, E> {
@@ -317,7 +317,7 @@ impl<'de> Visitor<'de> for Seed<'de> {
         let mut values = Vec::new();
         while let Some(key) = entries.next_key_seed(self)? {
             if !matches!(key, Value::String(_)) {
-                return Err(A::Error::custom("a key is no string"));
+                return Err(A::Error::custom("an object key is not a string"));
             }
             values.push((key, entries.next_value_seed(self)?));
         }
@@ -402,7 +402,7 @@ fn envelope_prefix(schema: &Schema, style: Style) -> Result<Vec<u8>, String> {
 }
 
 fn read_schema(json: &Value) -> Result<Schema, String> {
-    let Value::Map(entries) = json else { return Err("a schema is no object".to_owned()) };
+    let Value::Map(entries) = json else { return Err("a schema must be a JSON object".to_owned()) };
     let get = |name: &str| {
         let entry =
             entries.iter().find(|(key, _)| matches!(key, Value::String(text) if text.as_bytes() == name.as_bytes()));
@@ -413,7 +413,7 @@ fn read_schema(json: &Value) -> Result<Schema, String> {
         _ => None,
     };
     let inner = |name: &str| {
-        let inner = get(name).ok_or_else(|| format!("a schema has no \"{name}\""))?;
+        let inner = get(name).ok_or_else(|| format!("the schema is missing \"{name}\""))?;
         read_schema(inner).map(Arc::new)
     };
     let kind = match text("type").as_deref() {
@@ -429,21 +429,23 @@ fn read_schema(json: &Value) -> Result<Schema, String> {
         Some("array") => Kind::Array(inner("items")?),
         Some("map") => Kind::Map(inner("keys")?, inner("values")?),
         Some("struct") => {
-            let Some(Value::Array(fields)) = get("fields") else { return Err("a struct has no \"fields\"".to_owned()) };
+            let Some(Value::Array(fields)) = get("fields") else {
+                return Err("the struct schema is missing \"fields\"".to_owned());
+            };
             let field = |field: &Value| {
                 let schema = read_schema(field)?;
-                let Value::Map(entries) = field else { return Err("a field is no object".to_owned()) };
+                let Value::Map(entries) = field else { return Err("a field schema must be a JSON object".to_owned()) };
                 let name = entries.iter().find_map(|(key, value)| match (key, value) {
                     (Value::String(key), Value::String(name)) if key.as_bytes() == &b"field"[..] => Some(name.to_str()),
                     _ => None,
                 });
-                let name = name.ok_or("a field of a struct has no name in \"field\"")?.into_owned();
+                let name = name.ok_or("a field schema is missing \"field\", the name of the field")?.into_owned();
                 Ok(Field { name, schema: Arc::new(schema) })
             };
             Kind::Struct(fields.iter().map(field).collect::<Result<_, String>>()?)
         }
-        Some(other) => return Err(format!("a schema has the type {other:?}, which nobody knows")),
-        None => return Err("a schema has no \"type\"".to_owned()),
+        Some(other) => return Err(format!("unknown schema type {other:?}")),
+        None => return Err("the schema is missing \"type\"".to_owned()),
     };
     let mut schema = Schema { name: text("name"), doc: text("doc"), ..Schema::new(kind) };
     schema.optional = get("optional") == Some(&Value::Boolean(true));
@@ -451,7 +453,7 @@ fn read_schema(json: &Value) -> Result<Schema, String> {
     if let Some(Value::Map(parameters)) = get("parameters") {
         let parameter = |(key, value): &(Value, Value)| match (key, value) {
             (Value::String(key), Value::String(value)) => Ok((key.to_str().into_owned(), value.to_str().into_owned())),
-            _ => Err("a parameter of a schema is no string".to_owned()),
+            _ => Err("schema parameters must be strings".to_owned()),
         };
         schema.parameters = parameters.iter().map(parameter).collect::<Result<_, String>>()?;
     }
@@ -482,7 +484,7 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
         let mut text = Vec::new();
         json.write_text(&mut text);
         text.truncate(80);
-        format!("{} does not fit its schema, which wants {:?}", String::from_utf8_lossy(&text), schema.kind)
+        format!("value {} does not match schema type {:?}", String::from_utf8_lossy(&text), schema.kind)
     };
     let integer = |json: &Value| match json {
         Value::Int64(number) => Some(*number),
@@ -493,7 +495,7 @@ fn conform(json: Value, schema: &Arc<Schema>, style: Style) -> Result<Value, Str
             return match &schema.default {
                 Some(default) if !style.nulls => Ok(default.clone()),
                 _ if schema.optional => Ok(Value::Null),
-                _ => Err("a value is missing that its schema wants".to_owned()),
+                _ => Err("a required value is null".to_owned()),
             };
         }
         (json @ Value::Boolean(_), Kind::Boolean) | (json @ Value::String(_), Kind::String) => Ok(json),

@@ -64,7 +64,8 @@ impl Number {
             (Self::Double, Value::Float64(value)) => Bytes::copy_from_slice(&value.to_be_bytes()),
             _ => {
                 return Err(format!(
-                    "{self:?}Converter takes {:?} alone, and this is something else: use the converter of its kind, or Cast",
+                    "{self:?}Converter accepts only {:?} values: use the converter for this value's type, or \
+                         the Cast transform",
                     self.kind()
                 ));
             }
@@ -91,7 +92,12 @@ impl Number {
             Self::Float => bytes[..].try_into().ok().map(|bytes| Value::Float32(f32::from_be_bytes(bytes))),
             Self::Double => bytes[..].try_into().ok().map(|bytes| Value::Float64(f64::from_be_bytes(bytes))),
         };
-        let invalid = || format!("{} bytes are nothing that {self:?}Converter has written: use another", bytes.len());
+        let invalid = || {
+            format!(
+                "{self:?}Converter cannot deserialize this value of {} bytes: use the converter that wrote it",
+                bytes.len()
+            )
+        };
         Ok(Datum { schema, value: value.ok_or_else(invalid)? })
     }
 }

@@ -37,7 +37,7 @@ impl Outbox {
                 ToConnector::Committed { through } => self.committed = self.committed.max(through),
                 ToConnector::Close => self.is_closing = true,
                 ToConnector::Put { .. } | ToConnector::Flush => {
-                    let why = "a source was told to write".to_owned();
+                    let why = "a source connector received a message for sinks".to_owned();
                     out.push(FromConnector::Failed { class: Class::Bug, why });
                     (self.is_closing, self.failed) = (true, true);
                 }
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!(outbox.credit(), 3);
         let record = SourceRecord { headers: vec![("much".to_owned(), None)], ..SourceRecord::default() };
         assert!(matches!(outbox.send(vec![record.clone()]), FromConnector::Batch { first: 0, .. }));
-        assert_eq!(outbox.credit(), 0, "it has no leave for more bytes");
+        assert_eq!(outbox.credit(), 0, "the byte credit is used up");
         handle(&mut outbox, ToConnector::Credit { records: 3, bytes: 1_000 });
         assert_eq!(outbox.credit(), 2);
         assert!(matches!(outbox.send(vec![record]), FromConnector::Batch { first: 1, .. }));

@@ -68,14 +68,14 @@ impl TimeFormat {
                 '\'' => quoted = !quoted,
                 'a'..='z' | 'A'..='Z' if !quoted => {
                     if !LETTERS.contains(letter) {
-                        return Err(format!("{letter:?} stands for nothing in times: put text in single quotes"));
+                        return Err(format!("unknown pattern letter {letter:?}; put literal text in single quotes"));
                     }
                     let mut count = 1;
                     while rest.next_if_eq(&letter).is_some() {
                         count += 1;
                     }
                     if letter == 'X' && count > 3 {
-                        return Err("a zone has at most three X".to_owned());
+                        return Err("a time zone may have at most three X letters".to_owned());
                     }
                     parts.push(Part::Field(letter, count));
                 }
@@ -83,7 +83,7 @@ impl TimeFormat {
             }
         }
         if quoted {
-            return Err("a single quote is not closed: write two of them for one".to_owned());
+            return Err("unterminated single quote; write two for a literal quote".to_owned());
         }
         Ok(Self { parts })
     }
@@ -142,5 +142,5 @@ fn field(out: &mut String, moment: &Moment, letter: char, count: usize) {
     };
     // The sign precedes the padding and does not count towards the width.
     let sign = if number < 0 { "-" } else { "" };
-    write!(out, "{sign}{:0>count$}", number.unsigned_abs()).expect("strings take everything");
+    write!(out, "{sign}{:0>count$}", number.unsigned_abs()).expect("writing to a String cannot fail");
 }

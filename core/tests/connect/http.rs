@@ -202,7 +202,7 @@ fn documents_that_have_to_wait_are_sent_again_alone_unless_the_order_matters() {
     let place = TopicPartition { topic: Arc::from("Orders"), partition: 3 };
     assert_eq!(
         refused[0],
-        Refused { place, offset: 1, why: "the cluster answered 400: document_parsing_exception why".to_owned() }
+        Refused { place, offset: 1, why: "the cluster returned 400: document_parsing_exception why".to_owned() }
     );
 }
 

@@ -291,7 +291,7 @@ fn what_is_no_position_is_refused_with_its_cure() {
     let sinks = [
         (place(&json!("x"), &json!(1)), "partition"),
         (place(&json!(0), &json!(1.5)), "offset"),
-        (place(&json!(0), &json!(-1)), "from 0 on"),
+        (place(&json!(0), &json!(-1)), "non-negative"),
         (json!({ "offset": { "kafka_offset": 1 } }), "cannot be null"),
         (json!({ "partition": { "kafka_topic": "t" } }), "kafka_partition"),
         (json!({ "partition": { "kafka_topic": "t", "kafka_partition": 0 }, "offset": {} }), "kafka_offset"),

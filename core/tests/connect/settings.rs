@@ -59,25 +59,28 @@ fn what_cannot_be_heeded_is_refused_with_its_cure() {
     let source = "name=a\nconnector.class=FileStreamSource\ntopic=t\nfile=f\n";
     let cases = [
         (String::new(), "add name="),
-        ("name=a".to_owned(), "no connector.class"),
+        ("name=a".to_owned(), "connector.class is missing"),
         (source.replace("topic=t", ""), "add topic="),
         (source.replace("file=f", ""), "add file="),
         (source.replace("Source", "Sink"), "add topics="),
         (source.replace("Source", "Sorce"), "did you mean FileStreamSource?"),
-        (source.replace("FileStreamSource", "io.confluent.connect.jdbc.JdbcSinkConnector"), "not here yet"),
-        (format!("{source}tasks.max=0"), "from 1 to"),
+        (
+            source.replace("FileStreamSource", "io.confluent.connect.jdbc.JdbcSinkConnector"),
+            "is not supported yet; available connectors",
+        ),
+        (format!("{source}tasks.max=0"), "between 1 and"),
         (format!("{source}transforms=a"), "transforms.a.type"),
-        (format!("{source}exactly.once.support=required"), "leave them out"),
-        (format!("{source}errors.tolerance=some"), "neither none nor all"),
-        (format!("{source}errors.tolerance=all\nerrors.deadletterqueue.topic.name=t"), "name another"),
+        (format!("{source}exactly.once.support=required"), "is not supported yet"),
+        (format!("{source}errors.tolerance=some"), "must be none or all"),
+        (format!("{source}errors.tolerance=all\nerrors.deadletterqueue.topic.name=t"), "use a separate topic"),
         (format!("{source}value.converter=io.confluent.connect.avro.AvroConverter"), "use JsonConverter"),
         (
             format!("{source}value.converter=JsonConverter\nvalue.converter.schemas.enable=maybe"),
-            "neither true nor false",
+            "must be true or false",
         ),
-        (r#"{"name": "a", "config": {"name": "b"}}"#.to_owned(), "leave one of them out"),
+        (r#"{"name": "a", "config": {"name": "b"}}"#.to_owned(), "remove one of them"),
         (r#"{"name": ["a"]}"#.to_owned(), "put it in quotes"),
-        ("{".to_owned(), "begins as JSON"),
+        ("{".to_owned(), "invalid JSON"),
     ];
     for (text, cure) in cases {
         let refused = connector(&text).expect_err(&text);
@@ -111,10 +114,10 @@ fn new_topics_are_as_the_first_group_that_has_their_name() {
     assert_eq!(config.new_topics.named("other"), (4, -1, with("retention.ms", "1")));
     assert!(notes.len() == 1 && notes[0].contains("topic.creation.none.partitions"), "{notes:?}");
     for (told, cure) in [
-        ("topic.creation.groups=a", "has no topic.creation.a.include"),
-        ("topic.creation.groups=default", "leave it out"),
+        ("topic.creation.groups=a", "is missing topic.creation.a.include"),
+        ("topic.creation.groups=default", "must not list the default group"),
         ("topic.creation.groups=a\ntopic.creation.a.include=(", "topic.creation.a.include=("),
-        ("value.converter=JsonConverter\nvalue.converter.decimal.format=HEX", "BASE64 nor NUMERIC"),
+        ("value.converter=JsonConverter\nvalue.converter.decimal.format=HEX", "BASE64 or NUMERIC"),
     ] {
         let refused = connector(&format!("{source}{told}")).expect_err(told);
         assert!(refused.contains(cure), "{told}: {refused}");
@@ -124,15 +127,15 @@ fn new_topics_are_as_the_first_group_that_has_their_name() {
 #[test]
 fn a_worker_that_would_need_others_or_secrets_is_refused() {
     let cases = [
-        ("group.id=connect-cluster", "comes later"),
+        ("group.id=connect-cluster", "distributed mode"),
         ("security.protocol=SASL_SSL", "PLAINTEXT"),
-        ("bootstrap.servers=localhost", "no HOST:PORT"),
-        ("bootstrap.servers=,", "names no broker"),
-        ("offset.flush.interval.ms=soon", "set it right"),
-        ("listeners=https://localhost:8443", "give one http://"),
+        ("bootstrap.servers=localhost", "expected HOST:PORT"),
+        ("bootstrap.servers=,", "bootstrap.servers is empty"),
+        ("offset.flush.interval.ms=soon", "must be an integer"),
+        ("listeners=https://localhost:8443", "specify one listener as http://"),
         ("listeners=http://:8083", "tidelog.rest.auth=none"),
         ("listeners=http://:8083", "tidelog.rest.auth=USER:PASSWORD"),
-        ("listeners=http://:8083\ntidelog.rest.auth=geheim", "neither none nor USER:PASSWORD"),
+        ("listeners=http://:8083\ntidelog.rest.auth=geheim", "must be none or USER:PASSWORD"),
     ];
     for (text, cure) in cases {
         let refused = WorkerConfig::read(&Settings::read(text).expect("settings")).expect_err(text);
@@ -176,11 +179,11 @@ fn who_names_a_value_that_is_nowhere_hears_why() {
     let cases = [
         ("${file:/run/es:word}", "file: /run/es has no word: add it there"),
         ("${vault:es:word}", "add config.providers=vault"),
-        ("${file:word}", "write ${file:PATH:KEY}"),
-        ("${file:/run/../etc/passwd:root}", "is not within config.providers.file.param.allowed.paths"),
-        ("${file:/etc/passwd:root}", "is not within config.providers.file.param.allowed.paths"),
-        ("${dir:/run:../etc/passwd}", "names no file in a directory"),
-        ("${env:HOME}", "is not among config.providers.env.param.allowlist.pattern"),
+        ("${file:word}", "use the form ${file:PATH:KEY}"),
+        ("${file:/run/../etc/passwd:root}", "is outside config.providers.file.param.allowed.paths"),
+        ("${file:/etc/passwd:root}", "is outside config.providers.file.param.allowed.paths"),
+        ("${dir:/run:../etc/passwd}", "does not refer to a file in the directory"),
+        ("${env:HOME}", "does not match config.providers.env.param.allowlist.pattern"),
     ];
     for (value, told) in cases {
         let text = format!("name=a\nconnector.class=FileStreamSink\ntopics=t\nfile={value}");
@@ -191,11 +194,11 @@ fn who_names_a_value_that_is_nowhere_hears_why() {
     let misspelt =
         "config.providers=f\nconfig.providers.f.class=FileConfigProvider\nconfig.providers.f.param.allowed.path=/run";
     let why = Providers::read(&Settings::read(misspelt).expect("settings")).expect_err("no limit at all");
-    assert!(why.contains("param.allowed.path means nothing"), "{why}");
+    assert!(why.contains("param.allowed.path is unknown"), "{why}");
     // What was found is in no sentence.
     let text = "name=a\nconnector.class=FileStreamSink\ntopics=t\ntasks.max=${file:/run/es:user}";
     let why = ConnectorConfig::read(&Settings::read(text).expect("settings"), &providers("")).expect_err("no number");
-    assert!(why.contains("tasks.max=${file:/run/es:user} is no"), "{why}");
+    assert!(why.contains("tasks.max=${file:/run/es:user} is invalid"), "{why}");
 }
 
 #[test]
@@ -208,10 +211,10 @@ fn what_is_wanted_of_clients_is_heeded_or_refused() {
     assert_ne!(known.overrides, usual);
     assert_eq!(sink("consumer.override.max.poll.records=").expect("a connector").0.overrides, usual);
     let cases = [
-        ("consumer.override.max.poll.records=0", "no number from 1 to"),
-        ("consumer.override.auto.offset.reset=none", "neither earliest nor latest"),
-        ("producer.override.compression.type=lz4", "is not here: it is none"),
-        ("consumer.override.group.id=x", "not understood yet"),
+        ("consumer.override.max.poll.records=0", "must be an integer between 1 and"),
+        ("consumer.override.auto.offset.reset=none", "must be earliest or latest"),
+        ("producer.override.compression.type=lz4", "the only supported value is none"),
+        ("consumer.override.group.id=x", "is not supported yet"),
     ];
     for (more, told) in cases {
         let why = sink(more).expect_err(more);

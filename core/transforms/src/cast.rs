@@ -17,7 +17,8 @@ pub(crate) const KEYS: &[Key] = &[
         "spec",
         Type::List,
         Importance::High,
-        "FIELD:TYPE between commas, or one TYPE for the whole; types are int8, int16, int32, int64, float32, float64, boolean and string.",
+        "A comma-separated list of FIELD:TYPE pairs, or a single TYPE to cast the entire key or value. The \
+             types are int8, int16, int32, int64, float32, float64, boolean and string.",
     )
     .required(),
     DEFAULTS,
@@ -58,7 +59,7 @@ pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
         let to = TYPES.iter().find(|(known, _)| name.trim().eq_ignore_ascii_case(known));
         let Some((_, to)) = to else {
             let names = TYPES.map(|(name, _)| name).join(", ");
-            return Err(invalid(&format!("names the type {name:?}, which is none: use one of {names}")));
+            return Err(invalid(&format!("has the unknown type {name:?}: use one of {names}")));
         };
         match field.map(str::trim) {
             None => whole = Some(*to),
@@ -70,8 +71,10 @@ pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
         }
     }
     match whole {
-        _ if list.is_empty() => Err(invalid("names nothing: name a type, or FIELD:TYPE")),
-        Some(_) if list.len() > 1 => Err(invalid("has a type without a field besides others: name the field of each")),
+        _ if list.is_empty() => Err(invalid("is empty: specify TYPE or FIELD:TYPE")),
+        Some(_) if list.len() > 1 => {
+            Err(invalid("combines a whole-value cast with other casts: use FIELD:TYPE for every entry"))
+        }
         _ => Ok(Box::new(Cast { fields, whole, defaults: settings.defaults()?, cache: SchemaCache::default() })),
     }
 }
@@ -219,7 +222,9 @@ fn convert(value: &Value, schema: Option<&Schema>, to: TargetType) -> Result<Val
         Value::Float64(number) if to != TargetType::String => to.double(*number),
         Value::String(text) => {
             let text = text.to_str();
-            to.text(&text).ok_or_else(|| format!("the text {text:?} is no {to:?}: correct it, or cast it to string"))?
+            to.text(&text).ok_or_else(|| {
+                format!("cannot cast the string {text:?} to {to:?}: correct the data, or cast it to string")
+            })?
         }
         Value::Bytes(bytes) if scale.is_some() => {
             let number = Decimal::from_bytes(bytes, scale.unwrap_or_default())?;
@@ -233,7 +238,8 @@ fn convert(value: &Value, schema: Option<&Schema>, to: TargetType) -> Result<Val
         Value::Bytes(bytes) if to == TargetType::String => Value::String(Text::from(BASE64.encode(bytes))),
         Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(..) => {
             return Err(format!(
-                "bytes, lists, maps and structs are no {to:?}: cast a field that is a number, truth or text"
+                "cannot cast bytes, an array, a map or a struct to {to:?}: cast a number, boolean or string \
+                     field instead"
             ));
         }
         _ => match value.as_i64() {

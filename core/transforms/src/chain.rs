@@ -124,12 +124,12 @@ fn class(settings: &Settings<'_>, predicate: bool) -> Result<&'static classes::C
     }
     let sided = format!("{wanted}$");
     if candidates().any(|class| class.name.starts_with(&sided) || short(class).starts_with(&sided)) {
-        return Err(settings.invalid(TYPE, "does not say of what: add $Key or $Value"));
+        return Err(settings.invalid(TYPE, "is ambiguous: append $Key or $Value"));
     }
     let names: Vec<&str> = candidates().flat_map(|class| [class.name, short(class)]).collect();
     Err(match nearest(wanted, &names) {
         Some(suggestion) => settings.invalid(TYPE, &format!("is unknown: did you mean {suggestion}?")),
-        None => settings.invalid(TYPE, "is not here: use one of org.apache.kafka.connect.transforms"),
+        None => settings.invalid(TYPE, "is not supported: use a class from org.apache.kafka.connect.transforms"),
     })
 }
 
@@ -141,7 +141,7 @@ fn predicate(
     let negate = settings.flag(NEGATE)?;
     let Some(alias) = settings.get(PREDICATE) else {
         return match settings.get(NEGATE) {
-            Some(_) => Err(settings.invalid(NEGATE, "turns nothing around: add a predicate, or leave it out")),
+            Some(_) => Err(settings.invalid(NEGATE, "requires a predicate: add one, or remove this setting")),
             None => Ok(None),
         };
     };
@@ -150,7 +150,9 @@ fn predicate(
     }
     let names: Vec<&str> = known.keys().map(String::as_str).collect();
     Err(match nearest(alias, &names) {
-        Some(suggestion) => settings.invalid(PREDICATE, &format!("is not in {PREDICATES}: did you mean {suggestion}?")),
-        None => settings.invalid(PREDICATE, &format!("is not in {PREDICATES}: add it there")),
+        Some(suggestion) => {
+            settings.invalid(PREDICATE, &format!("is not listed in {PREDICATES}: did you mean {suggestion}?"))
+        }
+        None => settings.invalid(PREDICATE, &format!("is not listed in {PREDICATES}: add it there")),
     })
 }

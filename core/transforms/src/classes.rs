@@ -89,7 +89,7 @@ pub(crate) fn make(class: &Class, settings: &Settings<'_>) -> Result<Box<dyn Tra
         Make::Transform(make) => make(settings),
         Make::Sided(side, make) => make(settings, side),
         Make::Change(side, make) => Ok(Box::new(SideTransform { side, change: make(settings)? })),
-        Make::Predicate(_) => Err(format!("{} is a predicate: name it in predicates", class.name)),
+        Make::Predicate(_) => Err(format!("{} is a predicate: list it under predicates", class.name)),
     }
 }
 

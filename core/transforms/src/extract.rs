@@ -12,24 +12,26 @@ use crate::{Change, Record, Transform};
 
 /// The settings of `ExtractField`.
 pub(crate) const EXTRACT_KEYS: &[Key] = &[
-    Key::new("field", Type::String, Importance::Medium, "The field that is kept, without the others.").required(),
+    Key::new("field", Type::String, Importance::Medium, "The name of the field to extract.").required(),
     DEFAULTS,
     Key::new(
         "field.syntax.version",
         Type::String,
         Importance::High,
-        "With V2, dots in \"field\" lead into nested fields, and names with dots stand in backticks.",
+        "The syntax of field paths: V1 or V2. With V2, dots select nested fields, and names that contain dots \
+             are enclosed in backticks.",
     )
     .or("V1"),
 ];
 
 /// The settings of `HoistField`.
 pub(crate) const HOIST_KEYS: &[Key] =
-    &[Key::new("field", Type::String, Importance::Medium, "The field that holds all that was there.").required()];
+    &[Key::new("field", Type::String, Importance::Medium, "The name of the field to wrap the key or value in.")
+        .required()];
 
 /// The settings of `ValueToKey`.
 pub(crate) const KEY_KEYS: &[Key] = &[
-    Key::new("fields", Type::List, Importance::High, "The fields of the value that become the key.").required(),
+    Key::new("fields", Type::List, Importance::High, "The fields of the record value to use as the key.").required(),
     DEFAULTS,
 ];
 
@@ -40,7 +42,7 @@ pub(crate) fn extract_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, 
         Some(version) if version.eq_ignore_ascii_case("V2") => {
             Path::nested(field).map_err(|why| settings.invalid("field", &why))?
         }
-        _ => return Err(settings.invalid("field.syntax.version", "is unknown: set V1 or V2")),
+        _ => return Err(settings.invalid("field.syntax.version", "is invalid: must be V1 or V2")),
     };
     Ok(Box::new(ExtractField { field: field.to_owned(), path, defaults: settings.defaults()? }))
 }
@@ -54,7 +56,8 @@ struct ExtractField {
 
 impl Change for ExtractField {
     fn change(&mut self, datum: Datum) -> Result<Datum, String> {
-        let missing = || format!("there is no field {:?}: correct its name, or leave such records out", self.field);
+        let missing =
+            || format!("field {:?} does not exist: correct the field name, or filter out such records", self.field);
         let schema = match &datum.schema {
             Some(schema) => Some(Arc::clone(&self.path.field(schema).ok_or_else(missing)?.schema)),
             None => None,
@@ -122,7 +125,7 @@ impl Transform for ValueToKey {
 
 fn key_schema(schema: &Schema, names: &[String]) -> Result<(Arc<Schema>, Vec<usize>), String> {
     let index = |name: &String| {
-        position(schema, name).ok_or_else(|| format!("the value has no field {name:?}: correct the name in \"fields\""))
+        position(schema, name).ok_or_else(|| format!("the value has no field {name:?}: correct the \"fields\" setting"))
     };
     let indices = names.iter().map(index).collect::<Result<Vec<_>, _>>()?;
     let kept = indices.iter().map(|at| fields(schema)[*at].clone()).collect();

@@ -42,12 +42,12 @@ impl Fields {
 /// Returns the error for a value that has no fields.
 pub(crate) fn no_fields(value: &Value) -> String {
     let kind = match value {
-        Value::Null => "nothing is there",
-        Value::Map(_) => "it is a map with a schema",
-        Value::Struct(..) => "it is a struct without a schema",
-        _ => "it is a single value",
+        Value::Null => "null",
+        Value::Map(_) => "a map with a schema",
+        Value::Struct(..) => "a struct without a schema",
+        _ => "a value without fields",
     };
-    format!("it has no fields, since {kind}: use a predicate to leave such records out")
+    format!("expected a struct or a schemaless map, but found {kind}: use a predicate to exclude such records")
 }
 
 /// Builds a struct datum.
@@ -85,7 +85,7 @@ pub(crate) fn read(field: &Field, value: Value, defaults: bool) -> Value {
 /// Fails if the value is null and the field is required.
 pub(crate) fn put(field: &Field, value: Value) -> Result<Value, String> {
     if value == Value::Null && !field.schema.optional {
-        return Err(format!("the field {:?} is missing, and its schema wants it: give it a value before", field.name));
+        return Err(format!("required field {:?} is null: give it a value before this transform", field.name));
     }
     Ok(value)
 }
@@ -104,10 +104,10 @@ pub(crate) fn with_fields(schema: &Schema, fields: Vec<Field>) -> Result<Schema,
     let mut known = BTreeSet::new();
     for field in &fields {
         if field.name.is_empty() {
-            return Err("a field would have no name: give it one".to_owned());
+            return Err("the output would have a field with an empty name: give it a name".to_owned());
         }
         if !known.insert(field.name.as_str()) {
-            return Err(format!("two fields would be named {:?}: rename one of them", field.name));
+            return Err(format!("the output would have two fields named {:?}: rename one of them", field.name));
         }
     }
     Ok(named_as(schema, Kind::Struct(fields)))

@@ -10,7 +10,8 @@ use crate::fields::{Fields, SchemaCache, fields, map, put, read, structure, uniq
 use crate::settings::Settings;
 
 pub(crate) const KEYS: &[Key] =
-    &[Key::new("delimiter", Type::String, Importance::Medium, "What stands between the names of fields.").or(".")];
+    &[Key::new("delimiter", Type::String, Importance::Medium, "The delimiter between the names of nested fields.")
+        .or(".")];
 
 pub(crate) fn flatten(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
     Ok(Box::new(Flatten { delimiter: settings.required("delimiter")?.to_owned(), cache: SchemaCache::default() }))
@@ -52,7 +53,7 @@ impl Flatten {
     fn entries(&self, entries: Vec<(Value, Value)>, parent: &str, all: &mut Vec<(Text, Value)>) -> Result<(), String> {
         for (key, value) in entries {
             let Value::String(key) = key else {
-                return Err("a map has keys that are no strings: leave it out".to_owned());
+                return Err("cannot flatten a map with non-string keys: remove it before this transform".to_owned());
             };
             let name =
                 if parent.is_empty() { key } else { Text::from(join_name(parent, &self.delimiter, &key.to_str())) };
@@ -84,7 +85,8 @@ fn flat_fields(
             Kind::Struct(_) => flat_fields(&field.schema, optional, &name, delimiter, all)?,
             Kind::Map(..) => {
                 return Err(format!(
-                    "the field {name:?} is a map, whose names no schema can have: leave it out before"
+                    "cannot flatten field {name:?}, because it is a map with a schema: remove it before this \
+                         transform"
                 ));
             }
             _ => all.push(Field { name, schema: Arc::new(Schema { optional, ..(*field.schema).clone() }) }),

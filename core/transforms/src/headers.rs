@@ -13,20 +13,31 @@ use crate::{Record, Side, Transform};
 
 /// The settings of `DropHeaders`.
 pub(crate) const DROP_KEYS: &[Key] =
-    &[Key::new("headers", Type::List, Importance::High, "The headers that are left out.").required()];
+    &[Key::new("headers", Type::List, Importance::High, "The names of the headers to remove.").required()];
 
 /// The settings of `InsertHeader`.
 pub(crate) const INSERT_KEYS: &[Key] = &[
     Key::new("header", Type::String, Importance::High, "The name of the header.").required(),
-    Key::new("value.literal", Type::String, Importance::High, "Its value, of the type that its text looks like.")
-        .required(),
+    Key::new(
+        "value.literal",
+        Type::String,
+        Importance::High,
+        "The value of the header. Its type is inferred from the text.",
+    )
+    .required(),
 ];
 
 /// The settings of `HeaderFrom`.
 pub(crate) const FROM_KEYS: &[Key] = &[
-    Key::new("fields", Type::List, Importance::High, "The fields that become headers.").required(),
-    Key::new("headers", Type::List, Importance::High, "The names of the headers, one for each field.").required(),
-    Key::new("operation", Type::String, Importance::High, "Whether fields go (move) or stay (copy).").required(),
+    Key::new("fields", Type::List, Importance::High, "The fields to copy or move to headers.").required(),
+    Key::new("headers", Type::List, Importance::High, "The header names, in the same order as the fields.").required(),
+    Key::new(
+        "operation",
+        Type::String,
+        Importance::High,
+        "Whether to remove the fields from the record (move) or keep them (copy).",
+    )
+    .required(),
     DEFAULTS,
 ];
 
@@ -69,7 +80,11 @@ pub(crate) fn header_from(settings: &Settings<'_>, side: Side) -> Result<Box<dyn
     settings.required("headers")?;
     let (fields, headers) = (settings.list("fields"), settings.list("headers"));
     if fields.is_empty() || fields.len() != headers.len() {
-        let why = format!("names {} fields for {} headers: name as many of both", fields.len(), headers.len());
+        let why = format!(
+            "lists {} fields for {} headers: both lists must be non-empty and of equal length",
+            fields.len(),
+            headers.len()
+        );
         return Err(settings.invalid("fields", &why));
     }
     let moves = settings.choice("operation", &[("move", true), ("copy", false)])?;
@@ -107,7 +122,7 @@ impl Transform for HeaderFrom {
                 for (field, header) in &self.names {
                     let at = position(&schema, field);
                     let at =
-                        at.ok_or_else(|| format!("there is no field {field:?}: correct its name in \"fields\""))?;
+                        at.ok_or_else(|| format!("field {field:?} does not exist: correct the \"fields\" setting"))?;
                     let field = &fields(&schema)[at];
                     let value = put(field, read(at, values[at].clone()))?;
                     record.headers.push((header.clone(), Datum { schema: Some(Arc::clone(&field.schema)), value }));

@@ -12,17 +12,37 @@ use crate::{Record, Side, Transform};
 const MEDIUM: Importance = Importance::Medium;
 
 pub(crate) const KEYS: &[Key] = &[
-    Key::new("topic.field", Type::String, MEDIUM, "The field for the topic. With ! behind it, it has to be there."),
-    Key::new("partition.field", Type::String, MEDIUM, "The field for the partition, with ! if it has to be there."),
+    Key::new(
+        "topic.field",
+        Type::String,
+        MEDIUM,
+        "The name of the field for the topic. Append ! to make the field required.",
+    ),
+    Key::new(
+        "partition.field",
+        Type::String,
+        MEDIUM,
+        "The name of the field for the partition. Append ! to make the field required.",
+    ),
     Key::new(
         "offset.field",
         Type::String,
         MEDIUM,
-        "The field for the offset, with ! if it has to be there; for sinks.",
+        "The name of the field for the offset (sinks only). Append ! to make the field required.",
     ),
-    Key::new("timestamp.field", Type::String, MEDIUM, "The field for the record's time, with ! if it has to be there."),
-    Key::new("static.field", Type::String, MEDIUM, "The field for static.value, with ! if it has to be there."),
-    Key::new("static.value", Type::String, MEDIUM, "What stands in static.field."),
+    Key::new(
+        "timestamp.field",
+        Type::String,
+        MEDIUM,
+        "The name of the field for the record timestamp. Append ! to make the field required.",
+    ),
+    Key::new(
+        "static.field",
+        Type::String,
+        MEDIUM,
+        "The name of the field for static.value. Append ! to make the field required.",
+    ),
+    Key::new("static.value", Type::String, MEDIUM, "The value to insert into static.field."),
     DEFAULTS,
 ];
 
@@ -38,7 +58,7 @@ enum Content {
 
 pub(crate) fn insert_field(settings: &Settings<'_>, side: Side) -> Result<Box<dyn Transform>, String> {
     let static_value = match (settings.get("static.field"), settings.get("static.value")) {
-        (Some(_), None) => return Err(settings.invalid("static.field", "has no value: add static.value")),
+        (Some(_), None) => return Err(settings.invalid("static.field", "requires a value: add static.value")),
         (_, value) => Content::Static(Text::from(value.unwrap_or_default())),
     };
     let candidates = [
@@ -51,7 +71,10 @@ pub(crate) fn insert_field(settings: &Settings<'_>, side: Side) -> Result<Box<dy
     let inserts: Vec<Insert> =
         candidates.into_iter().filter_map(|(key, content)| Some(Insert::new(settings.get(key)?, content))).collect();
     if inserts.is_empty() {
-        return Err(format!("{}topic.field is missing, as are all others: say what to insert", settings.prefix));
+        return Err(format!(
+            "no field to insert is configured: set {}topic.field or another *.field setting",
+            settings.prefix
+        ));
     }
     Ok(Box::new(InsertField { side, inserts, defaults: settings.defaults()?, cache: SchemaCache::default() }))
 }
@@ -85,7 +108,7 @@ impl Insert {
             Content::Topic => Value::String(Text::from(&*record.topic)),
             Content::Partition => record.partition.map_or(Value::Null, Value::Int32),
             Content::Offset => {
-                let offset = record.offset.ok_or("a record from a source has no offset: leave offset.field out")?;
+                let offset = record.offset.ok_or("source records have no offset: remove offset.field")?;
                 Value::Int64(offset)
             }
             Content::Timestamp => record.timestamp.map_or(Value::Null, Value::Int64),

@@ -12,8 +12,13 @@ use crate::fields::{Fields, fields, get, map, put, read, set, structure};
 use crate::settings::{DEFAULTS, Settings};
 
 pub(crate) const KEYS: &[Key] = &[
-    Key::new("fields", Type::List, Importance::High, "The fields that are made zero or empty.").required(),
-    Key::new("replacement", Type::String, Importance::Low, "What stands in them instead; for numbers and strings."),
+    Key::new("fields", Type::List, Importance::High, "The fields to mask with a zero or empty value.").required(),
+    Key::new(
+        "replacement",
+        Type::String,
+        Importance::Low,
+        "A custom replacement for the masked fields. Applies only to numbers and strings.",
+    ),
     DEFAULTS,
 ];
 
@@ -21,7 +26,7 @@ pub(crate) fn mask_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, Str
     let names = settings.non_empty("fields")?.into_iter().collect();
     let replacement = settings.get("replacement").map(str::to_owned);
     if replacement.as_deref() == Some("") {
-        return Err(settings.invalid("replacement", "is empty: leave it out to make strings empty"));
+        return Err(settings.invalid("replacement", "is empty: remove it to mask strings with an empty string"));
     }
     Ok(Box::new(MaskField { names, replacement, defaults: settings.defaults()? }))
 }
@@ -59,17 +64,20 @@ impl Change for MaskField {
 impl MaskField {
     fn mask(&self, name: &str, value: &Value, schema: Option<&Schema>) -> Result<Value, String> {
         let text = self.replacement.as_deref();
-        let cannot = |kind: &str| {
-            Err(format!("the field {name:?} is {kind}, which cannot be masked so: drop it with ReplaceField"))
-        };
+        let cannot =
+            |kind: &str| Err(format!("cannot mask field {name:?}, because it is {kind}: drop it with ReplaceField"));
         let number = text.map_or_else(|| Decimal::parse("0"), Decimal::parse);
         let number = || {
             let text = text.unwrap_or_default();
-            number.ok_or_else(|| format!("the field {name:?} is a number, and replacement={text} is none: set one"))
+            number.ok_or_else(|| {
+                format!("field {name:?} is a number, but replacement={text} is not: set a numeric replacement")
+            })
         };
         Ok(match value {
             Value::Null => Value::Null,
-            _ if text.is_some() && header::as_millis(value, schema).is_some() => return cannot("a time"),
+            _ if text.is_some() && header::as_millis(value, schema).is_some() => {
+                return cannot("a date or time and a replacement is set");
+            }
             Value::Int8(_) => Value::Int8(number()?.low_bits() as i8),
             Value::Int16(_) => Value::Int16(number()?.low_bits() as i16),
             Value::Int32(_) => Value::Int32(number()?.low_bits() as i32),
@@ -79,14 +87,18 @@ impl MaskField {
             Value::String(_) => Value::String(Text::from(text.unwrap_or_default())),
             Value::Bytes(_) => {
                 let Some(scale) = schema.and_then(decimal::scale) else { return cannot("bytes") };
-                let Some(number) = number()?.with_scale(scale) else { return cannot("a decimal with fewer digits") };
+                let Some(number) = number()?.with_scale(scale) else {
+                    return cannot("a decimal whose scale cannot hold the replacement");
+                };
                 Value::Bytes(Bytes::from(number.to_bytes()))
             }
             Value::Boolean(_) if text.is_none() => Value::Boolean(false),
             Value::Array(_) if text.is_none() => Value::Array(Vec::new()),
             Value::Map(_) if text.is_none() => Value::Map(Vec::new()),
             Value::Struct(..) => return cannot("a struct"),
-            Value::Boolean(_) | Value::Array(_) | Value::Map(_) => return cannot("no number or string"),
+            Value::Boolean(_) | Value::Array(_) | Value::Map(_) => {
+                return cannot("not a number or string and a replacement is set");
+            }
         })
     }
 }

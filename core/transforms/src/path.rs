@@ -34,7 +34,8 @@ impl Path {
             let mut from = 0;
             let end = loop {
                 let at =
-                    quoted[from..].find('`').ok_or("has a backtick that is not closed: close it before a dot")? + from;
+                    quoted[from..].find('`').ok_or("has an unclosed backtick: close it before a dot or at the end")?
+                        + from;
                 let after = &quoted[at + 1..];
                 if !after.is_empty() && !after.starts_with('.') {
                     name.push_str(&quoted[from..=at]);
@@ -70,7 +71,7 @@ impl Path {
     /// Fails if the path is empty or passes through a value that has no fields.
     pub(crate) fn take(&self, mut value: Value, defaults: bool) -> Result<Value, String> {
         if self.0.is_empty() {
-            return Err("the path names no field: name one".to_owned());
+            return Err("the field path is empty: specify a field".to_owned());
         }
         for name in &self.0 {
             value = match value {

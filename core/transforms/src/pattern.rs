@@ -40,12 +40,12 @@ impl Pattern {
     /// Fails if the pattern is invalid or uses the `U` flag. The message is meant to follow `key=value`.
     pub fn new(pattern: &str) -> Result<Self, String> {
         if has_unicode_flag(pattern) {
-            return Err("has the flag U, which topics do not need: leave it out".to_owned());
+            return Err("uses the unsupported flag U: remove it".to_owned());
         }
         let pattern = translated(pattern);
         let build = |pattern: &str| {
             let built = RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build();
-            built.map_err(|error| format!("is no pattern ({error}): correct it"))
+            built.map_err(|error| format!("is not a valid regular expression ({error})"))
         };
         // Compile the bare pattern first, because the enclosing group could balance stray parentheses.
         Ok(Self { part: build(&pattern)?, anchored: build(&format!(r"\A(?:{pattern})\z"))? })
@@ -89,7 +89,7 @@ impl Pattern {
 }
 
 fn too_long(text: &str, error: &fancy_regex::Error) -> String {
-    format!("the pattern does not come to an end with {text:?} ({error}): write a simpler one")
+    format!("the pattern is too expensive to match against {text:?} ({error}): simplify it")
 }
 
 /// Detects `(?U)`. It enables Unicode classes in Java, but would swap greediness in `fancy-regex`.
@@ -156,7 +156,8 @@ impl Replacement {
             rest = &rest[ch.len_utf8()..];
             match ch {
                 '\\' => {
-                    let escaped = rest.chars().next().ok_or("ends with a backslash: write two for one")?;
+                    let escaped =
+                        rest.chars().next().ok_or("ends with a backslash: write two for a literal backslash")?;
                     plain.push(escaped);
                     rest = &rest[escaped.len_utf8()..];
                 }
@@ -179,7 +180,7 @@ fn group<'a>(text: &'a str, pattern: &Regex) -> Result<(usize, &'a str), String>
     if let Some((name, after)) = text.strip_prefix('{').and_then(|text| text.split_once('}')) {
         let group = pattern.capture_names().position(|known| known == Some(name));
         return Ok((
-            group.ok_or_else(|| format!("names the group {name:?}, which the pattern has not: correct it"))?,
+            group.ok_or_else(|| format!("refers to group {name:?}, which the pattern does not define"))?,
             after,
         ));
     }
@@ -191,7 +192,7 @@ fn group<'a>(text: &'a str, pattern: &Regex) -> Result<(usize, &'a str), String>
         (group < groups).then_some((group, &text[count..]))
     });
     found.ok_or_else(|| match digits {
-        0 => r"has a dollar without a group: write \$ for one that stands for itself".to_owned(),
-        _ => format!("names a group at ${text}, which the pattern has not: correct it"),
+        0 => r"has a $ without a group reference: write \$ for a literal dollar sign".to_owned(),
+        _ => format!("refers to a group at ${text} that the pattern does not define"),
     })
 }

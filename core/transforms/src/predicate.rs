@@ -9,12 +9,17 @@ use crate::{Record, Transform};
 
 /// The settings of `HasHeaderKey`.
 pub(crate) const HEADER_KEYS: &[Key] =
-    &[Key::new("name", Type::String, Importance::Medium, "The header that a record has to have.").required()];
+    &[Key::new("name", Type::String, Importance::Medium, "The name of the header that the record must have.")
+        .required()];
 
 /// The settings of `TopicNameMatches`.
-pub(crate) const TOPIC_KEYS: &[Key] =
-    &[Key::new("pattern", Type::String, Importance::Medium, "A pattern for the whole name of a record's topic.")
-        .required()];
+pub(crate) const TOPIC_KEYS: &[Key] = &[Key::new(
+    "pattern",
+    Type::String,
+    Importance::Medium,
+    "A regular expression that must match the entire topic name.",
+)
+.required()];
 
 /// A condition on a record.
 #[derive(Clone, Debug)]
@@ -41,7 +46,7 @@ impl Predicate {
 
 pub(crate) fn has_header_key(settings: &Settings<'_>) -> Result<Predicate, String> {
     match settings.required("name")? {
-        "" => Err(settings.invalid("name", "is empty: name a header")),
+        "" => Err(settings.invalid("name", "is empty: specify a header name")),
         name => Ok(Predicate::HasHeaderKey(name.to_owned())),
     }
 }
@@ -52,7 +57,7 @@ pub(crate) fn record_is_tombstone(_: &Settings<'_>) -> Result<Predicate, String>
 
 pub(crate) fn topic_name_matches(settings: &Settings<'_>) -> Result<Predicate, String> {
     match settings.required("pattern")? {
-        "" => Err(settings.invalid("pattern", "is empty, which no topic is: write .* for all")),
+        "" => Err(settings.invalid("pattern", "is empty: use .* to match all topics")),
         pattern => {
             Pattern::new(pattern).map(Predicate::TopicNameMatches).map_err(|why| settings.invalid("pattern", &why))
         }

@@ -11,9 +11,16 @@ use crate::fields::{Fields, SchemaCache, fields, map, position, put, read, struc
 use crate::settings::{DEFAULTS, Settings};
 
 pub(crate) const KEYS: &[Key] = &[
-    Key::new("exclude", Type::List, Importance::Medium, "The fields that go.").or(""),
-    Key::new("include", Type::List, Importance::Medium, "The fields that stay; all others go.").or(""),
-    Key::new("renames", Type::List, Importance::Medium, "OLD:NEW between commas: fields that get other names.").or(""),
+    Key::new("exclude", Type::List, Importance::Medium, "The fields to remove. Takes precedence over include.").or(""),
+    Key::new("include", Type::List, Importance::Medium, "The fields to keep. If set, all other fields are removed.")
+        .or(""),
+    Key::new(
+        "renames",
+        Type::List,
+        Importance::Medium,
+        "The fields to rename, as a comma-separated list of OLD:NEW pairs.",
+    )
+    .or(""),
     DEFAULTS,
 ];
 
@@ -21,7 +28,9 @@ pub(crate) fn replace_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, 
     let mut renames = BTreeMap::new();
     for item in settings.list("renames") {
         let names = item.split_once(':').filter(|(_, new)| !new.is_empty() && !new.contains(':'));
-        let (old, new) = names.ok_or_else(|| settings.invalid("renames", "is no list of OLD:NEW: write it so"))?;
+        let (old, new) = names.ok_or_else(|| {
+            settings.invalid("renames", "is invalid: must be a comma-separated list of OLD:NEW pairs")
+        })?;
         renames.insert(old.to_owned(), new.to_owned());
     }
     Ok(Box::new(ReplaceField {
@@ -93,8 +102,9 @@ impl ReplaceField {
             .collect();
         let index = |field: &Field| {
             let old = self.origins.get(&field.name).unwrap_or(&field.name);
-            let taken =
-                || format!("the field {:?} is there already, and {old:?} is renamed to it: rename it, too", field.name);
+            let taken = || {
+                format!("field {:?} already exists and is the target of renaming {old:?}: rename it too", field.name)
+            };
             position(schema, old).ok_or_else(taken)
         };
         let indices = kept.iter().map(index).collect::<Result<_, _>>()?;

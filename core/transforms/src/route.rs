@@ -11,17 +11,33 @@ use crate::{Record, Transform};
 
 /// The settings of `RegexRouter`.
 pub(crate) const REGEX_KEYS: &[Key] = &[
-    Key::new("regex", Type::String, Importance::High, "A pattern for the whole name of the topic.").required(),
-    Key::new("replacement", Type::String, Importance::High, "The new name; $1 is what the first group matched.")
+    Key::new("regex", Type::String, Importance::High, "A regular expression that must match the entire topic name.")
         .required(),
+    Key::new(
+        "replacement",
+        Type::String,
+        Importance::High,
+        "The new topic name. $1 refers to the first capture group.",
+    )
+    .required(),
 ];
 
 /// The settings of `TimestampRouter`.
 pub(crate) const TIMESTAMP_KEYS: &[Key] = &[
-    Key::new("topic.format", Type::String, Importance::High, "The new name, of ${topic} and ${timestamp}.")
-        .or("${topic}-${timestamp}"),
-    Key::new("timestamp.format", Type::String, Importance::High, "How the record's time is written there, in UTC.")
-        .or("yyyyMMdd"),
+    Key::new(
+        "topic.format",
+        Type::String,
+        Importance::High,
+        "The format of the new topic name, with the placeholders ${topic} and ${timestamp}.",
+    )
+    .or("${topic}-${timestamp}"),
+    Key::new(
+        "timestamp.format",
+        Type::String,
+        Importance::High,
+        "The SimpleDateFormat pattern for the record timestamp, in UTC.",
+    )
+    .or("yyyyMMdd"),
 ];
 
 pub(crate) fn regex_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
@@ -55,7 +71,8 @@ impl Transform for RegexRouter {
 
 pub(crate) fn timestamp_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
     let format = TimeFormat::new(settings.required("timestamp.format")?);
-    let format = format.map_err(|why| settings.invalid("timestamp.format", &format!("is none: {why}")))?;
+    let format =
+        format.map_err(|why| settings.invalid("timestamp.format", &format!("is not a valid date pattern: {why}")))?;
     Ok(Box::new(TimestampRouter { topic: settings.required("topic.format")?.to_owned(), format }))
 }
 
@@ -67,7 +84,7 @@ struct TimestampRouter {
 
 impl Transform for TimestampRouter {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
-        let timestamp = record.timestamp.ok_or("the record has no time: let its source set one")?;
+        let timestamp = record.timestamp.ok_or("the record has no timestamp: use a source that sets one")?;
         let topic = self.topic.replace("${topic}", &record.topic);
         record.topic = Arc::from(topic.replace("${timestamp}", &self.format.write(timestamp)));
         Ok(Some(record))

@@ -10,17 +10,20 @@ use crate::fields::{Fields, SchemaCache, fields, no_fields, put, read, structure
 use crate::settings::{DEFAULTS, Settings};
 
 pub(crate) const KEYS: &[Key] = &[
-    Key::new("schema.name", Type::String, Importance::High, "What the schema is called."),
-    Key::new("schema.version", Type::Int, Importance::High, "Its version."),
+    Key::new("schema.name", Type::String, Importance::High, "The schema name to set."),
+    Key::new("schema.version", Type::Int, Importance::High, "The schema version to set."),
     DEFAULTS,
 ];
 
 pub(crate) fn set_schema_metadata(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
     let name = settings.get("schema.name").map(str::to_owned);
     let version = settings.get("schema.version").map(str::parse).transpose();
-    let version = version.map_err(|_| settings.invalid("schema.version", "is no whole number of 32 bits: set one"))?;
+    let version = version.map_err(|_| settings.invalid("schema.version", "is invalid: must be a 32-bit integer"))?;
     if name.is_none() && version.is_none() {
-        return Err(format!("{0}schema.name and {0}schema.version are missing: add one", settings.prefix));
+        return Err(format!(
+            "{0}schema.name and {0}schema.version are both missing: add at least one",
+            settings.prefix
+        ));
     }
     Ok(Box::new(SetSchemaMetadata { name, version, defaults: settings.defaults()?, cache: SchemaCache::default() }))
 }
@@ -38,12 +41,12 @@ impl Change for SetSchemaMetadata {
         let Some(schema) = datum.schema.clone() else {
             return match datum.value {
                 Value::Null => Ok(datum),
-                _ => Err("it has no schema to be named: use a converter with schemas".to_owned()),
+                _ => Err("cannot set schema metadata on schemaless data: use a converter with schemas".to_owned()),
             };
         };
         if !matches!(schema.kind, Kind::Struct(_)) {
             return Err(
-                "its schema is of no struct, and only those are named: use a predicate for such records".to_owned()
+                "schema metadata can be set only on structs: use a predicate to exclude other records".to_owned()
             );
         }
         let output = self.cache.of(&schema, |schema| {

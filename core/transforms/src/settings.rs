@@ -9,7 +9,7 @@ pub(crate) const DEFAULTS: Key = Key::new(
     "replace.null.with.default",
     Type::Boolean,
     Importance::Medium,
-    "Whether a field that is missing is read as the default of its schema.",
+    "Whether to replace null fields with the schema's default.",
 )
 .or("true");
 
@@ -38,7 +38,7 @@ impl<'a> Settings<'a> {
             let others = self.all.keys().filter_map(|name| name.strip_prefix(prefix));
             let others: Vec<&str> = others.filter(|name| self.keys.iter().all(|known| known.name != *name)).collect();
             match nearest(key, &others) {
-                Some(other) => format!("{prefix}{key} is missing: {prefix}{other} means nothing, rename it"),
+                Some(other) => format!("{prefix}{key} is missing: is {prefix}{other} a misspelling?"),
                 None => format!("{prefix}{key} is missing: add it"),
             }
         })
@@ -54,7 +54,7 @@ impl<'a> Settings<'a> {
             Some(value) if value.eq_ignore_ascii_case("true") => Ok(true),
             None => Ok(false),
             Some(value) if value.eq_ignore_ascii_case("false") => Ok(false),
-            Some(_) => Err(self.invalid(key, "is neither true nor false: set one of them")),
+            Some(_) => Err(self.invalid(key, "is invalid: must be true or false")),
         }
     }
 
@@ -69,7 +69,7 @@ impl<'a> Settings<'a> {
         let found = choices.iter().find(|(name, _)| *name == value);
         found.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-            self.invalid(key, &format!("is unknown: set one of {}", names.join(", ")))
+            self.invalid(key, &format!("is invalid: must be one of {}", names.join(", ")))
         })
     }
 
@@ -89,8 +89,8 @@ impl<'a> Settings<'a> {
         let items = self.list(key);
         let mut known = BTreeSet::new();
         match items.iter().find(|item| item.is_empty() || !known.insert(item.as_str())) {
-            Some(item) if item.is_empty() => Err(self.invalid(key, "has nothing between two commas: remove one")),
-            Some(item) => Err(self.invalid(key, &format!("names {item:?} twice: remove one"))),
+            Some(item) if item.is_empty() => Err(self.invalid(key, "has an empty item: remove the extra comma")),
+            Some(item) => Err(self.invalid(key, &format!("lists {item:?} twice: remove one"))),
             None => Ok(items),
         }
     }
@@ -99,10 +99,6 @@ impl<'a> Settings<'a> {
     pub(crate) fn non_empty(&self, key: &str) -> Result<Vec<String>, String> {
         self.required(key)?;
         let items = self.distinct(key)?;
-        if items.is_empty() {
-            Err(self.invalid(key, "names nothing: name one or more, with commas"))
-        } else {
-            Ok(items)
-        }
+        if items.is_empty() { Err(self.invalid(key, "is empty: specify at least one item")) } else { Ok(items) }
     }
 }

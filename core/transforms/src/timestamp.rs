@@ -14,21 +14,32 @@ use crate::fields::{Fields, SchemaCache, fields, get, map, named_as, put, read, 
 use crate::settings::{DEFAULTS, Settings};
 
 pub(crate) const KEYS: &[Key] = &[
-    Key::new("field", Type::String, Importance::High, "The field that is converted; without it, the whole.").or(""),
-    Key::new("target.type", Type::String, Importance::High, "What it becomes: string, unix, Date, Time or Timestamp.")
-        .required(),
+    Key::new(
+        "field",
+        Type::String,
+        Importance::High,
+        "The field to convert. If empty, the entire key or value is converted.",
+    )
+    .or(""),
+    Key::new(
+        "target.type",
+        Type::String,
+        Importance::High,
+        "The representation to convert to: string, unix, Date, Time or Timestamp.",
+    )
+    .required(),
     Key::new(
         "format",
         Type::String,
         Importance::Medium,
-        "How times are written as text, like yyyy-MM-dd HH:mm:ss; in UTC.",
+        "The SimpleDateFormat pattern for string timestamps, in UTC, such as yyyy-MM-dd HH:mm:ss.",
     )
     .or(""),
     Key::new(
         "unix.precision",
         Type::String,
         Importance::Low,
-        "What numbers count: seconds, milliseconds, microseconds or nanoseconds since 1970.",
+        "The unit of Unix timestamps: seconds, milliseconds, microseconds or nanoseconds.",
     )
     .or("milliseconds"),
     DEFAULTS,
@@ -70,12 +81,13 @@ pub(crate) fn timestamp_converter(settings: &Settings<'_>) -> Result<Box<dyn Cha
     let to = settings.choice("target.type", &types)?;
     let format = match settings.get("format") {
         None | Some("") if to == TimeType::String => {
-            return Err(settings.invalid("target.type", "wants a format: add one like format=yyyy-MM-dd"));
+            return Err(settings.invalid("target.type", "requires a format: add one, such as format=yyyy-MM-dd"));
         }
         None | Some("") => None,
-        Some(pattern) => {
-            Some(TimeFormat::new(pattern).map_err(|why| settings.invalid("format", &format!("is none: {why}")))?)
-        }
+        Some(pattern) => Some(
+            TimeFormat::new(pattern)
+                .map_err(|why| settings.invalid("format", &format!("is not a valid date pattern: {why}")))?,
+        ),
     };
     Ok(Box::new(TimestampConverter {
         field: settings.get("field").filter(|field| !field.is_empty()).map(str::to_owned),
@@ -116,7 +128,9 @@ impl Change for TimestampConverter {
         };
         let output = self.cache.of(&schema, |schema| {
             let Kind::Struct(fields) = &schema.kind else {
-                return Err("it has no fields: leave \"field\" out to convert the whole".to_owned());
+                return Err(
+                    "the value is not a struct: remove the \"field\" setting to convert the entire value".to_owned()
+                );
             };
             let field = |field: &Field| match field.name == *name {
                 true => Field { name: name.clone(), schema: Arc::new(self.to.schema(field.schema.optional)) },
@@ -171,7 +185,8 @@ impl TimeCodec {
         let millis = self.millis(&value, schema)?;
         Ok(match to {
             TimeType::String => {
-                let format = self.format.as_ref().ok_or("a time becomes text only with a format: add one")?;
+                let format =
+                    self.format.as_ref().ok_or("converting a timestamp to a string requires the \"format\" setting")?;
                 Value::String(Text::from(format.write(millis)))
             }
             TimeType::Unix => Value::Int64(match self.precision {
@@ -197,16 +212,17 @@ impl TimeCodec {
                 Precision::Finer(factor) => number / factor,
             }),
             Value::String(text) => {
-                let format = self.format.as_ref().ok_or("a text is a time only with a format: add one")?;
+                let format =
+                    self.format.as_ref().ok_or("parsing a string as a timestamp requires the \"format\" setting")?;
                 let text = text.to_str();
-                format.read(&text).ok_or_else(|| format!("{text:?} is no time of this format: correct one of them"))
+                format.read(&text).ok_or_else(|| format!("{text:?} does not match the configured timestamp format"))
             }
             _ => Err(NOT_A_TIMESTAMP.to_owned()),
         }
     }
 }
 
-const NOT_A_TIMESTAMP: &str = "it is no time: convert a text, a number of 64 bits, or a date";
+const NOT_A_TIMESTAMP: &str = "the value is not a timestamp: expected a string, an int64, or a Date, Time or Timestamp";
 
 fn is_logical_time(schema: &Schema) -> bool {
     matches!(schema.name.as_deref(), Some(header::DATE | header::TIME | header::TIMESTAMP))

@@ -24,19 +24,19 @@ fn a_refusal_names_the_key_the_value_and_the_cure() {
     };
     let misspelt = format!("transforms.a.type={PACKAGE}RegexRooter is unknown: did you mean {PACKAGE}RegexRouter?");
     assert_eq!(with("RegexRooter", &[]), misspelt);
-    assert_eq!(with("Cast", &[]), format!("transforms.a.type={PACKAGE}Cast does not say of what: add $Key or $Value"));
+    assert_eq!(with("Cast", &[]), format!("transforms.a.type={PACKAGE}Cast is ambiguous: append $Key or $Value"));
     assert_eq!(
         with("HoistField$Value", &[("transforms.a.feild", "x")]),
-        "transforms.a.field is missing: transforms.a.feild means nothing, rename it"
+        "transforms.a.field is missing: is transforms.a.feild a misspelling?"
     );
     assert_eq!(
         with(
             "Filter",
             &[("transforms.a.predicate", "tomb"), ("predicates", "tmb"), ("predicates.tmb.type", "RecordIsTombstone")]
         ),
-        "transforms.a.predicate=tomb is not in predicates: did you mean tmb?"
+        "transforms.a.predicate=tomb is not listed in predicates: did you mean tmb?"
     );
-    assert_eq!(refusal(&[("transforms", "a,b,a")]), "transforms=a,b,a names \"a\" twice: remove one");
+    assert_eq!(refusal(&[("transforms", "a,b,a")]), "transforms=a,b,a lists \"a\" twice: remove one");
     assert_eq!(refusal(&[("transforms", "a")]), "transforms.a.type is missing: add it");
 }
 

@@ -23,24 +23,30 @@ pub(super) const SOURCE: Plugin = Plugin {
 };
 
 const KEYS: [Key; 5] = [
-    Key::new("kafka.topic", Type::String, Importance::High, "Where records go.").required(),
-    Key::new("quickstart", Type::String, Importance::High, "What they are about: users, pageviews or orders.")
-        .or("users"),
+    Key::new("kafka.topic", Type::String, Importance::High, "The topic to write records to.").required(),
+    Key::new(
+        "quickstart",
+        Type::String,
+        Importance::High,
+        "The kind of records to generate: users, pageviews or orders.",
+    )
+    .or("users"),
     Key::new(
         "max.interval",
         Type::Long,
         Importance::High,
-        "The longest pause between two, in milliseconds; 0 is none at all.",
+        "The maximum interval between records, in milliseconds. 0 generates records as fast as possible.",
     )
     .or("500"),
-    Key::new("iterations", Type::Long, Importance::High, "How many there are; without end if this is missing."),
-    Key::new("random.seed", Type::Long, Importance::Low, "Another number makes other records.").or("0"),
+    Key::new("iterations", Type::Long, Importance::High, "The number of records to generate. Unlimited if not set."),
+    Key::new("random.seed", Type::Long, Importance::Low, "The seed from which records are generated.").or("0"),
 ];
 
 /// Validates and normalizes an offset that was submitted through the REST API.
 pub(super) fn validate_offset(offset: &SourceOffset) -> Result<SourceOffset, String> {
     let next = offset.get("next").filter(|next| next.is_u64());
-    let next = next.ok_or("the offset has no next: give the number of the record that comes next, from 0 on")?;
+    let next =
+        next.ok_or("the offset must contain \"next\": the number of the next record, as a non-negative integer")?;
     Ok(SourceOffset::from([("next".to_owned(), next.clone())]))
 }
 
@@ -74,7 +80,7 @@ impl Datagen {
             "users" => Quickstart::Users,
             "pageviews" => Quickstart::Pageviews,
             "orders" => Quickstart::Orders,
-            other => return Err(format!("quickstart={other} is not here: use users, pageviews or orders")),
+            other => return Err(format!("quickstart={other} is not supported: use users, pageviews or orders")),
         };
         Ok(Self {
             topic: Arc::from(topic),

@@ -81,9 +81,9 @@ impl Plugin {
         Err(match nearest(short_name(class), &known) {
             Some(suggestion) => format!("connector.class={class} is unknown: did you mean {suggestion}?"),
             None if THIRD_PARTY.iter().any(|part| lower.contains(part)) => {
-                format!("connector.class={class} is known, and not here yet: {available} are")
+                format!("connector.class={class} is not supported yet; available connectors: {available}")
             }
-            None => format!("connector.class={class} is unknown: {available} are here"),
+            None => format!("connector.class={class} is unknown; available connectors: {available}"),
         })
     }
 }

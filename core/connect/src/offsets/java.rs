@@ -23,7 +23,8 @@ type Entry = (Vec<u8>, Option<Vec<u8>>);
 pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     let mut reader = Reader(file);
     reader.map().ok_or_else(|| {
-        "it was written by Java and cannot be read: name another file in offset.storage.file.filename to begin anew"
+        "it was written by Kafka's Java worker but cannot be parsed; to start without stored offsets, set \
+             offset.storage.file.filename to another path"
             .to_owned()
     })
 }
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn reads_a_file_written_by_java_and_rejects_truncations() {
-        let entries = read(FILE).expect("a file of Java's");
+        let entries = read(FILE).expect("the fixture is valid");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let found: Vec<_> = entries.iter().map(|(key, value)| (text(key), value.as_deref().map(text))).collect();
         let one =

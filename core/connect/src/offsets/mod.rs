@@ -62,11 +62,16 @@ impl Offsets {
                 offsets.id = header.get("id").and_then(Json::as_str).unwrap_or_default().to_owned();
             }
             (_, Some(newer)) => {
-                return Err(format!("it is of version {newer}, and this program knows {VERSION}: run a newer one"));
+                return Err(format!(
+                    "it has format version {newer}, but this release reads only version {VERSION}; use a newer \
+                     release"
+                ));
             }
             // The first write was torn.
             (None, _) if !file.contains(&b'\n') && file.len() < 200 => return Ok((offsets, true, Vec::new())),
-            _ => return Err("it is something else: name another file in offset.storage.file.filename".to_owned()),
+            _ => {
+                return Err("its format is not recognized; set offset.storage.file.filename to another path".to_owned());
+            }
         }
         let mut damaged = 0;
         for line in lines {
@@ -78,7 +83,10 @@ impl Offsets {
         offsets.written = file.len();
         let torn = !file.ends_with(b"\n");
         let notes = (damaged > usize::from(torn)).then(|| {
-            format!("{damaged} positions of sources cannot be read: those sources go on from older ones, and send some records again")
+            format!(
+                "{damaged} entries of the offsets file are damaged; the affected sources resume from older \
+                 offsets and may send duplicates"
+            )
         });
         Ok((offsets, damaged > 0, notes.into_iter().collect()))
     }
@@ -180,11 +188,11 @@ mod tests {
     #[test]
     fn latest_complete_offset_survives_any_truncation() {
         let file = written();
-        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("our file");
+        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("the file is valid");
         assert_eq!((offsets.of("one"), rewrite, notes.len()), (vec![entry(2)], false, 0));
-        assert_eq!(offsets.id(), Offsets::read(&file, 9).expect("our file").0.id());
+        assert_eq!(offsets.id(), Offsets::read(&file, 9).expect("the file is valid").0.id());
         for cut in 0..file.len() {
-            let (offsets, _, notes) = Offsets::read(&file[..cut], 8).expect("what a crash left");
+            let (offsets, _, notes) = Offsets::read(&file[..cut], 8).expect("a truncated file is readable");
             let at = offsets.of("one").first().and_then(|(_, offset)| offset["position"].as_u64());
             assert!(at.is_none_or(|at| at == 1) && notes.is_empty(), "{cut}: {at:?}, {notes:?}");
         }
@@ -195,7 +203,7 @@ mod tests {
         let mut file = written();
         let last = file.len() - 5;
         file[last] ^= 1;
-        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("our file");
+        let (offsets, rewrite, notes) = Offsets::read(&file, 8).expect("a file with a damaged line is readable");
         assert_eq!((offsets.of("one"), rewrite, notes.len()), (vec![entry(1)], true, 1));
     }
 

@@ -80,7 +80,7 @@ impl OffsetWriter {
             }));
             return;
         };
-        let why = format!("positions of sources could not be saved, and are tried again: {why}");
+        let why = format!("failed to save source offsets, will retry: {why}");
         // REST requests fail at once, whereas tasks wait for the retry.
         let (requests, tasks): (Vec<_>, Vec<_>) = waiters.into_iter().partition(|it| matches!(it, Waiter::Request(..)));
         out.extend(requests.into_iter().filter_map(|waiter| match waiter {

@@ -44,7 +44,7 @@ pub(super) fn handle(
 ) -> Reply {
     let segments: Option<Vec<String>> = request.path.split('/').filter(|it| !it.is_empty()).map(decoded).collect();
     let Some(segments) = segments else {
-        return Reply::Now(RestResponse::error(400, "the path is no UTF-8"));
+        return Reply::Now(RestResponse::error(400, "the request path is not valid UTF-8"));
     };
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     if let ["connectors", name, "offsets"] = segments[..] {
@@ -205,17 +205,19 @@ impl Handler<'_> {
     }
 
     fn text(&self) -> Result<&str, RestResponse> {
-        std::str::from_utf8(&self.request.body).map_err(|_| RestResponse::error(400, "the body is no UTF-8"))
+        std::str::from_utf8(&self.request.body)
+            .map_err(|_| RestResponse::error(400, "the request body is not valid UTF-8"))
     }
 
     fn body(&self) -> Result<BTreeMap<String, Json>, RestResponse> {
-        serde_json::from_str(self.text()?).map_err(|error| bad(format!("the body is no JSON object: {error}")))
+        serde_json::from_str(self.text()?)
+            .map_err(|error| bad(format!("the request body is not a JSON object: {error}")))
     }
 
     fn create(&mut self) -> RestResult {
         let body = self.body()?;
         if !matches!(body.get("config"), Some(Json::Object(_))) {
-            return Err(bad("the body has no object \"config\"".to_owned()));
+            return Err(bad("the request body must contain a \"config\" object".to_owned()));
         }
         let target = TargetState::initial(self.text()?).map_err(bad)?;
         let mut settings = Settings::read(self.text()?).map_err(bad)?;

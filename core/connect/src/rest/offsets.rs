@@ -41,7 +41,7 @@ pub(super) fn handle(
 /// Parses the body of a PATCH request: `{"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}`.
 fn parse_alter(connector: &Connector, body: &[u8]) -> Result<OffsetRequest, RestResponse> {
     let body: Json =
-        serde_json::from_slice(body).map_err(|error| bad(format!("the body is no JSON object: {error}")))?;
+        serde_json::from_slice(body).map_err(|error| bad(format!("the request body is not a JSON object: {error}")))?;
     let entries = body.get("offsets").and_then(Json::as_array).filter(|entries| !entries.is_empty());
     let none = || bad("Partitions / offsets need to be provided for an alter offsets request".to_owned());
     let entries = entries.ok_or_else(none)?.iter().map(|entry| (&entry["partition"], &entry["offset"]));
@@ -51,9 +51,9 @@ fn parse_alter(connector: &Connector, body: &[u8]) -> Result<OffsetRequest, Rest
     }
     let source = |(partition, offset): (&Json, &Json)| {
         let partition: SourcePartition = serde_json::from_value(partition.clone())
-            .map_err(|_| "each partition has to be an object that names a part of the outside".to_owned())?;
+            .map_err(|_| "each source partition must be a JSON object".to_owned())?;
         let offset: Option<SourceOffset> = serde_json::from_value(offset.clone())
-            .map_err(|_| "each offset has to be an object, or null to begin anew".to_owned())?;
+            .map_err(|_| "each source offset must be a JSON object, or null to reset it".to_owned())?;
         let offset = offset.map(|offset| connector.config.builtin.validate_offset(&partition, &offset)).transpose()?;
         Ok((partition, offset))
     };
@@ -92,5 +92,5 @@ fn non_negative(value: &Json) -> Option<i64> {
 
 fn invalid_number(field: &str, value: &Json) -> String {
     let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    format!("the Kafka {field} {value:?} is no whole number from 0 on: set it right")
+    format!("invalid Kafka {field} {value:?}: must be a non-negative integer")
 }

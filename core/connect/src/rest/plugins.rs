@@ -109,10 +109,22 @@ fn aliased(settings: &Settings) -> Vec<Entry> {
     entries
 }
 
-const TYPE: Key = Key::new("type", Type::Class, Importance::High, "What it does.").required();
+const TYPE: Key =
+    Key::new("type", Type::Class, Importance::High, "The class of the transform or predicate.").required();
 const TRANSFORM_KEYS: [Key; 2] = [
-    Key::new("predicate", Type::String, Importance::Medium, "The predicate that says for what records it is."),
-    Key::new("negate", Type::Boolean, Importance::Medium, "Whether it is for all others instead.").or("false"),
+    Key::new(
+        "predicate",
+        Type::String,
+        Importance::Medium,
+        "The alias of the predicate that selects the records to transform.",
+    ),
+    Key::new(
+        "negate",
+        Type::Boolean,
+        Importance::Medium,
+        "Whether to transform the records that do not match the predicate instead.",
+    )
+    .or("false"),
 ];
 
 /// Validates a connector configuration. `previous` holds the current settings if the connector exists, and supplies the
@@ -128,8 +140,8 @@ pub(super) fn validate(
 ) -> Result<RestResponse, RestResponse> {
     let plugin = Plugin::named(class).map_err(|why| RestResponse::error(404, why))?;
     let configured = settings.get("connector.class");
-    let other =
-        configured.ok_or_else(|| RestResponse::error(400, "the configuration has no connector.class: add it"))?;
+    let other = configured
+        .ok_or_else(|| RestResponse::error(400, "connector.class is missing: add it to the configuration"))?;
     if !Plugin::named(other).is_ok_and(|other| other.class == plugin.class) {
         let message = format!("Included connector type {other} does not match request type {class}");
         return Err(RestResponse::error(400, message));

@@ -32,16 +32,13 @@ impl Settings {
             properties::parse(text).into_iter().for_each(|(key, value)| settings.set(&key, &value));
             return Ok(settings);
         }
-        let mut object: BTreeMap<String, Json> = serde_json::from_str(text).map_err(|error| {
-            format!("it begins as JSON and is none ({error}): correct it, or write KEY=VALUE lines")
-        })?;
+        let mut object: BTreeMap<String, Json> = serde_json::from_str(text)
+            .map_err(|error| format!("invalid JSON ({error}): correct it, or use KEY=VALUE lines"))?;
         let Some(Json::Object(config)) = object.remove("config") else { return Self::of_json(object) };
         let mut settings = Self::of_json(config.into_iter().collect())?;
         if let Some(Json::String(name)) = object.remove("name") {
             if settings.get("name").is_some_and(|inner| inner != name.trim()) {
-                return Err(format!(
-                    "it is named {name:?} outside \"config\" and otherwise inside: leave one of them out"
-                ));
+                return Err(format!("the name {name:?} differs from the name inside \"config\": remove one of them"));
             }
             settings.set("name", &name);
         }
@@ -61,7 +58,10 @@ impl Settings {
                 Json::String(text) => settings.set(&key, &text),
                 Json::Bool(_) | Json::Number(_) => settings.set(&key, &value.to_string()),
                 Json::Array(_) | Json::Object(_) => {
-                    return Err(format!("the value of {key:?} is no text: put it in quotes, with commas in a list"));
+                    return Err(format!(
+                        "the value of {key:?} must be a string: put it in quotes, and separate list items with \
+                         commas"
+                    ));
                 }
             }
         }
@@ -115,7 +115,7 @@ impl Settings {
     pub(super) fn number(&self, key: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {
         let Some(value) = self.get(key) else { return Ok(default) };
         let number = value.parse().ok().filter(|number| (min..=max).contains(number));
-        number.ok_or_else(|| format!("{key}={value} is no number from {min} to {max}: set it right or leave it out"))
+        number.ok_or_else(|| format!("{key}={value} is invalid: must be an integer between {min} and {max}"))
     }
 
     /// Reads a positive integer, or -1 for the broker's default.
@@ -135,7 +135,7 @@ impl Settings {
             None => Ok(default),
             Some(value) if value.eq_ignore_ascii_case("true") => Ok(true),
             Some(value) if value.eq_ignore_ascii_case("false") => Ok(false),
-            Some(value) => Err(format!("{key}={value} is neither true nor false: set one of them")),
+            Some(value) => Err(format!("{key}={value} is invalid: must be true or false")),
         }
     }
 
@@ -148,7 +148,7 @@ impl Settings {
         let numbers = match self.get(&key).unwrap_or("BASE64").to_uppercase().as_str() {
             "BASE64" => false,
             "NUMERIC" => true,
-            other => return Err(format!("{key}={other} is neither BASE64 nor NUMERIC: set one of them")),
+            other => return Err(format!("{key}={other} is invalid: must be BASE64 or NUMERIC")),
         };
         let nulls = !self.flag(&format!("{which}.converter.replace.null.with.default"), true)?;
         Format::named(class, schemas, Style { numbers, nulls })

@@ -90,7 +90,7 @@ impl Providers {
             let known = CLASSES.iter().find(|(known, _)| class.rsplit('.').next() == Some(known));
             let (_, kind) = known.ok_or_else(|| {
                 let available = CLASSES.map(|(known, _)| known).join(", ");
-                format!("{}={class} is not here: {available} are", key("class"))
+                format!("{}={class} is not supported; available providers: {available}", key("class"))
             })?;
             let recognized: &[&str] = match kind {
                 Kind::File | Kind::Directory => &["class", "param.allowed.paths"],
@@ -99,7 +99,7 @@ impl Providers {
             // Reject unknown parameters, because a misspelt restriction would silently allow everything.
             let own = settings.all().filter_map(|(known, _)| known.strip_prefix(&key("")));
             if let Some(rest) = own.into_iter().find(|rest| !recognized.contains(rest)) {
-                return Err(format!("{} means nothing: {} are heeded", key(rest), recognized.join(" and ")));
+                return Err(format!("{} is unknown; this provider accepts {}", key(rest), recognized.join(" and ")));
             }
             let names = settings.get(&key("param.allowlist.pattern")).unwrap_or(".*").to_owned();
             Pattern::new(&names).map_err(|why| format!("{}={names} {why}", key("param.allowlist.pattern")))?;
@@ -128,19 +128,21 @@ impl Providers {
             let hint =
                 format!("add config.providers={name} and config.providers.{name}.class to the worker's settings");
             return if is_name {
-                Err(format!("${{{inner}}} names a provider that the worker does not have: {hint}"))
+                Err(format!("${{{inner}}} refers to a config provider that is not enabled: {hint}"))
             } else {
                 Ok(None)
             };
         };
         let split = || {
-            let (path, key) =
-                rest.split_once(':').ok_or_else(|| format!("${{{inner}}} lacks a part: write ${{{name}:PATH:KEY}}"))?;
+            let (path, key) = rest
+                .split_once(':')
+                .ok_or_else(|| format!("${{{inner}}} is incomplete: use the form ${{{name}:PATH:KEY}}"))?;
             let is_within = |allowed: &String| Path::new(path).starts_with(allowed);
             let goes_up = Path::new(path).components().any(|part| part == Component::ParentDir);
             if !provider.paths.is_empty() && (goes_up || !provider.paths.iter().any(is_within)) {
                 return Err(format!(
-                    "${{{inner}}} is not within config.providers.{name}.param.allowed.paths: move it there"
+                    "${{{inner}}} is outside config.providers.{name}.param.allowed.paths: use a path that is \
+                         allowed"
                 ));
             }
             Ok((path.to_owned(), key.to_owned()))
@@ -151,7 +153,8 @@ impl Providers {
                 let (path, name) = split()?;
                 if Path::new(&name).components().count() != 1 || name == ".." {
                     return Err(format!(
-                        "${{{inner}}} names no file in a directory: leave slashes out of its last part"
+                        "${{{inner}}} does not refer to a file in the directory: the last part must be a \
+                             plain file name"
                     ));
                 }
                 Reference::Directory { path, name }
@@ -159,7 +162,8 @@ impl Providers {
             Kind::Environment => {
                 if !Pattern::new(&provider.names)?.is_full_match(rest)? {
                     return Err(format!(
-                        "${{{inner}}} is not among config.providers.{name}.param.allowlist.pattern: add it there"
+                        "${{{inner}}} does not match config.providers.{name}.param.allowlist.pattern: extend \
+                             the pattern to allow it"
                     ));
                 }
                 Reference::Environment { name: rest.to_owned() }
@@ -215,7 +219,7 @@ impl Settings {
         for (key, written) in &self.written {
             let mut look_up = |reference: Reference| match providers.found.get(&reference) {
                 Some(found) => found.clone(),
-                None => Err("it was not looked up: say it again".to_owned()),
+                None => Err("the reference was not looked up: retry the request".to_owned()),
             };
             let resolved = providers.expand(written, &mut look_up).map_err(|why| format!("{key}: {why}"))?;
             self.resolved.extend(resolved.map(|resolved| (key.clone(), resolved.trim().to_owned())));

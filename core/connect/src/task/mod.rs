@@ -342,8 +342,11 @@ impl Attempt {
             return;
         }
         let progress = std::mem::replace(&mut self.progress, self.flow.progress());
-        let broker_error =
-            || self.client.standstill().map(|it| format!("its brokers do not serve it ({it}): see to them"));
+        let broker_error = || {
+            self.client
+                .standstill()
+                .map(|it| format!("the brokers are not serving its requests ({it}): check the cluster"))
+        };
         let stall_reason = self.flow.stall_reason().or_else(broker_error).filter(|_| progress == self.progress);
         self.standstill = match (stall_reason, self.standstill) {
             (None, Stall::Reported) => {

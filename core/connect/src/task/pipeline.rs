@@ -56,7 +56,8 @@ impl Pipeline {
             key: Converter::new(spec.key),
             value: Converter::new(spec.value),
             headers: spec.headers,
-            transforms: transforms(&spec.transforms).expect("its settings were read when it was configured"),
+            transforms: transforms(&spec.transforms)
+                .expect("the transforms were validated with the connector configuration"),
             task: spec.id.clone(),
         }
     }

@@ -89,7 +89,11 @@ mod tests {
         assert!(pauses.windows(2).take(5).all(|two| two[0] < two[1]), "{pauses:?}");
         assert!(pauses.len() == 9 && pauses.iter().all(|pause| *pause <= Duration::from_secs(60)), "{pauses:?}");
         assert_eq!([1, 2, 3].map(|_| fail(Class::Data, false, Duration::ZERO).is_some()), [true, true, false]);
-        assert_eq!([1, 2].map(|_| fail(Class::Data, true, Duration::ZERO).is_some()), [true, true], "another record");
-        assert!(fail(Class::Data, false, STABLE_UPTIME).is_some(), "it has worked meanwhile");
+        assert_eq!(
+            [1, 2].map(|_| fail(Class::Data, true, Duration::ZERO).is_some()),
+            [true, true],
+            "a commit resets the count"
+        );
+        assert!(fail(Class::Data, false, STABLE_UPTIME).is_some(), "a stable attempt resets the count");
     }
 }

@@ -164,7 +164,9 @@ impl Sink {
                 self.flushed = self.flushing.take().unwrap_or_default();
             }
             FromConnector::Closed => self.closed = true,
-            other => return Err(End::Failed(Class::Bug, format!("a sink said {other:?}"))),
+            other => {
+                return Err(End::Failed(Class::Bug, format!("unexpected message from a sink connector: {other:?}")));
+            }
         }
         Ok(())
     }
@@ -199,7 +201,7 @@ impl Sink {
             }
         }
         let Refused { place, offset, why } = &refused[0];
-        self.pending_failure = Some(bad_record(place, *offset, "was refused", why));
+        self.pending_failure = Some(bad_record(place, *offset, "was rejected", why));
     }
 
     pub(super) fn on_completed(
@@ -214,7 +216,8 @@ impl Sink {
             (_, Err(Failure::Definite { error: ErrorCode::FencedInstanceId, .. })) => {
                 let name = self.group.instance.as_deref().unwrap_or_default();
                 return Err(End::Replaced(format!(
-                    "another process has the name {name:?} in group {}: give each a file of its own in offset.storage.file.filename",
+                    "fenced by another process that uses instance id {name:?} in consumer group {}: give each \
+                         worker its own offset.storage.file.filename",
                     self.group.group
                 )));
             }
@@ -262,17 +265,19 @@ impl Sink {
                 self.dlq_create_at = Some(now + RETRY);
                 let why = failure.to_string();
                 if self.dlq_create_error.as_ref() != Some(&why) {
-                    let note = format!("the topic of dead letters is not made yet, and tried again: {why}");
+                    let note = format!("failed to create the dead letter queue topic, will retry: {why}");
                     actions.worker.push(FromTask::Note(note));
                     self.dlq_create_error = Some(why);
                 }
             }
             (Call::Poll | Call::DeadLetter(..) | Call::Commit(_), Ok(_)) => {}
             (Call::DeadLetter(topic, partition, offset), Err(failure)) => {
-                let why =
-                    format!("the record at offset {offset} of {topic}/{partition} could not be put aside: {failure}");
-                let hint = "have the topic of dead letters take it, or leave out errors.deadletterqueue.topic.name";
-                return Err(End::Failed(class_of(&failure), format!("{why}: {hint}")));
+                let why = format!(
+                    "cannot write the record at offset {offset} of {topic}-{partition} to the dead letter \
+                         queue: {failure}"
+                );
+                let hint = "configure that topic to accept it, or remove errors.deadletterqueue.topic.name";
+                return Err(End::Failed(class_of(&failure), format!("{why}; {hint}")));
             }
             (Call::Subscribe | Call::Poll, Err(_)) if self.closing => {}
             (Call::Subscribe | Call::Poll, Err(failure)) => {
@@ -305,8 +310,12 @@ impl Sink {
                     self.send_to_dlq(record, &record_error, actions);
                 }
                 Err(record_error) => {
-                    self.pending_failure =
-                        Some(bad_record(&place, record.offset.0, "cannot be read", &record_error.why));
+                    self.pending_failure = Some(bad_record(
+                        &place,
+                        record.offset.0,
+                        "cannot be converted or transformed",
+                        &record_error.why,
+                    ));
                     return;
                 }
             }
@@ -335,7 +344,7 @@ impl Sink {
         actions: &mut Actions,
     ) {
         if self.errors.tells {
-            let note = format!("the record at offset {offset} of {topic}/{partition} is left out: {why}");
+            let note = format!("skipped the record at offset {offset} of {topic}-{partition}: {why}");
             actions.worker.push(FromTask::Note(note));
         }
     }
@@ -432,7 +441,7 @@ impl Sink {
     /// Returns the cause of a stall, other than unavailable brokers.
     pub(super) fn stall_reason(&self) -> Option<String> {
         let why = self.dlq_create_error.as_ref().filter(|_| self.has_pending_dead_letters())?;
-        Some(format!("the topic of dead letters is not there and cannot be made: {why}"))
+        Some(format!("the dead letter queue topic does not exist and cannot be created: {why}"))
     }
 
     /// Returns whether the task may be a group member, which includes while it is joining or leaving.
@@ -561,8 +570,9 @@ fn class_of(failure: &Failure) -> Class {
 /// Builds the failure for a record that the task cannot get past.
 fn bad_record(TopicPartition { topic, partition }: &TopicPartition, offset: i64, kind: &str, why: &str) -> End {
     let hint = format!(
-        "mend what refuses it, leave such records out (errors.tolerance=all, and errors.deadletterqueue.topic.name keeps them), or stop the connector and have it go on behind this one (offset {})",
+        "Fix the cause, skip such records with errors.tolerance=all (set errors.deadletterqueue.topic.name to \
+             keep them), or stop the connector and alter its offset to {}",
         offset + 1
     );
-    End::Failed(Class::Data, format!("the record at offset {offset} of {topic}/{partition} {kind}: {why}: {hint}"))
+    End::Failed(Class::Data, format!("the record at offset {offset} of {topic}-{partition} {kind}: {why}. {hint}"))
 }

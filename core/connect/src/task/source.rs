@@ -126,15 +126,18 @@ impl Source {
             FromConnector::Closed => self.closed = true,
             FromConnector::Batch { first, records } if self.pending_failure.is_none() => {
                 if first != self.next() {
-                    return Err(bug(format!("record {first} came where {} was due", self.next())));
+                    return Err(bug(format!(
+                        "the connector sent record {first}, but record {} was expected",
+                        self.next()
+                    )));
                 }
                 if self.next() >= self.granted.0 || self.sent_bytes >= self.granted.1 {
-                    return Err(bug("it sent more than it had leave to".to_owned()));
+                    return Err(bug("the connector sent records without credit".to_owned()));
                 }
                 self.send(records, actions);
             }
             FromConnector::Batch { .. } => {}
-            other => return Err(bug(format!("a source said {other:?}"))),
+            other => return Err(bug(format!("unexpected message from a source connector: {other:?}"))),
         }
         Ok(())
     }
@@ -209,7 +212,7 @@ impl Source {
     /// Logs a skipped record if `errors.log.enable` is set.
     fn log_skipped(&self, why: &str, actions: &mut Actions) {
         if self.errors.tells {
-            actions.worker.push(FromTask::Note(format!("a record is left out: {why}")));
+            actions.worker.push(FromTask::Note(format!("skipped a record: {why}")));
         }
     }
 
@@ -241,8 +244,8 @@ impl Source {
                     self.ack(call.0, actions);
                 } else {
                     let hints = [
-                        Some("have the topic take larger ones (max.message.bytes)").filter(|_| too_large),
-                        Some("leave such records out (errors.tolerance=all)").filter(|_| !self.errors.tolerates),
+                        Some("raise the topic's max.message.bytes").filter(|_| too_large),
+                        Some("skip such records with errors.tolerance=all").filter(|_| !self.errors.tolerates),
                     ];
                     let hints: Vec<&str> = hints.into_iter().flatten().collect();
                     let why = format!("{}: {why}: {}", self.describe_record(call.0), hints.join(", or "));
@@ -267,9 +270,7 @@ impl Source {
         let topic = &mut self.topics[nth];
         topic.create_at = Some(now + CREATE_RETRY);
         if topic.create_error.as_ref() != Some(&why) {
-            actions
-                .worker
-                .push(FromTask::Note(format!("topic {} is not made yet, and tried again: {why}", topic.name)));
+            actions.worker.push(FromTask::Note(format!("failed to create topic {}, will retry: {why}", topic.name)));
             topic.create_error = Some(why);
         }
     }
@@ -278,7 +279,9 @@ impl Source {
     fn describe_record(&self, number: u64) -> String {
         let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
         let known = self.unsaved.iter().find(|(end_number, ..)| *end_number > number);
-        let known = known.map(|(_, source, offset)| format!(" from {} before {}", text(source), text(offset)));
+        let known = known.map(|(_, source, offset)| {
+            format!(" from source partition {} before offset {}", text(source), text(offset))
+        });
         format!("a record{}", known.unwrap_or_default())
     }
 
@@ -286,7 +289,7 @@ impl Source {
     pub(super) fn stall_reason(&self) -> Option<String> {
         let create_error = |topic: &Topic| Some((Arc::clone(&topic.name), topic.create_error.clone()?));
         let (name, why) = self.topics.iter().find_map(create_error).filter(|_| !self.sent.is_empty())?;
-        Some(format!("topic {name} is not there and cannot be made: {why}"))
+        Some(format!("topic {name} does not exist and cannot be created: {why}"))
     }
 
     fn ack(&mut self, number: u64, actions: &mut Actions) {
@@ -439,7 +442,7 @@ fn bug(why: String) -> End {
 
 fn failed(class: Class, source: &SourcePartition, topic: &str, why: &str) -> End {
     let source = serde_json::to_string(source).unwrap_or_default();
-    End::Failed(class, format!("a record from {source} cannot be written to {topic}: {why}"))
+    End::Failed(class, format!("cannot write a record from source partition {source} to topic {topic}: {why}"))
 }
 
 fn is_size(error: ErrorCode) -> bool {

@@ -21,9 +21,15 @@ pub(super) const SOURCE: Plugin = Plugin {
     class: "org.apache.kafka.connect.file.FileStreamSourceConnector",
     is_sink: false,
     keys: &[
-        Key::new("file", Type::String, High, "The file whose lines become records.").required(),
-        Key::new("topic", Type::String, High, "The topic that they go to.").required(),
-        Key::new("batch.size", Type::Int, Low, "Accepted: lines are sent as they come.").or("2000"),
+        Key::new("file", Type::String, High, "The file to read. Each line becomes a record.").required(),
+        Key::new("topic", Type::String, High, "The topic to write records to.").required(),
+        Key::new(
+            "batch.size",
+            Type::Int,
+            Low,
+            "Accepted for compatibility and ignored. Lines are sent as soon as they are read.",
+        )
+        .or("2000"),
     ],
     read: |settings| {
         let (file, topic) = (settings.required("file")?.to_owned(), Arc::from(settings.required("topic")?));
@@ -34,7 +40,7 @@ pub(super) const SOURCE: Plugin = Plugin {
 pub(super) const SINK: Plugin = Plugin {
     class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
     is_sink: true,
-    keys: &[Key::new("file", Type::String, High, "The file that records are written to; stdout without one.")],
+    keys: &[Key::new("file", Type::String, High, "The file to write records to. Standard output is used if not set.")],
     read: |settings| Ok(Builtin::FileSink { file: settings.get("file").map(str::to_owned) }),
 };
 
@@ -42,10 +48,11 @@ pub(super) const SINK: Plugin = Plugin {
 /// because the file's contents are not known here.
 pub(super) fn validate_offset(partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, String> {
     if !partition.contains_key("filename") {
-        return Err("the partition has no filename: name the file that the position is in".to_owned());
+        return Err("the source partition must contain \"filename\"".to_owned());
     }
     let position = offset.get("position").filter(|position| position.is_u64());
-    let position = position.ok_or("the offset has no position: give the byte to read from, as a number from 0 on")?;
+    let position =
+        position.ok_or("the offset must contain \"position\": the byte to read from, as a non-negative integer")?;
     Ok(SourceOffset::from([("position".to_owned(), position.clone())]))
 }
 

@@ -25,7 +25,7 @@ pub(in crate::builtin) fn step(file: &mut dyn File, messages: Vec<ToConnector>, 
                 return Next::End;
             }
             ToConnector::Credit { .. } | ToConnector::Committed { .. } => {
-                Err((Class::Bug, "a sink was told to read".to_owned()))
+                Err((Class::Bug, "a sink connector received a message for sources".to_owned()))
             }
         };
         match reply {

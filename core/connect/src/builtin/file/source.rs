@@ -133,7 +133,8 @@ impl Source {
         }
         if self.read_size >= LINE_BYTES_MAX {
             let why = format!(
-                "{} has a line of more than {LINE_BYTES_MAX} bytes at byte {}: no record is as large, so take it out",
+                "{} has a line longer than {LINE_BYTES_MAX} bytes at byte {}, which is too large for a \
+                     record: remove the line",
                 self.name, self.position
             );
             return Err((Class::Data, why));
@@ -152,7 +153,7 @@ impl Source {
     fn open(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<bool> {
         let Some(length) = file.open()? else {
             if !std::mem::replace(&mut self.missing, true) {
-                out.push(FromConnector::Note(format!("{} is not there: waiting for it", self.name)));
+                out.push(FromConnector::Note(format!("{} does not exist; waiting for it to be created", self.name)));
             }
             return Ok(false);
         };
@@ -166,12 +167,8 @@ impl Source {
         let checksum =
             self.checksum.take().or_else(|| Some(&self.tail).filter(|it| !it.is_empty()).map(|it| crc32c::crc32c(it)));
         if length < self.position || checksum.is_some_and(|checksum| crc32c::crc32c(&tail) != checksum) {
-            let reason = if length < self.position {
-                "is shorter than what was read of it"
-            } else {
-                "is another file than before"
-            };
-            out.push(FromConnector::Note(format!("{} {reason}: it is read from its start", self.name)));
+            let reason = if length < self.position { "was truncated" } else { "was replaced" };
+            out.push(FromConnector::Note(format!("{} {reason}; reading it from the start", self.name)));
             self.position = 0;
             self.tail.clear();
         } else {

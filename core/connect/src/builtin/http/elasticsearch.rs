@@ -21,60 +21,109 @@ use super::{
 use crate::settings::Settings;
 
 pub(in crate::builtin) const KEYS: [Key; 19] = [
-    Key::new("connection.url", Type::List, Importance::High, "Addresses of the cluster, each as http://HOST:9200.")
-        .required(),
-    Key::new("connection.username", Type::String, Importance::Medium, "Whom the cluster knows."),
-    Key::new("connection.password", Type::Password, Importance::Medium, "By what it knows them."),
-    Key::new("key.ignore", Type::Boolean, Importance::High, "Whether each record is a document, whatever its key.")
-        .or("false"),
-    Key::new("topic.key.ignore", Type::List, Importance::Low, "Topics for which key.ignore is true."),
+    Key::new(
+        "connection.url",
+        Type::List,
+        Importance::High,
+        "A comma-separated list of node URLs, each as http://HOST:9200.",
+    )
+    .required(),
+    Key::new("connection.username", Type::String, Importance::Medium, "The user name for HTTP basic authentication."),
+    Key::new("connection.password", Type::Password, Importance::Medium, "The password for HTTP basic authentication."),
+    Key::new(
+        "key.ignore",
+        Type::Boolean,
+        Importance::High,
+        "Whether to derive document ids from the topic, partition and offset instead of the record key.",
+    )
+    .or("false"),
+    Key::new(
+        "topic.key.ignore",
+        Type::List,
+        Importance::Low,
+        "The topics whose record keys are ignored when key.ignore is false.",
+    ),
     Key::new(
         "schema.ignore",
         Type::Boolean,
         Importance::Low,
-        "Whether decimals are text, as in Kafka's JSON. All other fields are what the index takes them for.",
+        "Whether to write decimals as base64 strings instead of numbers. Index mappings are never created \
+             from record schemas.",
     )
     .or("false"),
-    Key::new("topic.schema.ignore", Type::List, Importance::Low, "Accepted, like schema.ignore."),
-    Key::new("type.name", Type::String, Importance::Low, "Accepted, for documents have no types any more."),
-    Key::new("write.method", Type::String, Importance::Low, "insert: a document is replaced; upsert: its fields are.")
-        .or("insert"),
+    Key::new("topic.schema.ignore", Type::List, Importance::Low, "Accepted for compatibility and ignored."),
+    Key::new(
+        "type.name",
+        Type::String,
+        Importance::Low,
+        "Accepted for compatibility and ignored. Elasticsearch no longer has mapping types.",
+    ),
+    Key::new(
+        "write.method",
+        Type::String,
+        Importance::Low,
+        "How to write documents: insert replaces the whole document, and upsert updates only the record's fields.",
+    )
+    .or("insert"),
     Key::new(
         "behavior.on.null.values",
         Type::String,
         Importance::Low,
-        "What a record without value does: fail, ignore or delete.",
+        "How to handle records with a null value: fail, ignore or delete.",
     )
     .or("fail"),
     Key::new(
         "behavior.on.malformed.documents",
         Type::String,
         Importance::Low,
-        "What a refused document does: fail, warn or ignore.",
+        "How to handle documents that the cluster rejects as malformed: fail, warn or ignore.",
     )
     .or("fail"),
-    Key::new("batch.size", Type::Int, Importance::Medium, "The most records of a request.").or("2000"),
+    Key::new("batch.size", Type::Int, Importance::Medium, "The maximum number of records per request.").or("2000"),
     Key::new(
         "bulk.size.bytes",
         Type::Long,
         Importance::Low,
-        "The most bytes of a request, unless one record has more.",
+        "The maximum size of a request in bytes. A larger record is sent alone.",
     )
     .or("5242880"),
-    Key::new("max.retries", Type::Int, Importance::Low, "How often a request is repeated before its task begins anew.")
-        .or("5"),
+    Key::new(
+        "max.retries",
+        Type::Int,
+        Importance::Low,
+        "The number of times to retry a request before restarting the task.",
+    )
+    .or("5"),
     Key::new(
         "retry.backoff.ms",
         Type::Long,
         Importance::Low,
-        "How long the first pause is; each next one is twice as long.",
+        "The delay before the first retry, in milliseconds. It doubles with each retry.",
     )
     .or("100"),
-    Key::new("connection.timeout.ms", Type::Int, Importance::Low, "How long a connection may take.").or("1000"),
-    Key::new("read.timeout.ms", Type::Int, Importance::Low, "How long an answer may take.").or("3000"),
-    Key::new("max.in.flight.requests", Type::Int, Importance::Low, "Accepted: one after the other keeps the order.")
-        .or("5"),
-    Key::new("linger.ms", Type::Long, Importance::Low, "Accepted: what has come goes out.").or("1"),
+    Key::new(
+        "connection.timeout.ms",
+        Type::Int,
+        Importance::Low,
+        "The timeout for establishing a connection, in milliseconds.",
+    )
+    .or("1000"),
+    Key::new("read.timeout.ms", Type::Int, Importance::Low, "The timeout for receiving a response, in milliseconds.")
+        .or("3000"),
+    Key::new(
+        "max.in.flight.requests",
+        Type::Int,
+        Importance::Low,
+        "Accepted for compatibility and ignored. Requests are sent one at a time to preserve order.",
+    )
+    .or("5"),
+    Key::new(
+        "linger.ms",
+        Type::Long,
+        Importance::Low,
+        "Accepted for compatibility and ignored. Records are sent without delay.",
+    )
+    .or("1"),
 ];
 /// Prefixes of unsupported settings. Ignoring them would change what is written or where, so they are rejected.
 const UNSUPPORTED: [&str; 8] = [
@@ -121,10 +170,10 @@ impl Elasticsearch {
         let addresses = settings.required("connection.url")?;
         if let Some((key, _)) = settings.all().find(|(key, _)| UNSUPPORTED.iter().any(|it| key.starts_with(it))) {
             let hint = match key.starts_with("elastic.https.") {
-                true => "leave it out; the worker's SSL_CERT_FILE names certificates that it is to trust",
-                false => "leave it out",
+                true => "remove it, and set SSL_CERT_FILE in the worker's environment to the certificates to trust",
+                false => "remove it",
             };
-            return Err(format!("{key} is not understood yet: {hint}"));
+            return Err(format!("{key} is not supported yet: {hint}"));
         }
         let bulk = |address: &str| {
             let (address, http) =
@@ -137,7 +186,7 @@ impl Elasticsearch {
             let value = settings.get(key).unwrap_or("fail");
             let found = choices.iter().find(|(name, _)| value.eq_ignore_ascii_case(name)).map(|(_, bad)| *bad);
             let names = || choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-            found.ok_or_else(|| format!("{key}={value} is none of {}: set one of them", names()))
+            found.ok_or_else(|| format!("{key}={value} is invalid: must be one of {}", names()))
         };
         let mut headers = vec![("Content-Type".to_owned(), Secret("application/x-ndjson".to_owned()))];
         if let (Some(user), Some(password)) = (settings.get("connection.username"), settings.get("connection.password"))
@@ -147,7 +196,7 @@ impl Elasticsearch {
         let upserts = match settings.get("write.method").unwrap_or("insert").to_lowercase().as_str() {
             "insert" => false,
             "upsert" => true,
-            other => return Err(format!("write.method={other} is neither insert nor upsert: set one of them")),
+            other => return Err(format!("write.method={other} is invalid: must be insert or upsert")),
         };
         let fails = ("fail", Behavior::Refused);
         let index = Self {
@@ -224,7 +273,7 @@ impl Elasticsearch {
         match self.on_null {
             _ if !is_empty => {}
             Behavior::Refused => {
-                return Err("it has no value: set behavior.on.null.values to ignore or delete".to_owned());
+                return Err("the record value is null: set behavior.on.null.values to ignore or delete".to_owned());
             }
             Behavior::Ignored | Behavior::Warn => return Ok(false),
             Behavior::Delete if record.key.value == Value::Null => return Ok(false),
@@ -273,18 +322,18 @@ impl Elasticsearch {
                 let items = bulk.items.unwrap_or_default().into_iter();
                 BatchStatus::Each(items.map(|item| self.item_status(item)).collect())
             }
-            Err(error) => BatchStatus::All(Status::Retry(format!("the cluster's answer makes no sense: {error}"))),
+            Err(error) => BatchStatus::All(Status::Retry(format!("cannot parse the bulk response: {error}"))),
         }
     }
 
     fn item_status(&self, item: BTreeMap<String, Item>) -> Status {
         let Some((action, Item { status, error })) = item.into_iter().next() else {
-            return Status::Retry("the cluster says nothing of a document".to_owned());
+            return Status::Retry("the bulk response contains an empty item".to_owned());
         };
         let why = || {
             let text =
                 |name: &str| error.as_ref().and_then(|error| error[name].as_str()).unwrap_or_default().to_owned();
-            format!("the cluster answered {status}: {} {}", text("type"), text("reason"))
+            format!("the cluster returned {status}: {} {}", text("type"), text("reason"))
         };
         match (status, action.as_str()) {
             (200..300, _) | (404, "delete") => Status::Done,
@@ -327,16 +376,18 @@ struct Item {
 
 /// Derives the document id from the record key.
 fn id(record: &SinkRecord) -> Result<String, String> {
-    let hint = "set key.ignore=true, and each record is a document of its own";
+    let hint = "set key.ignore=true to derive ids from the topic, partition and offset";
     let id = match &record.key.value {
         Value::String(text) => text.to_str().into_owned(),
         value => value.as_i64().map(|number| number.to_string()).unwrap_or_default(),
     };
     match id.len() {
-        0 => Err(format!("its key is no text and no whole number, which the name of a document has to be: {hint}")),
+        0 => {
+            Err(format!("the record key must be a non-empty string or an integer to be used as a document id: {hint}"))
+        }
         // All server versions reject longer ids.
         1..=512 => Ok(id),
-        length => Err(format!("its key has {length} bytes, and names of documents 512 at most: {hint}")),
+        length => Err(format!("the record key has {length} bytes, but a document id may have at most 512: {hint}")),
     }
 }
 

@@ -204,24 +204,29 @@ fn status_of(response: &Response) -> Status {
     let text = if text.is_empty() { response.code.to_string() } else { format!("{}: {text}", response.code) };
     match response.code {
         200..300 => Status::Done,
-        300..=399 => Status::Fatal(format!("the server sends elsewhere ({text}): name the address that it means")),
-        401 | 403 | 407 => Status::Fatal(format!("the server wants other credentials ({text})")),
-        404 | 405 => Status::Fatal(format!("the server has nothing at this address that takes records ({text})")),
-        408 | 425 | 429 | 500.. => Status::Retry(format!("the server answered {text}")),
-        _ => Status::Refused(format!("the server answered {text}")),
+        300..=399 => {
+            Status::Fatal(format!("the server returned a redirect ({text}): configure the URL that it redirects to"))
+        }
+        401 | 403 | 407 => Status::Fatal(format!("the server denied access ({text}): check the credentials")),
+        404 | 405 => Status::Fatal(format!("the server does not accept records at this URL ({text}): check the URL")),
+        408 | 425 | 429 | 500.. => Status::Retry(format!("the server returned {text}")),
+        _ => Status::Refused(format!("the server returned {text}")),
     }
 }
 
 /// Validates the URL in setting `key`.
 fn url(key: &str, value: &str) -> Result<String, String> {
     let rest = value.strip_prefix("http://").or_else(|| value.strip_prefix("https://"));
-    let rest = rest.ok_or_else(|| format!("{key}={value} is no address: begin it with http:// or https://"))?;
+    let rest =
+        rest.ok_or_else(|| format!("{key}={value} is not a valid URL: it must start with http:// or https://"))?;
     let host = rest.split(['/', '?']).next().unwrap_or_default();
     if host.contains('@') {
-        return Err(format!("{key} has a password that everybody can read: there are keys for it"));
+        return Err(format!(
+            "{key} must not contain a password, because URLs are not hidden: use the authentication settings instead"
+        ));
     }
     if host.is_empty() || value.contains(|ch: char| ch.is_whitespace() || ch.is_control()) {
-        return Err(format!("{key}={value:?} is no address: write it as http://HOST:PORT/PATH"));
+        return Err(format!("{key}={value:?} is not a valid URL: use the form http://HOST:PORT/PATH"));
     }
     Ok(value.to_owned())
 }

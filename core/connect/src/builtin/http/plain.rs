@@ -11,43 +11,53 @@ use crate::settings::Settings;
 use crate::time::Duration;
 
 pub(in crate::builtin) const KEYS: [Key; 13] = [
-    Key::new("http.url", Type::String, Importance::High, "Where records are sent.").required(),
+    Key::new("http.url", Type::String, Importance::High, "The URL to send records to.").required(),
     Key::new(
         "http.authorization.type",
         Type::String,
         Importance::High,
-        "none, or static: with the header that is set here.",
+        "The type of authorization: none, or static to send the value of http.headers.authorization.",
     )
     .or("none"),
-    Key::new("http.headers.authorization", Type::Password, Importance::Medium, "The header Authorization."),
-    Key::new("http.headers.content.type", Type::String, Importance::Low, "The header Content-Type."),
-    Key::new("http.headers.additional", Type::Password, Importance::Low, "Other headers, each as name:value."),
-    Key::new("batching.enabled", Type::Boolean, Importance::High, "Whether many records go in one request.")
+    Key::new(
+        "http.headers.authorization",
+        Type::Password,
+        Importance::Medium,
+        "The value of the Authorization header.",
+    ),
+    Key::new("http.headers.content.type", Type::String, Importance::Low, "The value of the Content-Type header."),
+    Key::new(
+        "http.headers.additional",
+        Type::Password,
+        Importance::Low,
+        "Additional headers, as a comma-separated list of name:value pairs.",
+    ),
+    Key::new("batching.enabled", Type::Boolean, Importance::High, "Whether to send several records in one request.")
         .or("false"),
-    Key::new("batch.max.size", Type::Int, Importance::Medium, "The most records of a request.").or("500"),
+    Key::new("batch.max.size", Type::Int, Importance::Medium, "The maximum number of records per request.").or("500"),
     Key::new(
         "batch.prefix",
         Type::String,
         Importance::High,
-        "Stands before the records of a request. \\n is a new line.",
+        "The text before the first record of a batch. Write \\n for a newline.",
     ),
-    Key::new("batch.suffix", Type::String, Importance::High, "Stands behind them.").or("\\n"),
-    Key::new("batch.separator", Type::String, Importance::High, "Stands between them.").or("\\n"),
+    Key::new("batch.suffix", Type::String, Importance::High, "The text after the last record of a batch.").or("\\n"),
+    Key::new("batch.separator", Type::String, Importance::High, "The text between the records of a batch.").or("\\n"),
     Key::new(
         "max.retries",
         Type::Int,
         Importance::Medium,
-        "How often a request is repeated before its task begins anew.",
+        "The number of times to retry a request before restarting the task.",
     )
     .or("1"),
     Key::new(
         "retry.backoff.ms",
         Type::Int,
         Importance::Medium,
-        "How long the first pause is; each next one is twice as long.",
+        "The delay before the first retry, in milliseconds. It doubles with each retry.",
     )
     .or("3000"),
-    Key::new("http.timeout", Type::Int, Importance::Low, "How many seconds an answer may take.").or("30"),
+    Key::new("http.timeout", Type::Int, Importance::Low, "The timeout for receiving a response, in seconds.").or("30"),
 ];
 
 /// The configuration of a generic HTTP sink.
@@ -68,21 +78,25 @@ impl Plain {
         match (settings.get("http.authorization.type").unwrap_or("none"), authorization) {
             ("none", _) => {}
             ("static", Some(value)) => headers.push(("Authorization".to_owned(), Secret(value.to_owned()))),
-            ("static", None) => return Err("http.headers.authorization is missing: add it".to_owned()),
-            (other, _) => return Err(format!("http.authorization.type={other} is not here: use none or static")),
+            ("static", None) => {
+                return Err("http.headers.authorization is required for static authorization".to_owned());
+            }
+            (other, _) => return Err(format!("http.authorization.type={other} is not supported: use none or static")),
         }
         if let Some(value) = settings.get("http.headers.content.type") {
             headers.push(("Content-Type".to_owned(), Secret(value.to_owned())));
         }
         for header in settings.get("http.headers.additional").into_iter().flat_map(|all| all.split(',')) {
-            let (name, value) = header
-                .split_once(':')
-                .filter(|(name, _)| !name.trim().is_empty())
-                .ok_or("http.headers.additional has a header without a colon: write name:value,name:value")?;
+            let (name, value) = header.split_once(':').filter(|(name, _)| !name.trim().is_empty()).ok_or(
+                "http.headers.additional has an entry without a name or a colon: use the form \
+                     name:value,name:value",
+            )?;
             headers.push((name.trim().to_owned(), Secret(value.trim().to_owned())));
         }
         if headers.iter().any(|(name, Secret(value))| !is_valid_header(name, value)) {
-            return Err("a header has letters that none may have: use plain ones".to_owned());
+            return Err(
+                "an HTTP header contains invalid characters: use printable ASCII, as defined by RFC 9110".to_owned()
+            );
         }
         let batching = settings.flag("batching.enabled", false)?;
         let max_records = size(settings, "batch.max.size", 500, 1_000_000)?;
@@ -145,7 +159,7 @@ impl Plain {
 /// Writes strings and bytes unchanged, and other values as JSON.
 fn write(value: &Value, record: &SinkRecord, out: &mut Vec<u8>) -> Result<(), String> {
     match value {
-        Value::Null => return Err("it has no value, and there is nothing to send".to_owned()),
+        Value::Null => return Err("the record value is null, so there is nothing to send".to_owned()),
         Value::String(text) => out.extend_from_slice(text.as_bytes()),
         Value::Bytes(bytes) => out.extend_from_slice(bytes),
         value => json::write(value, record.value.schema.as_deref(), out)?,

@@ -72,7 +72,7 @@ impl Sink {
                     return Next::End;
                 }
                 ToConnector::Credit { .. } | ToConnector::Committed { .. } => {
-                    return fail(Class::Bug, "a sink was told to read".to_owned(), out);
+                    return fail(Class::Bug, "a sink connector received a message for sources".to_owned(), out);
                 }
             }
         }
@@ -123,19 +123,20 @@ impl Sink {
             BatchStatus::All(status) => vec![status; prepared.items.len()],
             BatchStatus::Each(statuses) if statuses.len() == prepared.items.len() => statuses,
             BatchStatus::Each(statuses) => {
-                let why = format!("the server answered for {} records of {}", statuses.len(), prepared.items.len());
+                let why =
+                    format!("the server returned {} results for {} records", statuses.len(), prepared.items.len());
                 vec![Status::Retry(why); prepared.items.len()]
             }
         };
         let mut refused = prepared.refused.clone();
-        let put = self.puts.front_mut().expect("its records were sent");
+        let put = self.puts.front_mut().expect("the request was built from a pending put");
         let keeps_order = self.target.keeps_order(&put.records[..prepared.covers]);
         let (mut done, mut to_retry, mut retry_reason) = (prepared.covers, Vec::new(), None);
         for (item, status) in prepared.items.iter().zip(statuses) {
             match status {
                 Status::Done => {}
                 Status::Refused(why) => refused.push((*item, why)),
-                Status::Ignored(why) => out.push(FromConnector::Note(format!("a record is left out: {why}"))),
+                Status::Ignored(why) => out.push(FromConnector::Note(format!("skipped a record: {why}"))),
                 Status::Fatal(why) => return fail(Class::Config, why, out),
                 Status::Retry(why) => {
                     retry_reason.get_or_insert(why);
