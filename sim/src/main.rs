@@ -1,6 +1,7 @@
-//! The simulator's command line: finds seeds that break promises, replays them, and measures how well it does.
+//! The `tidelog-sim` command: searches for failing seeds, replays and shrinks them, and measures how quickly planted
+//! bugs are detected.
 //!
-//! Everything that touches clocks, threads, files and the terminal is here; the simulation itself is the library and pure.
+//! All use of clocks, threads, files and the terminal is in this binary, which keeps the library deterministic.
 
 #![allow(
     clippy::disallowed_types,
@@ -13,7 +14,7 @@ mod cli;
 
 use std::process::ExitCode;
 
-/// The system's allocator takes an eighth of a seed's time.
+/// With the system allocator, a seed spends an eighth of its time allocating.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

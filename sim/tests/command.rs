@@ -1,4 +1,4 @@
-//! The command as it is typed: what it refuses before it runs anything, and what it says of what it ran.
+//! Tests of the `tidelog-sim` binary: argument errors, reports and exit codes.
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
@@ -10,19 +10,19 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// Its exit code, and what it says on stdout and stderr.
-fn said(arguments: &[&str]) -> (i32, String, String) {
+/// Runs the binary, and returns its exit code, stdout and stderr.
+fn run_command(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
-    // The seed that `last` means to the developer stays what it is.
+    // Do not overwrite the developer's `last` seed.
     let output = command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output();
     let output = output.expect("the program runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     (output.status.code().expect("it ends by itself"), text(&output.stdout), text(&output.stderr))
 }
 
-/// What it says on stderr when it refuses to do something.
-fn refused(arguments: &[&str]) -> String {
-    let (code, stdout, stderr) = said(arguments);
+/// Asserts that the command exits with code 1 and an empty stdout, and returns its stderr.
+fn usage_error(arguments: &[&str]) -> String {
+    let (code, stdout, stderr) = run_command(arguments);
     assert_eq!((code, stdout.as_str()), (1, ""), "{arguments:?}: {stderr}");
     stderr
 }
@@ -32,57 +32,59 @@ fn file(name: &str) -> PathBuf {
 }
 
 #[test]
-fn a_device_that_never_ends_is_not_read_to_its_end() {
-    assert!(refused(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("no regular file"));
+fn endless_device_is_rejected_as_input() {
+    assert!(usage_error(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("no regular file"));
     for command in ["replay", "shrink"] {
-        assert!(refused(&[command, "/dev/zero"]).contains("64 MiB or more"), "{command}");
+        assert!(usage_error(&[command, "/dev/zero"]).contains("64 MiB or more"), "{command}");
     }
     let output = file("merged.json");
-    assert!(refused(&["merge", "/dev/zero", "--output", output.to_str().expect("text")]).contains("64 MiB or more"));
+    assert!(
+        usage_error(&["merge", "/dev/zero", "--output", output.to_str().expect("text")]).contains("64 MiB or more")
+    );
 }
 
 #[test]
-fn what_can_not_be_kept_is_not_run() {
-    let nowhere = file("no-such-directory").join("run");
-    let nowhere = nowhere.to_str().expect("text");
-    // A billion seeds would be noticed.
+fn unwritable_output_file_fails_before_running() {
+    let unwritable = file("no-such-directory").join("run");
+    let unwritable = unwritable.to_str().expect("text");
+    // With a billion seeds, the test would hang if the file were checked only at the end.
     for arguments in [
-        &["run", "--seed", "1", "--seeds", "1000000000", "--save", nowhere][..],
-        &["replay", "3", "--save", nowhere],
-        &["replay", "3", "--history", nowhere],
+        &["run", "--seed", "1", "--seeds", "1000000000", "--save", unwritable][..],
+        &["replay", "3", "--save", unwritable],
+        &["replay", "3", "--history", unwritable],
     ] {
-        assert!(refused(arguments).contains("No such file"), "{arguments:?}");
+        assert!(usage_error(arguments).contains("No such file"), "{arguments:?}");
     }
 }
 
 #[test]
-fn nothing_is_not_run() {
+fn zero_counts_are_rejected() {
     for arguments in [&["run", "--seeds", "0"][..], &["profile", "--seeds", "0"], &["mutants", "--starts", "0"]] {
-        assert!(refused(arguments).contains("0 is not in 1.."), "{arguments:?}");
+        assert!(usage_error(arguments).contains("0 is not in 1.."), "{arguments:?}");
     }
 }
 
 #[test]
-fn a_broker_that_does_not_exist_is_refused_with_those_that_do() {
+fn unknown_broker_error_lists_the_brokers() {
     // Seed 1 has five brokers.
     assert!(
-        refused(&["replay", "1", "--node", "9"])
+        usage_error(&["replay", "1", "--node", "9"])
             .contains("there is no broker 9 in this run: there are 1, 2, 3, 4 and 5")
     );
-    assert!(refused(&["replay", "1", "--node", "0"]).contains("there is no broker 0"));
+    assert!(usage_error(&["replay", "1", "--node", "0"]).contains("there is no broker 0"));
 }
 
 #[test]
-fn a_run_that_was_cut_short_does_not_pass() {
-    let (code, stdout, _) = said(&["replay", "3", "--until", "2000"]);
+fn run_stopped_by_until_does_not_pass() {
+    let (code, stdout, _) = run_command(&["replay", "3", "--until", "2000"]);
     assert_eq!(code, 7, "{stdout}");
     assert!(stdout.starts_with("CUT SHORT  seed 0x3 ") && !stdout.contains("PASS"), "{stdout}");
 }
 
 #[test]
-fn a_saved_run_that_can_not_be_run_is_refused_by_line() {
+fn invalid_saved_run_is_rejected_with_its_line() {
     let good = file("good-run");
-    let (code, ..) = said(&["replay", "3", "--until", "10", "--save", good.to_str().expect("text")]);
+    let (code, ..) = run_command(&["replay", "3", "--until", "10", "--save", good.to_str().expect("text")]);
     assert_eq!(code, 7);
     let text = std::fs::read_to_string(&good).expect("it was saved");
     let line = 1 + text.lines().position(|line| line.starts_with("scenario brokers ")).expect("it has brokers");
@@ -94,61 +96,61 @@ fn a_saved_run_that_can_not_be_run_is_refused_by_line() {
             "there is no broker 8".to_owned(),
         ),
     ];
-    for (text, complaint) in cases {
+    for (text, expected) in cases {
         std::fs::write(&bad, text).expect("there is room");
-        let stderr = refused(&["replay", bad.to_str().expect("text")]);
-        assert!(stderr.contains(bad.to_str().expect("text")) && stderr.contains(&complaint), "{stderr}");
+        let stderr = usage_error(&["replay", bad.to_str().expect("text")]);
+        assert!(stderr.contains(bad.to_str().expect("text")) && stderr.contains(&expected), "{stderr}");
     }
 }
 
 #[test]
-fn json_tells_what_passed_and_what_failed() {
-    let (code, stdout, _) = said(&["run", "--seed", "3", "--seeds", "1", "--json"]);
-    let told: Value = serde_json::from_str(&stdout).expect("one object");
-    assert_eq!((code, told["passed"].as_u64(), told["failed"].as_u64()), (0, Some(1), Some(0)));
-    assert_eq!((told["failures"].as_array().map(Vec::len), &told["passed_before"]), (Some(0), &Value::Null));
+fn json_output_counts_passed_and_failed_seeds() {
+    let (code, stdout, _) = run_command(&["run", "--seed", "3", "--seeds", "1", "--json"]);
+    let json: Value = serde_json::from_str(&stdout).expect("one object");
+    assert_eq!((code, json["passed"].as_u64(), json["failed"].as_u64()), (0, Some(1), Some(0)));
+    assert_eq!((json["failures"].as_array().map(Vec::len), &json["passed_before"]), (Some(0), &Value::Null));
     for key in ["verdict", "acked", "vacuous", "trace_hash", "violations", "chain", "marks", "faults"] {
-        assert!(told.get(key).is_some(), "{key} is gone");
+        assert!(json.get(key).is_some(), "{key} is gone");
     }
 }
 
 #[cfg(not(feature = "mutants"))]
 #[test]
-fn a_build_without_planted_bugs_says_how_to_get_one_with_them() {
-    let stderr = refused(&["run", "--mutant", "ack-before-sync", "--seeds", "1"]);
+fn build_without_planted_bugs_names_the_feature() {
+    let stderr = usage_error(&["run", "--mutant", "ack-before-sync", "--seeds", "1"]);
     assert!(stderr.contains("-p tidelog-sim --features mutants -- run --mutant ack-before-sync"), "{stderr}");
-    assert!(refused(&["mutants", "--list"]).contains("-p tidelog-sim --features mutants -- mutants"));
+    assert!(usage_error(&["mutants", "--list"]).contains("-p tidelog-sim --features mutants -- mutants"));
 }
 
 #[cfg(feature = "mutants")]
 mod planted {
     use super::*;
 
-    /// It is caught before a first record is acknowledged, in every seed.
+    /// Every seed catches this bug before the first record is acknowledged.
     const BUG: [&str; 2] = ["--mutant", "ack-before-sync"];
 
     #[test]
-    fn an_unknown_bug_is_refused_with_the_nearest() {
-        let stderr = refused(&["run", "--mutant", "ack-befor-sync", "--seeds", "1"]);
+    fn unknown_bug_error_suggests_similar_names() {
+        let stderr = usage_error(&["run", "--mutant", "ack-befor-sync", "--seeds", "1"]);
         assert!(
             stderr.contains("no planted bug is called `ack-befor-sync`; the nearest are ack-before-sync, "),
             "{stderr}"
         );
-        assert!(refused(&["mutants", "ack-befor-sync"]).contains("ack-before-sync"));
+        assert!(usage_error(&["mutants", "ack-befor-sync"]).contains("ack-before-sync"));
     }
 
     #[test]
-    fn every_failure_is_told_and_summed_up() {
+    fn keep_going_lists_and_totals_every_failure() {
         let run = ["run", "--seed", "1", "--seeds", "4", "--keep-going"];
-        let (code, stdout, _) = said(&[&run[..], &BUG[..]].concat());
+        let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());
         assert_eq!(code, 2, "{stdout}");
         let lines: Vec<&str> = stdout.lines().collect();
         assert!(stdout.contains("\n4 seeds from 0x1: 0 passed, 4 failed, 0 proved nothing; "), "{stdout}");
         assert_eq!(lines.last(), Some(&"     4  invariant/durable-early, first at seed 0x1"), "{stdout}");
 
-        let (_, stdout, _) = said(&[&run[..], &BUG[..], &["--json"]].concat());
-        let told: Value = serde_json::from_str(&stdout).expect("one object");
-        let failures = told["failures"].as_array().expect("a list");
+        let (_, stdout, _) = run_command(&[&run[..], &BUG[..], &["--json"]].concat());
+        let json: Value = serde_json::from_str(&stdout).expect("one object");
+        let failures = json["failures"].as_array().expect("a list");
         let seeds: Vec<u64> = failures.iter().filter_map(|failure| failure["seed"].as_u64()).collect();
         assert_eq!(seeds, [1, 2, 3, 4]);
         for failure in failures {
@@ -161,22 +163,22 @@ mod planted {
     }
 
     #[test]
-    fn run_and_replay_name_the_same_command_and_it_fails_as_told() {
+    fn printed_replay_command_reproduces_the_failure() {
         let saved = file("saved run");
         let path = saved.to_str().expect("text");
         let replay_line = |stdout: &str| {
             let line = stdout.lines().find_map(|line| line.strip_prefix("replay: "));
             line.unwrap_or_else(|| panic!("no command in {stdout}")).to_owned()
         };
-        let (code, stdout, _) = said(&[&["run", "--seed", "2", "--save", path][..], &BUG[..]].concat());
+        let (code, stdout, _) = run_command(&[&["run", "--seed", "2", "--save", path][..], &BUG[..]].concat());
         assert_eq!(code, 2);
         let command = replay_line(&stdout);
         let (first, rest) = command.split_once(" -- ").expect("arguments");
         assert_eq!(first, "cargo run --release -p tidelog-sim --features mutants");
         let words: Vec<&str> = rest.split(' ').collect();
-        let (code, stdout, _) = said(&words);
+        let (code, stdout, _) = run_command(&words);
         assert_eq!((code, &replay_line(&stdout)), (2, &command));
-        let (code, stdout, _) = said(&[&["replay", path][..], &BUG[..]].concat());
+        let (code, stdout, _) = run_command(&[&["replay", path][..], &BUG[..]].concat());
         assert_eq!(code, 2);
         assert_eq!(replay_line(&stdout), format!("{first} -- replay '{path}' --mutant ack-before-sync"));
     }
@@ -187,10 +189,10 @@ mod planted {
         std::fs::write(&table, "ack-before-sync\t0x99\tstuck\nvote-before-sync\t0x7\tvote-twice\n")
             .expect("there is room");
         let path = table.to_str().expect("text");
-        let hunt = ["mutants", "ack-before-sync", "--starts", "3", "--budget", "2", "--json", "--write", path];
-        let (code, stdout, _) = said(&hunt);
-        let told: Value = serde_json::from_str(&stdout).expect("one object");
-        let bugs = told["bugs"].as_array().expect("a list");
+        let search = ["mutants", "ack-before-sync", "--starts", "3", "--budget", "2", "--json", "--write", path];
+        let (code, stdout, _) = run_command(&search);
+        let json: Value = serde_json::from_str(&stdout).expect("one object");
+        let bugs = json["bugs"].as_array().expect("a list");
         assert_eq!((code, bugs.len()), (0, 1), "{stdout}");
         let bug = &bugs[0];
         assert_eq!((&bug["name"], &bug["oracle"]), (&"ack-before-sync".into(), &"durable-early".into()));
@@ -202,37 +204,39 @@ mod planted {
         let written = std::fs::read_to_string(&table).expect("it was written");
         assert_eq!(written, "ack-before-sync\t0x1\tdurable-early\nvote-before-sync\t0x7\tvote-twice\n");
 
-        let (code, stdout, _) = said(&["mutants", "--committed", "ack-before-sync", "--json"]);
-        let told: Value = serde_json::from_str(&stdout).expect("one object");
-        assert_eq!((code, &told["bugs"][0]["caught"], &told["missed"]), (0, &true.into(), &Value::Array(Vec::new())));
-        let (_, stdout, _) = said(&["mutants", "--list", "--json"]);
-        let told: Value = serde_json::from_str(&stdout).expect("one object");
+        let (code, stdout, _) = run_command(&["mutants", "--committed", "ack-before-sync", "--json"]);
+        let json: Value = serde_json::from_str(&stdout).expect("one object");
+        assert_eq!((code, &json["bugs"][0]["caught"], &json["missed"]), (0, &true.into(), &Value::Array(Vec::new())));
+        let (_, stdout, _) = run_command(&["mutants", "--list", "--json"]);
+        let json: Value = serde_json::from_str(&stdout).expect("one object");
         assert!(
-            told["bugs"]
+            json["bugs"]
                 .as_array()
                 .is_some_and(|bugs| bugs.len() > 40 && bugs.iter().all(|bug| bug["sentence"].is_string()))
         );
     }
 
     #[test]
-    fn a_panic_is_told_with_the_broker_and_what_it_was_at() {
-        let (code, stdout, _) = said(&["run", "--seed", "1", "--seeds", "8", "--mutant", "recycle-early", "--json"]);
-        let told: Value = serde_json::from_str(&stdout).expect("one object");
-        let sentence = told["violations"][0]["sentence"].as_str().expect("a sentence");
+    fn panic_report_names_the_broker_and_its_input() {
+        let (code, stdout, _) =
+            run_command(&["run", "--seed", "1", "--seeds", "8", "--mutant", "recycle-early", "--json"]);
+        let json: Value = serde_json::from_str(&stdout).expect("one object");
+        let sentence = json["violations"][0]["sentence"].as_str().expect("a sentence");
         assert_eq!(code, 5, "{sentence}");
-        let (who, rest) = sentence.split_once(" broke one of its own assertions over ").expect("who, and over what");
-        assert!(who.starts_with("broker ") && rest.contains(": "), "{sentence}");
-        let chain: Vec<&str> = told["chain"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        assert!(chain.iter().any(|moment| moment.contains(who)), "{chain:?}");
+        let (subject, rest) =
+            sentence.split_once(" broke one of its own assertions over ").expect("who, and over what");
+        assert!(subject.starts_with("broker ") && rest.contains(": "), "{sentence}");
+        let chain: Vec<&str> = json["chain"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        assert!(chain.iter().any(|moment| moment.contains(subject)), "{chain:?}");
     }
 }
 
 #[test]
-fn a_campaign_goes_on_where_it_ended() {
+fn campaign_resumes_from_its_report() {
     let report = file("campaign.json");
     let _ = std::fs::remove_file(&report);
     let report = report.to_str().expect("text");
-    let fuzz = |seeds: &str| said(&["fuzz", "--report", report, "--seed", "3", "--seeds", seeds, "--jobs", "1"]);
+    let fuzz = |seeds: &str| run_command(&["fuzz", "--report", report, "--seed", "3", "--seeds", seeds, "--jobs", "1"]);
     let counted = || {
         let text = std::fs::read_to_string(report).expect("it was written");
         let report: Value = serde_json::from_str(&text).expect("JSON");
@@ -243,49 +247,52 @@ fn a_campaign_goes_on_where_it_ended() {
     assert_eq!(seeds, Some(1));
     assert_eq!(fuzz("1").0, 0);
     assert_eq!(counted(), (Some(1), time), "nothing was left to run");
-    assert_eq!(said(&["merge", report, "--seeds", "1"]).0, 0);
-    assert!(refused(&["merge", report, "--seeds", "2"]).contains("not 2: a shard may be missing"));
+    assert_eq!(run_command(&["merge", report, "--seeds", "1"]).0, 0);
+    assert!(usage_error(&["merge", report, "--seeds", "2"]).contains("not 2: a shard may be missing"));
     let text = std::fs::read_to_string(report).expect("it was written");
     std::fs::write(report, &text[..text.len() / 2]).expect("it can be written");
     let (code, _, why) = fuzz("2");
     assert!(code == 1 && why.contains("no whole report"), "{why}");
-    let nowhere = file("no-such-directory").join("campaign.json");
-    assert!(refused(&["fuzz", "--seeds", "9", "--report", nowhere.to_str().expect("text")]).contains("No such file"));
-    assert!(refused(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("is no shard"));
+    let unwritable = file("no-such-directory").join("campaign.json");
+    assert!(
+        usage_error(&["fuzz", "--seeds", "9", "--report", unwritable.to_str().expect("text")]).contains("No such file")
+    );
+    assert!(usage_error(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("is no shard"));
 }
 
 #[test]
-fn a_report_has_one_writer_and_a_seed_that_hangs_fails() {
+fn report_is_locked_and_a_hung_seed_fails() {
     let (report, lock) = (file("hung.json"), file("hung.json.lock"));
     let _ = std::fs::remove_file(&report);
     let fuzz = ["fuzz", "--report", report.to_str().expect("text"), "--seed", "3", "--seeds", "1", "--hang", "0"];
     let lock = std::fs::File::create(lock).expect("there is room");
     lock.lock().expect("nobody else has it");
-    assert!(refused(&fuzz).contains("another process is writing it"));
+    assert!(usage_error(&fuzz).contains("another process is writing it"));
     lock.unlock().expect("it was ours");
-    let (code, stdout, _) = said(&fuzz);
+    let (code, stdout, _) = run_command(&fuzz);
     assert!(code == 4 && stdout.contains("0x3 does not come to its end"), "{stdout}");
 }
 
 #[test]
-fn a_run_is_saved_again_with_how_it_failed_and_in_one_piece_behind_a_link() {
-    let kept = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/ack-before-sync.txt");
+fn save_keeps_the_failure_and_atomically_replaces_a_symlink_target() {
+    let saved_run = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/ack-before-sync.txt");
     let (link, real, before) = (file("link"), file("behind-link"), file("behind-link-before"));
     [&link, &before].into_iter().for_each(|old| drop(std::fs::remove_file(old)));
     std::fs::write(&real, "before").expect("there is room");
     std::fs::hard_link(&real, &before).expect("there is room");
     std::os::unix::fs::symlink(&real, &link).expect("there is room");
-    said(&["replay", kept, "--until", "10", "--save", link.to_str().expect("text")]);
+    run_command(&["replay", saved_run, "--until", "10", "--save", link.to_str().expect("text")]);
     let read = |path: &PathBuf| std::fs::read_to_string(path).expect("text");
     assert!(link.is_symlink() && read(&real).contains("\nfailed mutant ack-before-sync\n"));
     assert_eq!(read(&before), "before", "it was replaced, not written over");
 }
 
 #[test]
-fn a_small_run_whose_bug_is_gone_passes_and_says_where_it_turns_off() {
-    let kept = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/vote-forgotten.txt")).expect("text");
-    let mended = file("mended-run");
-    std::fs::write(&mended, kept.replace("failed mutant ", "# ")).expect("there is room");
-    let (code, stdout, _) = said(&["replay", mended.to_str().expect("text")]);
+fn fixed_saved_run_passes_and_reports_where_its_trace_diverges() {
+    let saved_run =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/vote-forgotten.txt")).expect("text");
+    let fixed = file("mended-run");
+    std::fs::write(&fixed, saved_run.replace("failed mutant ", "# ")).expect("there is room");
+    let (code, stdout, _) = run_command(&["replay", fixed.to_str().expect("text")]);
     assert!(code == 0 && stdout.contains("it no longer fails, first deviation at event "), "{stdout}");
 }

@@ -1,10 +1,10 @@
-//! Power fails at each moment of a compaction: between any two of its effects on the disk, and while they are under way.
+//! Injects a power loss at every point of a compaction: during each of its disk operations, and between any two.
 
 use std::sync::mpsc;
 
 use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
 
-/// A table on three brokers, and little else.
+/// Three brokers with a compacted topic and a minimal workload.
 fn scenario() -> Scenario {
     let mut scenario = (1..).map(Scenario::draw).find(|it| it.table.is_some() && it.brokers == 3 && !it.older);
     let scenario = scenario.as_mut().expect("there are many seeds");
@@ -20,39 +20,40 @@ fn scenario() -> Scenario {
     scenario.clone()
 }
 
-/// What came of it: nothing wrong, though so little happens that it proves nothing else.
+/// Asserts that the run has no finding. It is small enough that a vacuous verdict is acceptable.
 fn run(faults: Vec<Timed>, trace: Option<tidelog_sim::Sink>) {
-    let told = format!("{faults:?}");
+    let label = format!("{faults:?}");
     let mut world = World::new(scenario(), Plan { faults }, Options { trace, ..Options::default() });
     world.run();
     let outcome = world.outcome();
-    assert!(matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous), "{told}: {:?}", outcome.findings);
+    assert!(matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous), "{label}: {:?}", outcome.findings);
 }
 
-/// The broker that compacts a log first, and when its disk does something from then on until the old file is removed.
+/// Finds the first broker that compacts a log. Returns it with the times of its disk operations from then until it
+/// removes the old segment.
 fn moments() -> (u32, Vec<u64>) {
     let (sink, lines) = mpsc::channel();
     run(Vec::new(), Some(Box::new(move |line| sink.send(line).expect("it is read below"))));
     let lines: Vec<Line> = lines.iter().collect();
-    let begins = lines.iter().position(|line| line.text.contains("output: Compacted(Ok(")).expect("a log is compacted");
-    let node = lines[begins].node;
+    let start = lines.iter().position(|line| line.text.contains("output: Compacted(Ok(")).expect("a log is compacted");
+    let node = lines[start].node;
     let mut reads =
-        lines[..begins].iter().rev().filter(|line| line.node == node && line.text.contains("Read { file: segment-"));
+        lines[..start].iter().rev().filter(|line| line.node == node && line.text.contains("Read { file: segment-"));
     let old = reads.next().expect("it was read").text.clone();
     let old = old.split("file: ").nth(1).and_then(|rest| rest.split(',').next()).expect("a read names its file");
-    let its = lines[begins..].iter().filter(|line| line.node == node);
-    let gone = format!("Remove {{ file: {old} }}");
-    // Other commands are for the journal, which serves all groups.
+    let broker_lines = lines[start..].iter().filter(|line| line.node == node);
+    let removal = format!("Remove {{ file: {old} }}");
+    // Skip journal commands, which are shared by all Raft groups.
     let (mut at, mut ops) = (Vec::new(), Vec::new());
-    for line in its {
+    for line in broker_lines {
         let op = line.text.strip_prefix("  disk ").and_then(|command| command.split(':').next());
         let kinds = ["segment-", "index-", "state-"];
         ops.extend(op.filter(|_| kinds.iter().any(|kind| line.text.contains(kind))).map(str::to_owned));
-        // When it is given to the disk, and when that is done.
+        // This matches both the submission and the completion of an operation.
         if ops.iter().any(|op| line.text.contains(&**op)) {
             at.push(line.at + 1);
         }
-        if line.text.contains(&gone) {
+        if line.text.contains(&removal) {
             at.dedup();
             return (node.expect("it is a broker"), at);
         }

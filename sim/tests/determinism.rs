@@ -1,4 +1,4 @@
-//! One seed, one course of events: whatever else happened in the process, and however it is watched.
+//! A seed always produces the same trace, regardless of earlier runs in the process and of tracing.
 
 #![allow(clippy::disallowed_types, reason = "a test may count what passes by")]
 
@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use tidelog_sim::{Options, Outcome, Plan, SECOND, Scenario, World, failure};
 
-/// A run of the seed that ends early, so that an unoptimised build can afford a few.
+/// A shortened run of the seed, cheap enough for a debug build.
 fn short(seed: u64) -> (Scenario, Plan) {
     let mut scenario = Scenario::draw(seed);
     scenario.chaos = 8 * SECOND;
@@ -22,7 +22,7 @@ fn run((scenario, plan): (Scenario, Plan), options: Options) -> Outcome {
 }
 
 #[test]
-fn the_same_seed_takes_the_same_course() {
+fn same_seed_produces_the_same_outcome() {
     for seed in [1, 2, 3] {
         let first = run(short(seed), Options::default());
         assert!(first.tally.acked > 100, "seed {seed} did something: {first:?}");
@@ -31,7 +31,7 @@ fn the_same_seed_takes_the_same_course() {
 }
 
 #[test]
-fn being_watched_changes_nothing() {
+fn tracing_does_not_change_the_outcome() {
     let lines = Rc::new(Cell::new(0_u64));
     let counter = Rc::clone(&lines);
     let watched = Options { trace: Some(Box::new(move |_| counter.set(counter.get() + 1))), ..Options::default() };
@@ -41,7 +41,7 @@ fn being_watched_changes_nothing() {
 }
 
 #[test]
-fn a_run_cut_short_has_taken_the_same_steps() {
+fn step_limit_is_exact_and_deterministic() {
     let stopped = || Options { until: Some(4_000), ..Options::default() };
     let outcome = run(short(5), stopped());
     assert_eq!(outcome.steps, 4_000);
@@ -49,12 +49,12 @@ fn a_run_cut_short_has_taken_the_same_steps() {
 }
 
 #[test]
-fn different_seeds_take_different_courses() {
+fn different_seeds_produce_different_traces() {
     assert_ne!(run(short(5), Options::default()).trace_hash, run(short(6), Options::default()).trace_hash);
 }
 
 #[test]
-fn a_saved_run_takes_the_course_of_its_seed() {
+fn saved_run_reproduces_its_seed() {
     let (scenario, plan) = short(7);
     let text = failure::write(&scenario, &plan);
     let parsed = failure::parse(&text).expect("its own text");

@@ -1,8 +1,8 @@
-//! The frozen draw: its files stay what they are, whatever a scenario may say besides by now, and still run.
+//! The frozen runs in `draws/v1` must stay unchanged, and must still parse and run as scenarios gain fields.
 
 use tidelog_sim::{Options, Plan, Scenario, Verdict, World, failure};
 
-/// What the files of `draws/v1` said when they were frozen: FNV-1a over them all, in the order of their names.
+/// The FNV-1a hash of all files in `draws/v1`, in name order.
 const V1: u64 = 0x9e95_7ecc_ed8a_72d2;
 
 fn files() -> Vec<(String, String)> {
@@ -21,7 +21,7 @@ fn parsed(name: &str, text: &str) -> (Scenario, Plan) {
 }
 
 #[test]
-fn nobody_wrote_them_anew() {
+fn frozen_runs_are_unchanged() {
     let all = files();
     assert_eq!(all.len(), 30);
     let fnv = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
@@ -30,12 +30,12 @@ fn nobody_wrote_them_anew() {
 }
 
 #[test]
-fn each_is_understood_to_its_last_word() {
+fn frozen_runs_keep_every_value_when_parsed() {
     for (name, text) in files() {
         let (scenario, plan) = parsed(&name, &text);
         let again = failure::write(&scenario, &plan);
         assert_eq!(failure::parse(&again), Ok((scenario, plan)), "{name}");
-        // A line may say more by now, but no fact of the old one differs.
+        // A line may have gained fields, but the old fields must keep their values.
         let facts = |text: &str| {
             let lines = text.lines().filter(|line| line.starts_with("scenario ") || line.starts_with("fault "));
             let words = lines.map(|line| {
@@ -48,24 +48,24 @@ fn each_is_understood_to_its_last_word() {
         };
         let now = facts(&again);
         for (name_of_fact, value) in facts(&text) {
-            let kept = now.iter().any(|(name, now)| *name == name_of_fact && holds(now, &value));
+            let kept = now.iter().any(|(name, now)| *name == name_of_fact && contains(now, &value));
             assert!(kept, "{name}: {name_of_fact:?} {value} is not what it was");
         }
     }
 }
 
-/// Whether a value holds all of another.
-fn holds(now: &serde_json::Value, then: &serde_json::Value) -> bool {
+/// Whether `now` has every field of `then`, with the same value.
+fn contains(now: &serde_json::Value, then: &serde_json::Value) -> bool {
     match (now, then) {
         (serde_json::Value::Object(now), serde_json::Value::Object(then)) => {
-            then.iter().all(|(name, then)| now.get(name).is_some_and(|now| holds(now, then)))
+            then.iter().all(|(name, then)| now.get(name).is_some_and(|now| contains(now, then)))
         }
         (now, then) => now == then,
     }
 }
 
 #[test]
-fn one_still_runs_to_its_end() {
+fn frozen_run_still_passes() {
     let (name, text) = files().swap_remove(6);
     let (scenario, plan) = parsed(&name, &text);
     let faults = plan.faults.len();

@@ -1,4 +1,4 @@
-//! All tests of the simulator that use it as others do, in one program: it is linked once, and they run side by side.
+//! The simulator's integration tests, in one binary so that they link once and run in parallel.
 
 mod command;
 mod compaction;

@@ -1,4 +1,4 @@
-//! Planted bugs are found, and the switchboard without one changes nothing. Needs `--features mutants`.
+//! The simulator catches planted bugs. These tests need `--features mutants`.
 #![cfg(feature = "mutants")]
 
 use tidelog_core::mutants::Mutants;
@@ -14,7 +14,7 @@ fn run(seed: u64, mutants: Mutants) -> Outcome {
     world.outcome()
 }
 
-fn found(name: &str) {
+fn assert_caught(name: &str) {
     let mutants = Mutants::named(name).expect("in the registry");
     let caught = (1..=8).map(|seed| run(seed, mutants)).find(|outcome| outcome.verdict != Verdict::Pass);
     let caught = caught.unwrap_or_else(|| panic!("{name} was not found in 8 seeds"));
@@ -24,25 +24,25 @@ fn found(name: &str) {
 
 #[test]
 fn an_acknowledgement_before_the_sync_is_found() {
-    found("ack-before-sync");
+    assert_caught("ack-before-sync");
 }
 
 #[test]
 fn a_vote_before_the_sync_is_found() {
-    found("vote-before-sync");
+    assert_caught("vote-before-sync");
 }
 
 #[test]
 fn a_needless_truncation_is_found() {
-    found("duplicate-append-truncates");
+    assert_caught("duplicate-append-truncates");
 }
 
 #[test]
 fn a_forgotten_producer_table_is_found() {
-    found("producers-forgotten");
+    assert_caught("producers-forgotten");
 }
 
-/// A broker that is wiped after the cluster was formed: it must not be the voter it was.
+/// A broker whose disk is wiped after the cluster has formed must not rejoin as the same voter.
 #[test]
 fn a_wiped_broker_with_its_old_identity_is_found() {
     let wiped = |name: Option<&str>| {
@@ -57,8 +57,13 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
         world.run();
         world.outcome()
     };
-    let honest = wiped(None);
-    assert_eq!((honest.verdict, honest.tally.faults.get("wipe")), (Verdict::Pass, Some(&1)), "{:?}", honest.findings);
+    let correct = wiped(None);
+    assert_eq!(
+        (correct.verdict, correct.tally.faults.get("wipe")),
+        (Verdict::Pass, Some(&1)),
+        "{:?}",
+        correct.findings
+    );
     let caught = wiped(Some("wiped-keeps-identity"));
     assert_eq!(caught.verdict, Verdict::Invariant, "{:?}", caught.findings);
     assert_eq!(caught.findings[0].property, "identity-reused");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use tidelog_sim::failure::{self, Proof};
+use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::{Options, Verdict, World};
 
 #[test]
@@ -13,7 +13,7 @@ fn what_failed_once_passes() {
     for entry in kept {
         let path = entry.expect("a file").path();
         let text = fs::read_to_string(&path).expect("text");
-        assert!(Proof::read(&text).is_some(), "{} does not say how it failed", path.display());
+        assert!(SavedFailure::read(&text).is_some(), "{} does not say how it failed", path.display());
         let (scenario, plan) = failure::parse(&text).expect("a whole run");
         let mut world = World::new(scenario, plan, Options::default());
         world.run();

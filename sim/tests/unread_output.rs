@@ -1,4 +1,4 @@
-//! The simulator when its output is not read, or there is no room for it: no panic, and no exit code 0.
+//! When stdout is a closed pipe or a full device, the simulator must neither panic nor exit with code 0.
 #![cfg(target_os = "linux")]
 #![allow(clippy::disallowed_types, reason = "what a command prints to is a file")]
 
@@ -6,32 +6,32 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
 
-/// A seed that is soon over: it is run many times.
+/// A seed with a short run, because these tests run it many times.
 const SHORT: &str = "26";
 
 fn program(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
-    // The seed that `last` means to the developer stays what it is.
+    // Do not overwrite the developer's `last` seed.
     command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR"));
     command
 }
 
-fn unread() -> Stdio {
+fn closed_pipe() -> Stdio {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     writer.into()
 }
 
-fn full() -> Stdio {
+fn full_device() -> Stdio {
     File::options().write(true).open("/dev/full").expect("it is there").into()
 }
 
-fn into(arguments: &[&str], stdout: Stdio) -> Output {
+fn run_with_stdout(arguments: &[&str], stdout: Stdio) -> Output {
     program(arguments).stdout(stdout).output().expect("the program runs")
 }
 
 #[test]
-fn every_command_ends_quietly_when_nobody_reads_and_with_a_sentence_when_there_is_no_room() {
+fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
     let commands: [&[&str]; 8] = [
         &["--help"],
         &["run", "--help"],
@@ -43,18 +43,18 @@ fn every_command_ends_quietly_when_nobody_reads_and_with_a_sentence_when_there_i
         &["profile", "--seed", SHORT, "--seeds", "1"],
     ];
     for arguments in commands {
-        let output = into(arguments, unread());
+        let output = run_with_stdout(arguments, closed_pipe());
         assert_eq!((output.status.code(), &output.stderr[..]), (Some(141), &b""[..]), "{arguments:?}: {output:?}");
-        let output = into(arguments, full());
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {said}");
-        assert!(said.contains("No space left"), "{arguments:?}: {said}");
-        assert_eq!(said.lines().count(), 1, "{arguments:?}: {said}");
+        let output = run_with_stdout(arguments, full_device());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
+        assert!(stderr.contains("No space left"), "{arguments:?}: {stderr}");
+        assert_eq!(stderr.lines().count(), 1, "{arguments:?}: {stderr}");
     }
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_ends_a_trace() {
+fn closing_the_pipe_stops_a_trace() {
     let mut child = program(&["replay", SHORT, "--trace"]).stdout(Stdio::piped()).spawn().expect("the program runs");
     let mut first = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut first).expect("text");
@@ -63,9 +63,9 @@ fn a_reader_that_has_seen_enough_ends_a_trace() {
 }
 
 #[test]
-fn a_stderr_that_nobody_reads_changes_no_exit_code() {
+fn closed_stderr_does_not_change_the_exit_code() {
     for arguments in [&["replay", "no-such-file"][..], &["run", "--colour"]] {
-        let status = program(arguments).stderr(unread()).status().expect("the program runs");
+        let status = program(arguments).stderr(closed_pipe()).status().expect("the program runs");
         assert_eq!(status.code(), Some(1), "{arguments:?}");
     }
 }

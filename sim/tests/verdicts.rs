@@ -1,4 +1,4 @@
-//! What runs say: good clusters pass, those without faults or work are vacuous, each fault leaves its mark.
+//! Verdicts: a correct cluster passes under faults, and a run without faults or without records is vacuous.
 
 use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
 
@@ -17,7 +17,7 @@ fn run(scenario: Scenario, faults: &[(u64, Fault)]) -> Outcome {
 }
 
 #[test]
-fn a_cluster_in_trouble_passes() {
+fn cluster_passes_under_crashes_and_power_losses() {
     let leader = Target::Leader(1);
     let down = SECOND;
     let faults = [
@@ -42,7 +42,7 @@ fn without_a_fault_a_run_is_vacuous() {
 }
 
 #[test]
-fn without_work_a_run_is_vacuous() {
+fn without_producers_a_run_is_vacuous() {
     let mut scenario = short(13);
     scenario.producers.clear();
     let kill = Fault::Kill { target: Target::Node(1), down: SECOND };
@@ -50,7 +50,7 @@ fn without_work_a_run_is_vacuous() {
 }
 
 #[test]
-fn a_disk_error_ends_a_broker_and_its_machine_comes_back() {
+fn broker_stops_on_a_disk_error_and_recovers() {
     let error = Fault::DiskError { target: Target::Leader(1), down: SECOND };
     let outcome = run(short(14), &[(4, error)]);
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);

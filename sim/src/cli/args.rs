@@ -1,17 +1,17 @@
-//! The arguments.
+//! Command-line arguments and help texts.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::failure::Proof;
+use tidelog_sim::failure::SavedFailure;
 
 #[cfg(feature = "mutants")]
 use super::near;
 use super::seed::{SeedArg, Shard};
 
-/// Simulates a tidelog cluster under faults, from a seed.
+/// Simulate a tidelog cluster under faults, deterministically from a seed.
 #[derive(Debug, Parser)]
 #[command(
     version = env!("TIDELOG_VERSION"),
@@ -28,47 +28,48 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run seeds until one fails.
     Run(Run),
-    /// Run very many seeds, and go on after an end: a report in a file says what came of them.
+    /// Run a long campaign of seeds, and record the results in a resumable report.
     Fuzz(Fuzz),
-    /// Join the reports of the parts of a campaign.
+    /// Merge the reports of a campaign's shards.
     Merge(Merge),
-    /// Run one seed or saved file again, and look closer.
+    /// Replay a seed or a saved run, optionally with its trace.
     Replay(Replay),
-    /// Make a run that fails small: what is left is needed for it.
+    /// Shrink a failing run to a minimal one that fails in the same way.
     Shrink(Shrink),
-    /// What a typical run does: medians over many seeds.
+    /// Show what a typical run does, as medians over many seeds.
     Profile(Profile),
-    /// How many seeds it takes to find each planted bug (builds with `--features mutants`).
-    Mutants(Scoreboard),
+    /// Measure how many seeds it takes to catch each planted bug (needs `--features mutants`).
+    Mutants(MutantsArgs),
 }
 
-/// Which bug to plant.
+/// The `--mutant` option, shared by several commands.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Plant {
-    /// Plant this bug in every broker (builds with `--features mutants`).
+    /// Enable this planted bug (needs `--features mutants`; `mutants --list` shows the names).
     #[arg(long, value_name = "NAME")]
     pub(crate) mutant: Option<String>,
 }
 
 impl Plant {
-    /// The switchboard with the bug planted, if one is asked for.
+    /// Resolves the selected bug. Fails if the name is unknown or this build has no planted bugs.
     pub(crate) fn mutants(&self) -> Result<Mutants, String> {
         self.mutant.as_deref().map_or_else(|| Ok(Mutants::default()), planted)
     }
 
-    /// That of a saved run, if none was asked for and this build has any.
-    pub(crate) fn or_of(self, proof: Option<&Proof>) -> Self {
-        let saved = proof.and_then(|proof| proof.mutant.clone()).filter(|_| cfg!(feature = "mutants"));
+    /// Falls back to the bug of a saved run, if none was selected and this build has planted bugs.
+    pub(crate) fn or_saved(self, saved_failure: Option<&SavedFailure>) -> Self {
+        let saved =
+            saved_failure.and_then(|saved_failure| saved_failure.mutant.clone()).filter(|_| cfg!(feature = "mutants"));
         Self { mutant: self.mutant.or(saved) }
     }
 
-    /// The words of a replay command.
-    pub(crate) fn words(&self) -> String {
+    /// The option as it appears in a replay command, with a leading space. Empty if no bug is selected.
+    pub(crate) fn flag(&self) -> String {
         self.mutant.as_ref().map_or_else(String::new, |name| format!(" --mutant {name}"))
     }
 }
 
-/// The switchboard with the bug of this name planted.
+/// Enables the planted bug or control with this name.
 #[cfg(feature = "mutants")]
 pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
     use tidelog_core::mutants::{CONTROLS, REGISTRY};
@@ -81,48 +82,48 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
     })
 }
 
-/// The switchboard of a build that has none.
+/// Always fails, because this build has no planted bugs.
 #[cfg(not(feature = "mutants"))]
 pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
-    Err(without_bugs(&format!("this build can not plant `{name}`"), &format!("run --mutant {name}")))
+    Err(needs_feature(&format!("this build can not plant `{name}`"), &format!("run --mutant {name}")))
 }
 
-/// What is missing, and how to build what has it.
+/// Appends to `problem` the cargo invocation that runs `command` with planted bugs.
 #[cfg(not(feature = "mutants"))]
-pub(crate) fn without_bugs(what: &str, command: &str) -> String {
+pub(crate) fn needs_feature(problem: &str, command: &str) -> String {
     format!(
-        "{what}; one with the feature `mutants` has them: \
+        "{problem}; one with the feature `mutants` has them: \
          cargo run --release -p tidelog-sim --features mutants -- {command}"
     )
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Run {
-    /// The first seed: decimal, hex (0x...), or `last`. Without it a random one, which is printed.
+    /// Start at this seed: decimal, hex (0x...), or `last` for the most recent one [default: random].
     #[arg(long, value_name = "S")]
     pub(crate) seed: Option<SeedArg>,
-    /// How many seeds.
+    /// Run this many consecutive seeds [default: 1].
     #[arg(long, value_name = "N", conflicts_with = "for_", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seeds: Option<u64>,
-    /// Go on for so long: 45s, 10m, 2h.
+    /// Run seeds for this long, for example 45s, 10m or 2h.
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     pub(crate) for_: Option<Duration>,
-    /// One JSON object instead of text.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Say nothing but what fails.
+    /// Print only failures.
     #[arg(long)]
     pub(crate) quiet: bool,
-    /// Do not stop at the first failure: each is listed in a line, and they are summed up at the end.
+    /// Continue after a failure. Print one line for each failure, and a summary at the end.
     #[arg(long)]
     pub(crate) keep_going: bool,
-    /// Write scenario and plan of the failing run (or of the first) to this file.
+    /// Save the failing run to this file, or the first run if none fails.
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
-    /// Leave out this kind of fault, this oracle, or this rule of one; may be given several times.
+    /// Disable this kind of fault, this oracle, or this rule of an oracle. Can be repeated.
     #[arg(long, value_name = "NAME", conflicts_with = "save")]
     pub(crate) without: Vec<String>,
-    /// Make the failing run small before it is written (see `shrink`).
+    /// Shrink the failing run before saving it (see `shrink`).
     #[arg(long, requires = "save")]
     pub(crate) shrink: bool,
     #[command(flatten)]
@@ -131,28 +132,28 @@ pub(crate) struct Run {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Fuzz {
-    /// Where the report is written. One that is there is gone on with: no seed of it is run again.
+    /// Write the report to this file. If it exists, the campaign resumes and skips the seeds that already ran.
     #[arg(long, value_name = "FILE", default_value = "campaign.json")]
     pub(crate) report: PathBuf,
-    /// The first seed; without it that of the report, or a random one.
+    /// Start at this seed [default: the first seed of the existing report, or random].
     #[arg(long, value_name = "S")]
     pub(crate) seed: Option<SeedArg>,
-    /// How many seeds; without it, as many as there is time for.
+    /// Run this many consecutive seeds [default: no limit].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seeds: Option<u64>,
-    /// Stop after so long: 45s, 10m, 8h.
+    /// Stop after this long, for example 45s, 10m or 8h.
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     pub(crate) for_: Option<Duration>,
-    /// How many seeds run at the same time; one for each core without it.
+    /// Run this many seeds in parallel [default: the number of cores].
     #[arg(long, value_name = "N", value_parser = jobs)]
     pub(crate) jobs: Option<usize>,
-    /// Run only this part of the seeds: 0/4 is the first of four.
+    /// Run only shard I of N, counted from 0. For example, 0/4 is the first quarter of the seeds.
     #[arg(long, value_name = "I/N", requires = "seed")]
     pub(crate) shard: Option<Shard>,
-    /// A seed that takes longer than that hangs, and counts as a failure.
+    /// Count a seed as failed if it runs for longer than this.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub(crate) hang: Duration,
-    /// Fail if a situation is never met that is common in this report.
+    /// Fail if a situation that is common in this earlier report never occurs.
     #[arg(long, value_name = "FILE")]
     pub(crate) expect: Option<PathBuf>,
     #[command(flatten)]
@@ -161,46 +162,47 @@ pub(crate) struct Fuzz {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Merge {
-    /// The reports. None may hold a seed of another.
+    /// Merge these reports. They must come from the same build and must not share a seed.
     #[arg(required = true)]
     pub(crate) reports: Vec<PathBuf>,
-    /// Join them only if they hold so many seeds, without a gap: as many as their shards were given.
+    /// Fail unless the reports cover exactly this many consecutive seeds.
     #[arg(long, value_name = "N")]
     pub(crate) seeds: Option<u64>,
-    /// Write the joined report to this file, and print what it comes to, instead of printing the report.
+    /// Write the merged report to this file and print a summary [default: print the report].
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Fail if a situation is never met that is common in this report.
+    /// Fail if a situation that is common in this earlier report never occurs.
     #[arg(long, value_name = "FILE", requires = "output")]
     pub(crate) expect: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Replay {
-    /// A seed (decimal, hex, `last`) or a file made with `run --save`.
-    pub(crate) what: String,
-    /// Print everything that happens.
+    /// Replay this seed (decimal, hex or `last`), or this file written by `run --save`.
+    #[arg(value_name = "SEED|FILE")]
+    pub(crate) source: String,
+    /// Print the trace: every input, effect and event.
     #[arg(long)]
     pub(crate) trace: bool,
     /// Stop after this many steps.
     #[arg(long, value_name = "STEP")]
     pub(crate) until: Option<u64>,
-    /// Print only what happens on this broker (implies --trace).
+    /// Print only the trace lines of this broker (implies --trace).
     #[arg(long, value_name = "N")]
     pub(crate) node: Option<u32>,
-    /// Print only lines with this text (implies --trace).
+    /// Print only the trace lines that contain this text (implies --trace).
     #[arg(long, value_name = "TEXT")]
     pub(crate) grep: Option<String>,
     /// Print the state of every broker at the end.
     #[arg(long)]
     pub(crate) state: bool,
-    /// Print the whole story: faults, elections, restarts.
+    /// Print the timeline of faults, elections and restarts.
     #[arg(long)]
     pub(crate) story: bool,
-    /// Write scenario and plan to this file.
+    /// Save the run (its scenario and fault plan) to this file.
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
-    /// Write what the clients did and saw to this file, as JSON lines.
+    /// Write the history of client operations to this file, as JSON lines.
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
     #[command(flatten)]
@@ -209,15 +211,16 @@ pub(crate) struct Replay {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Shrink {
-    /// A seed (decimal, hex, `last`) or a file made with `run --save`.
-    pub(crate) what: String,
-    /// Write what is left to this file instead of printing it.
+    /// Shrink this seed (decimal, hex or `last`), or this file written by `run --save`.
+    #[arg(value_name = "SEED|FILE")]
+    pub(crate) source: String,
+    /// Write the shrunk run to this file instead of printing it.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Make a Rust test of it.
+    /// Output a Rust test instead of a saved run.
     #[arg(long)]
     pub(crate) test: bool,
-    /// Stop after so much of the processor's time, with what there is by then: 30s, 5m.
+    /// Stop after this much CPU time, for example 30s or 5m, and keep the smallest run found so far.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) limit: Option<Duration>,
     #[command(flatten)]
@@ -226,46 +229,47 @@ pub(crate) struct Shrink {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Profile {
-    /// The first seed.
+    /// Start at this seed.
     #[arg(long, value_name = "S", default_value = "1")]
     pub(crate) seed: SeedArg,
-    /// How many seeds.
+    /// Run this many consecutive seeds.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seeds: u64,
 }
 
-/// Arguments of the scoreboard.
+/// Arguments of `mutants`.
 #[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "there is nothing to look for in this build"))]
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Scoreboard {
-    /// Only these planted bugs.
+pub(crate) struct MutantsArgs {
+    /// Select these planted bugs [default: all].
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<String>,
-    /// The first seed.
+    /// Start at this seed.
     #[arg(long, value_name = "S", default_value = "1")]
     pub(crate) seed: SeedArg,
-    /// How many starts per bug, a thousand seeds apart; the medians are over them.
+    /// Search for each bug from this many starting seeds, at least 1000 apart, and report the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) starts: u64,
-    /// How many seeds per start before a bug counts as missed.
+    /// Count a search as a miss after this many seeds.
     #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) budget: u64,
-    /// Run each only at the seed at which it is written down to be caught; changes that are no bugs at 15 seeds.
+    /// Run each bug only at its seed in sim/planted.tsv, and each control (a harmless change) for 15 seeds.
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
     pub(crate) committed: bool,
-    /// For each oracle or fault of this table (sim/ablation.tsv): its bug is caught with it, and escapes `--budget` seeds without.
+    /// Check an ablation table such as sim/ablation.tsv: each bug must be caught, but missed in `--budget` seeds when
+    /// its oracle or fault is disabled.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["names", "starts", "write", "committed", "list", "json", "shrink"])]
     pub(crate) ablate: Option<PathBuf>,
-    /// Run nothing: what there is, and where it is written down to be caught.
+    /// List the planted bugs without running them.
     #[arg(long, conflicts_with_all = ["committed", "write"])]
     pub(crate) list: bool,
-    /// One JSON object instead of text.
+    /// Print one JSON object instead of text.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Make the run in which each is written down to be caught small, and write it to this folder (sim/seeds).
+    /// Shrink each bug's run at its seed in sim/planted.tsv, and save the results in this directory.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["committed", "list", "write", "starts", "budget", "json"])]
     pub(crate) shrink: Option<PathBuf>,
-    /// Write down in this table (sim/planted.tsv) at which seed from the first start each was caught, and by what.
+    /// Record in this table, such as sim/planted.tsv, the seed and oracle that caught each bug in its first search.
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
 }
@@ -291,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units() {
+    fn durations_accept_seconds_minutes_and_hours() {
         assert_eq!(duration("45s"), Ok(Duration::from_secs(45)));
         assert_eq!(duration("10m"), Ok(Duration::from_secs(600)));
         assert_eq!(duration("2"), Ok(Duration::from_secs(2)));

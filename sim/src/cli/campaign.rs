@@ -1,7 +1,7 @@
-//! A campaign: what came of very many seeds, in a file that can be gone on with, and joined with others.
+//! The report of a campaign: the results of many seeds, in a file that can be resumed and merged.
 //!
-//! Everything but the timings is a sum over seeds, each counted once: in whatever order, by however many processes they were run, the file
-//! is the same.
+//! Every field except the timings is a sum over seeds, and each seed counts once. The report is therefore the same
+//! regardless of the order of the seeds and the number of processes that ran them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,44 +13,44 @@ use tidelog_sim::{Outcome, Verdict};
 use super::args::Plant;
 use super::report;
 
-/// The version of the file.
+/// The version of the report format.
 const VERSION: u32 = 1;
 
-/// No campaign comes to so much of anything: what can be added to that fits, too.
+/// The upper bound of every sum in a loaded report. It leaves enough headroom that further additions cannot overflow.
 const SUM_MAX: u64 = 1 << 56;
 
-/// A situation that was to be met so many times, going by another campaign, and never was, has vanished: by chance it would be so once in
-/// a hundred thousand times (e to the power of -12).
-const EXPECTED: u64 = 12;
+/// A missing situation is reported only if an earlier report predicts it in at least this many seeds. The probability
+/// of a false alarm is then e^-12, less than 1 in 100,000.
+const MIN_EXPECTED_SEEDS: u64 = 12;
 
-/// See the module.
+/// The accumulated results of a set of seeds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Campaign {
     version: u32,
-    /// Which build of the simulator ran the seeds: another may see other things in them.
+    /// The build that ran the seeds. Another build may produce different traces from them.
     pub(crate) simulator: String,
-    /// The bug that was planted, if one was.
+    /// The planted bug that was enabled, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mutant: Option<String>,
     pub(crate) seeds: u64,
-    /// Which they are: the first of each range, and the last.
+    /// The seeds that ran, as sorted, disjoint, inclusive ranges.
     ran: Vec<(u64, u64)>,
     simulated_seconds: u64,
-    /// What is left of a second.
+    /// The sub-second remainder of the simulated time.
     simulated_micros: u64,
     steps: u64,
     acknowledged: u64,
     read: u64,
-    /// The sum of the hashes of all traces.
+    /// The wrapping sum of all trace hashes.
     traces: u64,
-    /// Seeds in which too little happened.
+    /// The number of seeds that tested too little.
     vacuous: u64,
-    /// By what is wrong, and with what kind of thing.
+    /// Failures, keyed by [`Fingerprint`].
     failures: BTreeMap<String, Failure>,
-    /// In how many seeds each fault struck.
+    /// The number of seeds in which each kind of fault occurred.
     faults: BTreeMap<String, u64>,
-    /// In how many seeds each rare situation was met.
+    /// The number of seeds in which each rare situation occurred.
     situations: BTreeMap<String, u64>,
     pub(crate) timings: Timings,
 }
@@ -60,23 +60,23 @@ pub(crate) struct Campaign {
 #[serde(deny_unknown_fields)]
 struct Failure {
     seeds: u64,
-    /// The smallest.
+    /// The lowest failing seed.
     seed: u64,
-    /// Of that one.
+    /// The verdict of that seed.
     verdict: Verdict,
     sentence: String,
 }
 
-/// What another run of the same seeds would not repeat.
+/// The part of a report that is not reproducible.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Timings {
-    /// All jobs together.
+    /// Wall-clock time, summed over all jobs.
     pub(crate) job_millis: u64,
 }
 
 impl Campaign {
-    /// One in which nothing was run yet.
+    /// Creates an empty report.
     pub(crate) fn new(simulator: String, mutant: Option<String>) -> Self {
         Self {
             version: VERSION,
@@ -98,52 +98,53 @@ impl Campaign {
         }
     }
 
-    /// Reads one from a file.
+    /// Reads and validates a report.
     pub(crate) fn load(file: &Path) -> Result<Self, String> {
-        let told = |what: String| format!("{}: {what}", file.display());
-        let text = super::out::read(file).map_err(|error| told(error.to_string()))?;
+        let in_file = |reason: String| format!("{}: {reason}", file.display());
+        let text = super::out::read(file).map_err(|error| in_file(error.to_string()))?;
         let campaign: Self = serde_json::from_str(&text)
-            .map_err(|error| told(format!("this is no whole report of a campaign ({error})")))?;
+            .map_err(|error| in_file(format!("this is no whole report of a campaign ({error})")))?;
         if campaign.version != VERSION {
-            return Err(told(format!("version {} of reports, this program reads {VERSION}", campaign.version)));
+            return Err(in_file(format!("version {} of reports, this program reads {VERSION}", campaign.version)));
         }
         let ascending = campaign.ran.windows(2).all(|two| two[0].1 < two[1].0);
         let counted = campaign
             .ran
             .iter()
             .try_fold(0_u64, |sum, (first, last)| last.checked_sub(*first)?.checked_add(1)?.checked_add(sum));
-        if !ascending || counted != Some(campaign.seeds) || !campaign.adds_up() {
-            return Err(told("it was edited: its figures do not add up".to_owned()));
+        if !ascending || counted != Some(campaign.seeds) || !campaign.is_consistent() {
+            return Err(in_file("it was edited: its figures do not add up".to_owned()));
         }
         Ok(campaign)
     }
 
-    /// Whether nothing was met in more seeds than there are, every failure is one, of a seed that ran, and no sum is near what it can hold.
-    fn adds_up(&self) -> bool {
+    /// Checks that no count exceeds the number of seeds, that each failure has a failing verdict and a seed that ran,
+    /// and that no sum is close to overflowing.
+    fn is_consistent(&self) -> bool {
         let failed = self.failures.values().map(|failure| failure.seeds);
-        let met = self.faults.values().chain(self.situations.values()).copied();
+        let occurred = self.faults.values().chain(self.situations.values()).copied();
         let sums = [self.simulated_seconds, self.steps, self.acknowledged, self.read, self.timings.job_millis];
-        let sound = self.simulated_micros < 1_000_000 && sums.iter().all(|sum| *sum < SUM_MAX);
-        let real = |failure: &Failure| {
+        let in_range = self.simulated_micros < 1_000_000 && sums.iter().all(|sum| *sum < SUM_MAX);
+        let is_valid = |failure: &Failure| {
             let ran = self.next_from(failure.seed) != Some(failure.seed);
             ran && failure.seeds > 0 && !matches!(failure.verdict, Verdict::Pass | Verdict::Vacuous)
         };
-        sound
-            && self.failures.values().all(real)
-            && met.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
+        in_range
+            && self.failures.values().all(is_valid)
+            && occurred.chain(failed).chain([self.vacuous]).all(|seeds| seeds <= self.seeds)
     }
 
-    /// Writes it to a file, which holds what it held before until all is written.
+    /// Replaces `file` atomically with this report.
     pub(crate) fn save(&self, file: &Path) -> Result<(), String> {
         super::out::write(file, &self.text())
     }
 
-    /// As it stands in the file.
+    /// The report as JSON.
     pub(crate) fn text(&self) -> String {
         serde_json::to_string_pretty(self).expect("a campaign is plain data") + "\n"
     }
 
-    /// The first seed that was not run, from this one on.
+    /// The lowest seed at or above `seed` that has not run.
     pub(crate) fn next_from(&self, seed: u64) -> Option<u64> {
         match self.ran.iter().find(|(first, last)| (*first..=*last).contains(&seed)) {
             Some((_, last)) => last.checked_add(1),
@@ -151,17 +152,17 @@ impl Campaign {
         }
     }
 
-    /// The first seed of all.
+    /// The lowest seed that ran.
     pub(crate) fn first(&self) -> Option<u64> {
         self.ran.first().map(|range| range.0)
     }
 
-    /// The first and the last seed of the first range that was not run, between two that were.
+    /// The first inclusive range of missing seeds between two ranges that ran.
     pub(crate) fn first_gap(&self) -> Option<(u64, u64)> {
         self.ran.get(1).map(|second| (self.ran[0].1 + 1, second.0 - 1))
     }
 
-    /// Counts a range of seeds as run. None if one of them was already.
+    /// Marks a range of seeds as run. Returns `None` if it overlaps seeds that already ran.
     fn cover(&mut self, first: u64, last: u64) -> Option<()> {
         let at = self.ran.partition_point(|range| range.0 < first);
         if self.ran.get(at).is_some_and(|next| next.0 <= last) || at > 0 && self.ran[at - 1].1 >= first {
@@ -183,17 +184,17 @@ impl Campaign {
         self.simulated_micros = micros % 1_000_000;
     }
 
-    fn failed(&mut self, what: String, failure: Failure) {
+    fn failed(&mut self, fingerprint: String, failure: Failure) {
         let seeds = failure.seeds;
-        let known = self.failures.entry(what).or_insert_with(|| Failure { seeds: 0, ..failure.clone() });
-        let seeds = known.seeds + seeds;
-        if failure.seed < known.seed {
-            *known = failure;
+        let existing = self.failures.entry(fingerprint).or_insert_with(|| Failure { seeds: 0, ..failure.clone() });
+        let seeds = existing.seeds + seeds;
+        if failure.seed < existing.seed {
+            *existing = failure;
         }
-        known.seeds = seeds;
+        existing.seeds = seeds;
     }
 
-    /// A seed was run.
+    /// Adds the outcome of one seed.
     pub(crate) fn add(&mut self, outcome: &Outcome) {
         self.cover(outcome.seed, outcome.seed).expect("no seed is run twice");
         self.seeds += 1;
@@ -216,19 +217,19 @@ impl Campaign {
         }
     }
 
-    /// A seed does not come to its end.
-    pub(crate) fn hangs(&mut self, seed: u64) {
+    /// Records a seed that did not finish in time as a liveness failure.
+    pub(crate) fn add_hung_seed(&mut self, seed: u64) {
         self.cover(seed, seed).expect("no seed is run twice");
         self.seeds += 1;
         let sentence = "the run does not come to its end".to_owned();
         self.failed("hangs".to_owned(), Failure { seeds: 1, seed, verdict: Verdict::Liveness, sentence });
     }
 
-    /// Joins the seeds of another campaign.
+    /// Adds the results of another report.
     ///
     /// # Errors
     ///
-    /// That the two do not belong together, or share a seed.
+    /// Fails if the reports come from different builds or planted bugs, or share a seed.
     pub(crate) fn join(&mut self, other: &Self) -> Result<(), String> {
         if (&self.simulator, &self.mutant) != (&other.simulator, &other.mutant) {
             return Err("it was made by another build of the simulator, or with another planted bug".to_owned());
@@ -246,37 +247,37 @@ impl Campaign {
         for (all, more) in [(&mut self.faults, &other.faults), (&mut self.situations, &other.situations)] {
             more.iter().for_each(|(name, seeds)| *all.entry(name.clone()).or_default() += seeds);
         }
-        for (what, failure) in &other.failures {
-            self.failed(what.clone(), failure.clone());
+        for (fingerprint, failure) in &other.failures {
+            self.failed(fingerprint.clone(), failure.clone());
         }
         self.timings.job_millis += other.timings.job_millis;
         Ok(())
     }
 
-    /// Situations that are known from another campaign, and so common there that they should have been met here, and were not.
-    pub(crate) fn vanished(&self, known: &Self) -> Vec<String> {
+    /// The situations that never occurred here, although their frequency in `existing` predicts that they should have.
+    pub(crate) fn vanished(&self, existing: &Self) -> Vec<String> {
         let expected = |seeds: u64| u128::from(seeds) * u128::from(self.seeds);
-        let least = u128::from(EXPECTED) * u128::from(known.seeds.max(1));
+        let least = u128::from(MIN_EXPECTED_SEEDS) * u128::from(existing.seeds.max(1));
         let missed = |name: &str| self.situations.get(name).is_none_or(|seeds| *seeds == 0);
-        let vanished = known.situations.iter().filter(|(name, seeds)| expected(**seeds) >= least && missed(name));
+        let vanished = existing.situations.iter().filter(|(name, seeds)| expected(**seeds) >= least && missed(name));
         vanished.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The gravest verdict.
+    /// The failing verdict with the lowest exit code, or `Pass`.
     pub(crate) fn verdict(&self) -> Verdict {
-        let gravest = self.failures.values().min_by_key(|failure| (failure.verdict, failure.seed));
-        gravest.map_or(Verdict::Pass, |failure| failure.verdict)
+        let most_severe = self.failures.values().min_by_key(|failure| (failure.verdict, failure.seed));
+        most_severe.map_or(Verdict::Pass, |failure| failure.verdict)
     }
 
-    /// For people.
-    pub(crate) fn sum_up(&self) -> String {
+    /// A summary for the terminal.
+    pub(crate) fn totals(&self) -> String {
         let plant = Plant { mutant: self.mutant.clone() };
         let Self { seeds, simulated_seconds, acknowledged, vacuous, .. } = self;
         let mut text = format!("{seeds} seeds, {simulated_seconds} s simulated, {acknowledged} records acknowledged");
         text += &format!("; {vacuous} tested too little\n");
-        for (what, Failure { seeds, seed, verdict, sentence }) in &self.failures {
+        for (fingerprint, Failure { seeds, seed, verdict, sentence }) in &self.failures {
             let name = verdict.name().to_uppercase();
-            text += &format!("{name}  {what}, {seeds} seeds, the first {seed:#x}: {sentence}\n");
+            text += &format!("{name}  {fingerprint}, {seeds} seeds, the first {seed:#x}: {sentence}\n");
             text += &format!("  {}\n", report::replay_command(*seed, &plant));
         }
         text
@@ -293,7 +294,7 @@ mod tests {
         Campaign::new("a".to_owned(), None)
     }
 
-    /// What could have come of a seed; every third fails.
+    /// A made-up outcome. Every third seed fails.
     fn outcome(seed: u64) -> Outcome {
         let marks = [(format!("mark-{}", seed % 2), 2)].into();
         Outcome {
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn in_whatever_order_and_parts_seeds_are_run_the_report_is_the_same() {
+    fn report_does_not_depend_on_seed_order_or_sharding() {
         let outcomes: Vec<Outcome> = (1..=7).map(outcome).collect();
         let mut whole = empty();
         outcomes.iter().for_each(|outcome| whole.add(outcome));
@@ -328,20 +329,20 @@ mod tests {
     }
 
     #[test]
-    fn a_common_situation_that_is_not_met_has_vanished() {
-        let (mut known, mut now) = (empty(), empty());
-        (known.seeds, now.seeds) = (10_000, 100);
-        known.situations.extend([("common".to_owned(), 2_000), ("rare".to_owned(), 900)]);
-        assert_eq!(now.vanished(&known), ["common"]);
+    fn missing_situation_is_reported_only_if_it_was_common() {
+        let (mut existing, mut now) = (empty(), empty());
+        (existing.seeds, now.seeds) = (10_000, 100);
+        existing.situations.extend([("common".to_owned(), 2_000), ("rare".to_owned(), 900)]);
+        assert_eq!(now.vanished(&existing), ["common"]);
         now.situations.insert("common".to_owned(), 1);
-        assert_eq!(now.vanished(&known), [""; 0]);
+        assert_eq!(now.vanished(&existing), [""; 0]);
     }
 
     #[test]
-    fn a_file_that_was_cut_or_edited_is_refused() {
+    fn truncated_or_edited_report_is_rejected() {
         let file = std::env::temp_dir().join(format!("tidelog-campaign-{}", std::process::id()));
         let mut campaign = empty();
-        campaign.hangs(7);
+        campaign.add_hung_seed(7);
         campaign.save(&file).expect("it can be written");
         assert_eq!(Campaign::load(&file), Ok(campaign.clone()));
         let text = campaign.text();

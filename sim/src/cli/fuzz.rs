@@ -1,7 +1,7 @@
-//! `fuzz` and `merge`: very many seeds, by several processes, over several lives of each.
+//! `fuzz` and `merge`: long campaigns that survive restarts and can be split across processes.
 //!
-//! Jobs are threads that take one seed after the other. A seed that does not come to its end within the time it is given counts as a
-//! failure, and its thread is left behind: nothing can end it but the end of the process.
+//! Each job is a thread that runs one seed after another. A seed that exceeds its time limit counts as a failure. Its
+//! thread cannot be cancelled, so it is abandoned until the process exits.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,60 +20,60 @@ use super::pool::{self, Variant};
 use super::seed::{self, SeedArg, Shard};
 use super::{out, report};
 
-/// How often the report is written: what was found since is run again after a crash.
-const SAVE_EVERY: Duration = Duration::from_secs(10);
+/// How often the report is saved. After a crash, the seeds since the last save run again.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long the thread that keeps the report waits for a word of the jobs.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long the main thread waits for a job event before it checks its deadlines.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shards of a campaign without an end lie so far apart.
-const APART: u64 = 1 << 40;
+/// The distance between the first seeds of two shards when `--seeds` is not given.
+const SHARD_STRIDE: u64 = 1 << 40;
 
-/// What a job says.
-enum Word {
-    Begins { job: u64, seed: u64 },
-    Ended { job: u64, outcome: Box<Outcome> },
-    Leaves { job: u64 },
+/// A message from a job to the main thread.
+enum JobEvent {
+    Started { job: u64, seed: u64 },
+    Finished { job: u64, outcome: Box<Outcome> },
+    Exited { job: u64 },
 }
 
-/// The seeds that are left, ascending.
+/// The seeds that remain to be run, in ascending order.
 struct Seeds {
     next: Option<u64>,
     last: u64,
-    before: Campaign,
+    previous: Campaign,
 }
 
 impl Iterator for Seeds {
     type Item = u64;
 
     fn next(&mut self) -> Option<u64> {
-        let next = self.before.next_from(self.next?).filter(|next| *next <= self.last)?;
+        let next = self.previous.next_from(self.next?).filter(|next| *next <= self.last)?;
         self.next = next.checked_add(1);
         Some(next)
     }
 }
 
-/// The first and the last seed that are to be run.
+/// The inclusive range of seeds that this process is responsible for.
 fn range(args: &Fuzz, campaign: &Campaign) -> Result<(u64, u64), String> {
     let Shard { nth, of } = args.shard.unwrap_or(Shard { nth: 0, of: 1 });
-    let asked = args.seed.map(SeedArg::number).transpose()?;
-    let far = || "there are no seeds so far up".to_owned();
+    let requested = args.seed.map(SeedArg::number).transpose()?;
+    let out_of_range = || "there are no seeds so far up".to_owned();
     let Some(seeds) = args.seeds else {
-        let first = asked.and_then(|first| first.checked_add(nth.checked_mul(APART)?));
+        let first = requested.and_then(|first| first.checked_add(nth.checked_mul(SHARD_STRIDE)?));
         let first = first.or_else(|| campaign.first()).unwrap_or_else(seed::random);
-        return Ok((first, first.checked_add(APART - 1).ok_or_else(far)?));
+        return Ok((first, first.checked_add(SHARD_STRIDE - 1).ok_or_else(out_of_range)?));
     };
-    let first = asked.or_else(|| campaign.first().filter(|_| of == 1)).unwrap_or_else(seed::random);
+    let first = requested.or_else(|| campaign.first().filter(|_| of == 1)).unwrap_or_else(seed::random);
     let bound = |nth: u64| u64::try_from(u128::from(seeds) * u128::from(nth) / u128::from(of)).expect("less than all");
     let (begin, end) = (first.checked_add(bound(nth)), first.checked_add(bound(nth + 1)));
     match (begin, end) {
         (Some(begin), Some(end)) if begin < end => Ok((begin, end - 1)),
         (Some(_), Some(_)) => Err(format!("{seeds} seeds are too few for {of} shards")),
-        _ => Err(far()),
+        _ => Err(out_of_range()),
     }
 }
 
-/// Which build this is: the checksum of the program.
+/// Identifies this build by its version and the checksum of its executable.
 fn simulator() -> Result<String, String> {
     let program = std::env::current_exe().and_then(std::fs::read);
     let program = program.map_err(|error| format!("this program can not read itself: {error}"))?;
@@ -86,22 +86,22 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let mut campaign = Campaign::new(simulator()?, args.plant.mutant.clone());
     let _lock = out::lock(&args.report)?;
     if args.report.exists() {
-        let before = Campaign::load(&args.report)?;
-        campaign.join(&before).map_err(|why| format!("{}: {why}; write to another file", args.report.display()))?;
+        let previous = Campaign::load(&args.report)?;
+        campaign.join(&previous).map_err(|why| format!("{}: {why}; write to another file", args.report.display()))?;
     }
     let (first, last) = range(args, &campaign)?;
-    // A file that can not be written is known before anything is run for it.
+    // Fail on an unwritable file before running any seed.
     campaign.save(&args.report)?;
     println!("seeds from {first:#x}, {} of them known; report: {}", campaign.seeds, args.report.display());
-    let seeds = Seeds { next: Some(first), last, before: campaign.clone() };
+    let seeds = Seeds { next: Some(first), last, previous: campaign.clone() };
     let saved = Jobs::new(args, mutants, seeds)?.run(&mut campaign, args);
-    print!("{}", campaign.sum_up());
+    print!("{}", campaign.totals());
     saved?;
-    Ok(judge(&campaign, expected.as_ref()))
+    Ok(exit_code(&campaign, expected.as_ref()))
 }
 
-/// Prints which situations have vanished. Gives the exit code.
-fn judge(campaign: &Campaign, expected: Option<&Campaign>) -> u8 {
+/// Prints the expected situations that never occurred, and returns the exit code.
+fn exit_code(campaign: &Campaign, expected: Option<&Campaign>) -> u8 {
     let vanished = expected.map(|expected| campaign.vanished(expected)).unwrap_or_default();
     if !vanished.is_empty() {
         println!("common before, and never met now: {}", vanished.join(", "));
@@ -125,8 +125,8 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
     let all = all.expect("clap asks for one at least");
     let gap = all.first_gap().map(|(first, last)| format!("no report has the seeds from {first:#x} to {last:#x}"));
     let other = args.seeds.filter(|seeds| *seeds != all.seeds);
-    if let Some(what) = gap.or(other.map(|seeds| format!("the reports hold {} seeds, not {seeds}", all.seeds))) {
-        let sentence = format!("{what}: a shard may be missing, or not at its end");
+    if let Some(problem) = gap.or(other.map(|seeds| format!("the reports hold {} seeds, not {seeds}", all.seeds))) {
+        let sentence = format!("{problem}: a shard may be missing, or not at its end");
         if args.seeds.is_some() {
             return Err(sentence);
         }
@@ -135,8 +135,8 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
     match &args.output {
         Some(file) => {
             all.save(file)?;
-            print!("{}", all.sum_up());
-            Ok(judge(&all, expected.as_ref()))
+            print!("{}", all.totals());
+            Ok(exit_code(&all, expected.as_ref()))
         }
         None => {
             print!("{}", all.text());
@@ -145,22 +145,22 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
     }
 }
 
-/// Threads, and what they run.
+/// The worker threads of a campaign.
 struct Jobs {
     mutants: Mutants,
     seeds: Arc<Mutex<Seeds>>,
     stop: Arc<AtomicBool>,
-    words: (mpsc::Sender<Word>, mpsc::Receiver<Word>),
+    events: (mpsc::Sender<JobEvent>, mpsc::Receiver<JobEvent>),
     jobs: BTreeMap<u64, Job>,
     next: u64,
 }
 
-/// A thread that was not left behind.
+/// A worker thread that has not been abandoned.
 struct Job {
-    /// What it runs, and since when.
+    /// The current seed and its start time.
     seed: Option<(u64, Instant)>,
-    /// Tells it that it was.
-    left: Arc<AtomicBool>,
+    /// Set when the thread is abandoned, so that it takes no further seed.
+    abandoned: Arc<AtomicBool>,
 }
 
 impl Jobs {
@@ -169,71 +169,71 @@ impl Jobs {
         signal_hook::flag::register(signal_hook::consts::SIGINT, Arc::clone(&stop))
             .map_err(|error| error.to_string())?;
         let seeds = Arc::new(Mutex::new(seeds));
-        let mut jobs = Self { mutants, seeds, stop, words: mpsc::channel(), jobs: BTreeMap::new(), next: 0 };
+        let mut jobs = Self { mutants, seeds, stop, events: mpsc::channel(), jobs: BTreeMap::new(), next: 0 };
         let count = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
         (0..count).for_each(|_| jobs.start());
         Ok(jobs)
     }
 
     fn start(&mut self) {
-        let (job, variant, words) = (self.next, Variant::from(self.mutants), self.words.0.clone());
+        let (job, variant, events) = (self.next, Variant::from(self.mutants), self.events.0.clone());
         let (seeds, stop) = (Arc::clone(&self.seeds), Arc::clone(&self.stop));
-        let left = Arc::new(AtomicBool::new(false));
-        self.jobs.insert(job, Job { seed: None, left: Arc::clone(&left) });
+        let abandoned = Arc::new(AtomicBool::new(false));
+        self.jobs.insert(job, Job { seed: None, abandoned: Arc::clone(&abandoned) });
         self.next += 1;
         thread::spawn(move || {
-            while !stop.load(Ordering::Relaxed) && !left.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) && !abandoned.load(Ordering::Relaxed) {
                 let Some(seed) = seeds.lock().ok().and_then(|mut seeds| seeds.next()) else { break };
-                // Nobody listens any more when the campaign is over.
-                if words.send(Word::Begins { job, seed }).is_err() {
+                // The receiver is dropped when the campaign ends.
+                if events.send(JobEvent::Started { job, seed }).is_err() {
                     return;
                 }
-                let mut outcome = pool::one(seed, &variant);
+                let mut outcome = pool::run_seed(seed, &variant);
                 if report::failed(&outcome) {
                     pool::repeat(&mut outcome, &variant);
                 }
-                if words.send(Word::Ended { job, outcome: Box::new(outcome) }).is_err() {
+                if events.send(JobEvent::Finished { job, outcome: Box::new(outcome) }).is_err() {
                     return;
                 }
             }
-            let _ = words.send(Word::Leaves { job });
+            let _ = events.send(JobEvent::Exited { job });
         });
     }
 
-    /// Runs all seeds, or until time is up, and writes the report again and again.
+    /// Runs until the seeds or the time are used up, and saves the report periodically.
     fn run(mut self, campaign: &mut Campaign, args: &Fuzz) -> Result<(), String> {
         let (started, mut saved) = (Instant::now(), Instant::now());
-        let mut looked = started;
+        let mut last_poll = started;
         while !self.jobs.is_empty() {
-            let word = self.words.1.recv_timeout(LOOK_EVERY);
+            let event = self.events.1.recv_timeout(POLL_INTERVAL);
             let now = Instant::now();
-            self.stood_still((now - std::mem::replace(&mut looked, now)).saturating_sub(2 * LOOK_EVERY));
-            match word {
-                Ok(word) => self.hear(word, campaign),
+            self.discount_pause((now - std::mem::replace(&mut last_poll, now)).saturating_sub(2 * POLL_INTERVAL));
+            match event {
+                Ok(event) => self.on_event(event, campaign),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => unreachable!("one sender is kept here"),
             }
-            self.leave_behind(campaign, now, args.hang);
+            self.abandon_hung_jobs(campaign, now, args.hang);
             if args.for_.is_some_and(|limit| started.elapsed() >= limit) {
                 self.stop.store(true, Ordering::Relaxed);
             }
-            if saved.elapsed() >= SAVE_EVERY {
+            if saved.elapsed() >= SAVE_INTERVAL {
                 saved = Instant::now();
-                keep(campaign, &args.report);
+                try_save(campaign, &args.report);
             }
         }
         campaign.save(&args.report)
     }
 
-    fn hear(&mut self, word: Word, campaign: &mut Campaign) {
-        match word {
-            Word::Begins { job, seed } => {
+    fn on_event(&mut self, event: JobEvent, campaign: &mut Campaign) {
+        match event {
+            JobEvent::Started { job, seed } => {
                 if let Some(job) = self.jobs.get_mut(&job) {
                     job.seed = Some((seed, Instant::now()));
                 }
             }
-            Word::Ended { job, outcome } => {
-                // What one ran that was left behind has been counted.
+            JobEvent::Finished { job, outcome } => {
+                // The seed of an abandoned job was already counted as hung.
                 let Some((_, since)) = self.jobs.get_mut(&job).and_then(|job| job.seed.take()) else { return };
                 campaign.timings.job_millis += since.elapsed().as_millis() as u64;
                 campaign.add(&outcome);
@@ -241,33 +241,36 @@ impl Jobs {
                     println!("{:#x} {} [{}]", outcome.seed, report::sentence(&outcome), report::oracle(&outcome));
                 }
             }
-            Word::Leaves { job } => drop(self.jobs.remove(&job)),
+            JobEvent::Exited { job } => drop(self.jobs.remove(&job)),
         }
     }
 
-    /// The process was stopped or frozen for so long: no seed is to blame for that.
-    fn stood_still(&mut self, time: Duration) {
+    /// Excludes time in which the process was suspended from the time limit of each running seed.
+    fn discount_pause(&mut self, time: Duration) {
         self.jobs.values_mut().filter_map(|job| job.seed.as_mut()).for_each(|(_, since)| *since += time);
     }
 
-    /// Seeds that take longer than they may hang: others take the places of their jobs.
-    fn leave_behind(&mut self, campaign: &mut Campaign, now: Instant, limit: Duration) {
+    /// Records the seeds that exceeded `limit` as hung, and replaces their jobs.
+    fn abandon_hung_jobs(&mut self, campaign: &mut Campaign, now: Instant, limit: Duration) {
         let late = |job: &Job| job.seed.filter(|(_, since)| now - *since >= limit).map(|(seed, _)| seed);
         let late: Vec<_> = self.jobs.iter().filter_map(|(nth, job)| Some((*nth, late(job)?))).collect();
         for (job, seed) in late {
             println!("{seed:#x} does not come to its end");
-            campaign.hangs(seed);
+            campaign.add_hung_seed(seed);
             if let Some(job) = self.jobs.remove(&job) {
-                job.left.store(true, Ordering::Relaxed);
+                job.abandoned.store(true, Ordering::Relaxed);
             }
             self.start();
         }
     }
 }
 
-/// Writes the report, if that can be done now: the one before stands as long as it can not.
-fn keep(campaign: &Campaign, file: &Path) {
+/// Saves the report. On failure, prints a warning and leaves the previous file in place.
+fn try_save(campaign: &Campaign, file: &Path) {
     if let Err(error) = campaign.save(file) {
-        eprintln!("tidelog-sim: {error}; the report before stands, and is written anew in {} s", SAVE_EVERY.as_secs());
+        eprintln!(
+            "tidelog-sim: {error}; the report before stands, and is written anew in {} s",
+            SAVE_INTERVAL.as_secs()
+        );
     }
 }

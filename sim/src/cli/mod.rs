@@ -1,4 +1,4 @@
-//! Arguments, and what each command does with them.
+//! Parses the arguments and dispatches to the subcommands.
 
 #[macro_use]
 mod out;
@@ -28,21 +28,21 @@ use clap::error::ErrorKind;
 
 use args::{Args, Command};
 
-/// The exit code of wrong usage and of a broken environment.
+/// The exit code for usage and I/O errors.
 pub(crate) const USAGE: u8 = 1;
 
 pub(crate) fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {
-            let asked = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-            if let (Err(error), true) = (error.print().and_then(|()| std::io::stdout().flush()), asked) {
-                out::lost(&error);
+            let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
+            if let (Err(error), true) = (error.print().and_then(|()| std::io::stdout().flush()), is_help) {
+                out::exit_on_stdout_error(&error);
             }
-            return ExitCode::from(if asked { 0 } else { USAGE });
+            return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
-    pool::quiet_panics();
+    pool::capture_panics();
     let result = match args.command {
         Command::Run(run) => run::run(&run),
         Command::Fuzz(fuzz) => fuzz::fuzz(&fuzz),
@@ -53,10 +53,10 @@ pub(crate) fn main() -> ExitCode {
         #[cfg(feature = "mutants")]
         Command::Mutants(scoreboard) => mutants::scoreboard(&scoreboard),
         #[cfg(not(feature = "mutants"))]
-        Command::Mutants(_) => Err(args::without_bugs("there are no planted bugs in this build", "mutants")),
+        Command::Mutants(_) => Err(args::needs_feature("there are no planted bugs in this build", "mutants")),
     };
     if let Err(error) = std::io::stdout().flush() {
-        out::lost(&error);
+        out::exit_on_stdout_error(&error);
     }
     match result {
         Ok(code) => ExitCode::from(code),

@@ -1,6 +1,7 @@
-//! `mutants`: the scoreboard. A planted bug that no run finds is a hole in faults, workload or oracles.
+//! `mutants`: measures how quickly the simulator catches each planted bug.
 //!
-//! One table of all of them: what each is, where it is written down to be caught, and where it was caught now. CI reads it as JSON.
+//! A bug that no run catches reveals a gap in the faults, the workloads or the oracles. `sim/planted.tsv` records one
+//! seed that catches each bug. CI reads this command's JSON output.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,34 +13,34 @@ use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
 use tidelog_sim::Outcome;
 use tidelog_sim::shrink::Case;
 
-use super::args::{self, Plant, Scoreboard};
+use super::args::{self, MutantsArgs, Plant};
 use super::{out, pool, report, shrink};
 
-/// Starts of one bug lie so far apart, or as far as each goes.
-const APART: u64 = 1_000;
+/// The minimum distance between the starting seeds of two searches.
+const START_STRIDE: u64 = 1_000;
 
-/// How many seeds a change that is no bug must pass.
+/// The number of seeds that a control must pass.
 const CONTROL_SEEDS: u64 = 20;
 
-/// How many, if bugs are only looked for where they are written down.
+/// The number of seeds that a control must pass with `--committed`.
 const CONTROL_SEEDS_COMMITTED: u64 = 15;
 
-/// A run is made small soon enough if it takes no more of the processor, and is left as it is by then.
-const QUICK: Duration = Duration::from_secs(60);
+/// The CPU time allowed for shrinking one bug's run.
+const SHRINK_CPU_LIMIT: Duration = Duration::from_secs(60);
 
-/// Where bugs were written down to be caught when this was built.
+/// `sim/planted.tsv` at build time.
 const TABLE: &str = include_str!("../../planted.tsv");
 
-/// Where a bug is written down to be caught.
+/// A row of `sim/planted.tsv`: a seed that catches the bug, and the oracle that reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Place {
+struct Recorded {
     seed: u64,
     oracle: String,
 }
 
-/// A bug was looked for from a seed on.
+/// One search for a bug through consecutive seeds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Try {
+struct Search {
     start: u64,
     caught: Option<Caught>,
 }
@@ -51,18 +52,18 @@ struct Caught {
     oracle: String,
 }
 
-/// What is known of a planted bug.
+/// A planted bug and the results of searching for it.
 #[derive(Debug)]
 struct Bug {
     name: &'static str,
     sentence: &'static str,
-    committed: Option<Place>,
-    tries: Vec<Try>,
+    committed: Option<Recorded>,
+    searches: Vec<Search>,
     sim_micros: u64,
     millis: u128,
 }
 
-/// A change that is no bug.
+/// A harmless change. Any failure with it enabled is a false alarm.
 #[derive(Debug)]
 struct Control {
     name: &'static str,
@@ -71,7 +72,7 @@ struct Control {
 }
 
 impl Control {
-    /// Runs so many seeds with it.
+    /// Runs `seeds` seeds with the control enabled.
     fn run(&mut self, first: u64, seeds: u64) -> Result<(), String> {
         let mutants = args::planted(self.name)?;
         self.seeds = seeds;
@@ -82,41 +83,42 @@ impl Control {
     }
 }
 
-/// The seeds that are written down. The file that is to be written is written first: what takes minutes is not to be lost.
-fn table_of(args: &Scoreboard) -> Result<Table, String> {
+/// Loads the recorded seeds. With `--write`, also rewrites the file at once, so that an unwritable file fails before
+/// minutes of searching.
+fn load_table(args: &MutantsArgs) -> Result<Table, String> {
     let Some(file) = &args.write else { return read(TABLE) };
     let text = out::read(file).unwrap_or_else(|_| TABLE.to_owned());
-    let mut table = read(&text).map_err(|what| format!("{}: {what}", file.display()))?;
+    let mut table = read(&text).map_err(|reason| format!("{}: {reason}", file.display()))?;
     table.retain(|name, _| REGISTRY.iter().any(|(_, known, _)| known == name));
     write(file, &table)?;
     Ok(table)
 }
 
-pub(crate) fn scoreboard(args: &Scoreboard) -> Result<u8, String> {
+pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
     let first = args.seed.number()?;
     for name in &args.names {
         args::planted(name)?;
     }
-    let mut table = table_of(args)?;
-    let asked = |name: &str| args.names.is_empty() || args.names.iter().any(|asked| asked == name);
-    let names = REGISTRY.iter().filter(|(_, name, _)| asked(name));
+    let mut table = load_table(args)?;
+    let selected = |name: &str| args.names.is_empty() || args.names.iter().any(|selected| selected == name);
+    let names = REGISTRY.iter().filter(|(_, name, _)| selected(name));
     let mut bugs: Vec<Bug> = names
         .map(|(_, name, sentence)| Bug {
             name,
             sentence,
             committed: table.get(*name).cloned(),
-            tries: Vec::new(),
+            searches: Vec::new(),
             sim_micros: 0,
             millis: 0,
         })
         .collect();
     let mut controls: Vec<Control> = CONTROLS
         .iter()
-        .filter(|control| asked(control.name))
+        .filter(|control| selected(control.name))
         .map(|control| Control { name: control.name, seeds: 0, false_alarms: 0 })
         .collect();
     if let Some(dir) = &args.shrink {
-        return make_small(&bugs, dir);
+        return shrink_all(&bugs, dir);
     }
     if let Some(file) = &args.ablate {
         return super::ablate::ablate(file, args.budget, &|name| Some(table.get(name)?.seed));
@@ -132,19 +134,19 @@ pub(crate) fn scoreboard(args: &Scoreboard) -> Result<u8, String> {
         println!("{:<28} {:>7} {:>5} {:>8} {:>9}  found by", "mutant", "median", "p95", "sim s", "wall ms");
     }
     if args.committed {
-        where_committed(&mut bugs)?;
+        run_recorded_seeds(&mut bugs)?;
         if !args.json {
             bugs.iter().for_each(|bug| println!("{}", bug.line()));
         }
     } else {
         for bug in &mut bugs {
-            bug.hunt(first, args.starts, args.budget)?;
+            bug.search(first, args.starts, args.budget)?;
             if !args.json {
                 println!("{}", bug.line());
             }
             if let Some(file) = &args.write {
-                // What was found so far stands, however the hunt ends.
-                rewrite(&mut table, bug);
+                // Save after each bug, so that an interrupted command keeps its progress.
+                update_row(&mut table, bug);
                 write(file, &table)?;
             }
         }
@@ -159,29 +161,33 @@ pub(crate) fn scoreboard(args: &Scoreboard) -> Result<u8, String> {
     if args.json {
         println!("{}", all(args, first, &bugs, &controls));
     }
-    let well = bugs.iter().all(Bug::is_caught) && controls.iter().all(|control| control.false_alarms == 0);
-    Ok(if well { 0 } else { tidelog_sim::Verdict::Vacuous.code() })
+    let passed = bugs.iter().all(Bug::is_caught) && controls.iter().all(|control| control.false_alarms == 0);
+    Ok(if passed { 0 } else { tidelog_sim::Verdict::Vacuous.code() })
 }
 
-/// Makes the run in which each bug is written down to be caught small, one for each core at a time. Prints how small, and how long it took.
-fn make_small(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
+/// Shrinks each bug's run at its recorded seed, in parallel, and prints the resulting size and the CPU time.
+fn shrink_all(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
     std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let known: Vec<(&Bug, u64)> = bugs.iter().filter_map(|bug| Some((bug, bug.committed.as_ref()?.seed))).collect();
     let work = |nth: u64| {
         let (bug, seed) = known[nth as usize];
-        let started = shrink::processor_time();
-        let small = shrink::small(&Case::draw(seed), &Plant { mutant: Some(bug.name.to_owned()) }, Some(QUICK));
-        (bug.name, small, shrink::processor_time() - started)
+        let started = shrink::cpu_time();
+        let small = shrink::shrink_case(
+            &Case::draw(seed),
+            &Plant { mutant: Some(bug.name.to_owned()) },
+            Some(SHRINK_CPU_LIMIT),
+        );
+        (bug.name, small, shrink::cpu_time() - started)
     };
     println!("{:<28} {:>7} {:>9}  made small", "mutant", "entries", "CPU ms");
     let (mut entries, mut quick, mut failed) = (Vec::new(), 0, None);
     pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, small, took)| match small {
         Ok(Some(small)) => {
-            println!("{name:<28} {:>7} {:>9}  {}", small.entries, took.as_millis(), small.proof.what);
+            println!("{name:<28} {:>7} {:>9}  {}", small.entries, took.as_millis(), small.saved_failure.what);
             entries.push(small.entries);
-            quick += usize::from(small.minimal && took <= QUICK);
+            quick += usize::from(small.minimal && took <= SHRINK_CPU_LIMIT);
             if small.minimal {
-                let text = shrink::text(&small.case, Some(&small.proof));
+                let text = shrink::text(&small.case, Some(&small.saved_failure));
                 failed = out::write(&dir.join(format!("{name}.txt")), &text).err().or(failed.take());
             }
         }
@@ -195,13 +201,13 @@ fn make_small(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
         entries.len(),
         bugs.len(),
         bugs.len() - known.len(),
-        QUICK.as_secs()
+        SHRINK_CPU_LIMIT.as_secs()
     );
     failed.map_or(Ok(0), Err)
 }
 
-/// Looks for each bug at the one seed at which it is written down to be caught.
-fn where_committed(bugs: &mut [Bug]) -> Result<(), String> {
+/// Runs each bug at its recorded seed only.
+fn run_recorded_seeds(bugs: &mut [Bug]) -> Result<(), String> {
     let known: Vec<(usize, u64, Mutants)> = bugs
         .iter()
         .enumerate()
@@ -211,12 +217,12 @@ fn where_committed(bugs: &mut [Bug]) -> Result<(), String> {
     let run = |nth: u64| {
         let (at, seed, mutants) = known[nth as usize];
         let started = Instant::now();
-        (at, pool::one(seed, &mutants.into()), started.elapsed().as_millis())
+        (at, pool::run_seed(seed, &mutants.into()), started.elapsed().as_millis())
     };
     pool::each(known.len() as u64, &AtomicBool::new(false), run, |(at, outcome, millis)| {
         let bug = &mut bugs[at];
         (bug.sim_micros, bug.millis) = (outcome.sim_micros, millis);
-        bug.tries = vec![Try { start: outcome.seed, caught: caught(&outcome) }];
+        bug.searches = vec![Search { start: outcome.seed, caught: caught(&outcome) }];
     });
     Ok(())
 }
@@ -227,32 +233,32 @@ fn caught(outcome: &Outcome) -> Option<Caught> {
 }
 
 impl Bug {
-    /// Looks for it from several starts on.
-    fn hunt(&mut self, first: u64, starts: u64, budget: u64) -> Result<(), String> {
+    /// Runs `starts` searches of up to `budget` seeds each.
+    fn search(&mut self, first: u64, starts: u64, budget: u64) -> Result<(), String> {
         let mutants = args::planted(self.name)?;
         let started = Instant::now();
         for nth in 0..starts {
-            let start = first.wrapping_add(nth.wrapping_mul(APART.max(budget)));
+            let start = first.wrapping_add(nth.wrapping_mul(START_STRIDE.max(budget)));
             let stop = AtomicBool::new(false);
             let mut found: Option<Caught> = None;
             pool::range(start, budget, &mutants.into(), &stop, |outcome| {
                 self.sim_micros += outcome.sim_micros;
-                let place = |seed: u64| seed.wrapping_sub(start);
-                let earlier = found.as_ref().is_none_or(|before| place(outcome.seed) < place(before.seed));
+                let position = |seed: u64| seed.wrapping_sub(start);
+                let earlier = found.as_ref().is_none_or(|before| position(outcome.seed) < position(before.seed));
                 if let (Some(here), true) = (caught(&outcome), earlier) {
                     stop.store(true, Ordering::Relaxed);
                     found = Some(here);
                 }
             });
-            self.tries.push(Try { start, caught: found });
+            self.searches.push(Search { start, caught: found });
         }
         self.millis = started.elapsed().as_millis();
         Ok(())
     }
 
-    /// After how many seeds it was caught from each start, ascending. A start that missed sorts behind all that found.
+    /// The number of seeds that each search needed, in ascending order. Misses sort last.
     fn needed(&self) -> Vec<Option<u64>> {
-        let mut needed: Vec<Option<u64>> = self.tries.iter().map(Try::after).collect();
+        let mut needed: Vec<Option<u64>> = self.searches.iter().map(Search::after).collect();
         needed.sort_by_key(|seeds| seeds.unwrap_or(u64::MAX));
         needed
     }
@@ -274,7 +280,7 @@ impl Bug {
     /// How often each oracle caught it.
     fn oracles(&self) -> BTreeMap<String, u64> {
         let mut oracles = BTreeMap::new();
-        for caught in self.tries.iter().filter_map(|tried| tried.caught.as_ref()) {
+        for caught in self.searches.iter().filter_map(|search| search.caught.as_ref()) {
             *oracles.entry(format!("{}/{}", caught.verdict, caught.oracle)).or_default() += 1;
         }
         oracles
@@ -296,29 +302,29 @@ impl Bug {
 
     fn json(&self) -> Value {
         let committed = self.committed.as_ref();
-        let first = self.tries.first().and_then(|tried| tried.caught.as_ref());
+        let first = self.searches.first().and_then(|search| search.caught.as_ref());
         json!({
             "name": self.name,
             "sentence": self.sentence,
-            "committed_seed": committed.map(|place| place.seed),
-            "committed_oracle": committed.map(|place| &place.oracle),
+            "committed_seed": committed.map(|recorded| recorded.seed),
+            "committed_oracle": committed.map(|recorded| &recorded.oracle),
             "caught": self.is_caught(),
             "seed": first.map(|caught| caught.seed),
-            "after": self.tries.first().and_then(Try::after),
+            "after": self.searches.first().and_then(Search::after),
             "oracle": first.map(|caught| &caught.oracle),
             "verdict": first.map(|caught| caught.verdict),
             "median": self.median(),
             "p95": self.p95(),
             "oracles": self.oracles(),
-            "starts": self.tries.iter().map(Try::json).collect::<Vec<_>>(),
+            "starts": self.searches.iter().map(Search::json).collect::<Vec<_>>(),
             "sim_seconds": self.sim_micros / 1_000_000,
             "elapsed_ms": self.millis,
         })
     }
 }
 
-impl Try {
-    /// How many seeds it took.
+impl Search {
+    /// The number of seeds that ran up to and including the one that caught the bug.
     fn after(&self) -> Option<u64> {
         self.caught.as_ref().map(|caught| caught.seed.wrapping_sub(self.start) + 1)
     }
@@ -335,8 +341,8 @@ impl Try {
     }
 }
 
-/// Everything, for machines.
-fn all(args: &Scoreboard, first: u64, bugs: &[Bug], controls: &[Control]) -> Value {
+/// The output of `--json`.
+fn all(args: &MutantsArgs, first: u64, bugs: &[Bug], controls: &[Control]) -> Value {
     let missed: Vec<&str> = match args.list {
         true => Vec::new(),
         false => bugs.iter().filter(|bug| !bug.is_caught()).map(|bug| bug.name).collect(),
@@ -352,30 +358,30 @@ fn all(args: &Scoreboard, first: u64, bugs: &[Bug], controls: &[Control]) -> Val
     })
 }
 
-type Table = BTreeMap<String, Place>;
+type Table = BTreeMap<String, Recorded>;
 
 fn read(text: &str) -> Result<Table, String> {
     let row = |(at, line): (usize, &str)| {
-        let words: Vec<&str> = line.split('\t').collect();
-        let wrong = || format!("line {}: expected a name, a seed (0x...) and an oracle, with tabs between", at + 1);
-        let [name, seed, oracle] = words[..] else { return Err(wrong()) };
-        let digits = seed.strip_prefix("0x").ok_or_else(wrong)?;
-        let seed = u64::from_str_radix(digits, 16).map_err(|_| wrong())?;
-        Ok((name.to_owned(), Place { seed, oracle: oracle.to_owned() }))
+        let columns: Vec<&str> = line.split('\t').collect();
+        let malformed = || format!("line {}: expected a name, a seed (0x...) and an oracle, with tabs between", at + 1);
+        let [name, seed, oracle] = columns[..] else { return Err(malformed()) };
+        let digits = seed.strip_prefix("0x").ok_or_else(malformed)?;
+        let seed = u64::from_str_radix(digits, 16).map_err(|_| malformed())?;
+        Ok((name.to_owned(), Recorded { seed, oracle: oracle.to_owned() }))
     };
     text.lines().enumerate().filter(|(_, line)| !line.is_empty()).map(row).collect()
 }
 
 fn write(file: &Path, table: &Table) -> Result<(), String> {
-    let rows = table.iter().map(|(name, place)| format!("{name}\t{:#x}\t{}\n", place.seed, place.oracle));
+    let rows = table.iter().map(|(name, recorded)| format!("{name}\t{:#x}\t{}\n", recorded.seed, recorded.oracle));
     out::write(file, &rows.collect::<String>())
 }
 
-/// Puts what was found of a bug into the table. One that was not caught is in it no longer.
-fn rewrite(table: &mut Table, bug: &Bug) {
-    match bug.tries.first().and_then(|tried| tried.caught.as_ref()) {
+/// Records the result of the bug's first search, or removes its row if that search missed.
+fn update_row(table: &mut Table, bug: &Bug) {
+    match bug.searches.first().and_then(|search| search.caught.as_ref()) {
         Some(Caught { seed, oracle, .. }) => {
-            table.insert(bug.name.to_owned(), Place { seed: *seed, oracle: oracle.clone() });
+            table.insert(bug.name.to_owned(), Recorded { seed: *seed, oracle: oracle.clone() });
         }
         None => drop(table.remove(bug.name)),
     }
@@ -388,46 +394,46 @@ mod tests {
     fn bug(after: &[Option<u64>]) -> Bug {
         let (_, name, sentence) = REGISTRY[0];
         let caught = |seed| Caught { seed, verdict: "invariant", oracle: "durable-early".to_owned() };
-        let tries = after.iter().zip(0..).map(|(after, nth)| {
-            let start = 1 + nth * APART;
-            Try { start, caught: after.map(|after| caught(start + after - 1)) }
+        let searches = after.iter().zip(0..).map(|(after, nth)| {
+            let start = 1 + nth * START_STRIDE;
+            Search { start, caught: after.map(|after| caught(start + after - 1)) }
         });
-        let tries = tries.collect();
-        Bug { name, sentence, committed: None, tries, sim_micros: 3_000_000, millis: 1 }
+        let searches = searches.collect();
+        Bug { name, sentence, committed: None, searches, sim_micros: 3_000_000, millis: 1 }
     }
 
     #[test]
-    fn a_bug_is_told_with_where_it_was_caught_and_the_median_over_starts() {
-        let told = bug(&[Some(7), None, Some(2), Some(40), Some(9)]).json();
+    fn json_reports_the_catching_seed_and_the_median_over_searches() {
+        let json = bug(&[Some(7), None, Some(2), Some(40), Some(9)]).json();
         assert_eq!(
-            (&told["seed"], &told["after"], &told["median"], &told["p95"]),
+            (&json["seed"], &json["after"], &json["median"], &json["p95"]),
             (&7.into(), &7.into(), &9.into(), &Value::Null)
         );
-        assert_eq!(told["oracles"], json!({"invariant/durable-early": 4}));
-        assert_eq!((&told["starts"][1]["seed"], &told["starts"][3]["seed"]), (&Value::Null, &3_040.into()));
+        assert_eq!(json["oracles"], json!({"invariant/durable-early": 4}));
+        assert_eq!((&json["starts"][1]["seed"], &json["starts"][3]["seed"]), (&Value::Null, &3_040.into()));
         assert!(bug(&[Some(1), Some(2), None]).is_caught() && !bug(&[Some(1), None, None]).is_caught());
-        assert_eq!((told["sentence"].as_str(), told["caught"].as_bool()), (Some(REGISTRY[0].2), Some(true)));
+        assert_eq!((json["sentence"].as_str(), json["caught"].as_bool()), (Some(REGISTRY[0].2), Some(true)));
     }
 
     #[test]
-    fn the_table_is_rewritten_where_something_was_looked_for() {
+    fn only_the_rows_of_searched_bugs_are_updated() {
         let table = read(
             "ack-before-sync\t0x1f\tdurable-early\nno-bug-any-more\t0x1\tstuck\nvote-before-sync\t0x2\tvote-twice\n",
         );
         let mut table = table.expect("a table");
-        assert_eq!(table["ack-before-sync"], Place { seed: 31, oracle: "durable-early".to_owned() });
+        assert_eq!(table["ack-before-sync"], Recorded { seed: 31, oracle: "durable-early".to_owned() });
         let name = bug(&[]).name;
-        table.insert(name.to_owned(), Place { seed: 5, oracle: "stuck".to_owned() });
-        rewrite(&mut table, &bug(&[Some(3)]));
+        table.insert(name.to_owned(), Recorded { seed: 5, oracle: "stuck".to_owned() });
+        update_row(&mut table, &bug(&[Some(3)]));
         assert_eq!((table[name].seed, table.contains_key("vote-before-sync")), (3, true));
-        rewrite(&mut table, &bug(&[None]));
+        update_row(&mut table, &bug(&[None]));
         assert!(!table.contains_key(name));
         assert!(read("one\ttwo\n").unwrap_err().starts_with("line 1: "));
         assert!(read(TABLE).expect("the committed table is one").len() > 40);
     }
 
     #[test]
-    fn what_takes_luck_is_a_bug_and_has_a_reason() {
+    fn every_rare_bug_exists_and_has_a_reason() {
         for line in include_str!("../../rare.tsv").lines() {
             let (name, reason) = line.split_once('\t').expect("a name, a tab, a reason");
             assert!(REGISTRY.iter().any(|(_, known, _)| *known == name) && !reason.is_empty(), "{line}");

@@ -1,7 +1,8 @@
-//! Reads and writes files, prints, and decides how the process ends when its output is not read, or finds no room.
+//! File and terminal I/O for the commands.
 //!
-//! The standard library's `println!` panics where it cannot print. The macros of these names that this module gives to all of `cli`
-//! end the process instead, as SIGPIPE ends other programs: quietly, with 141, if the output is not read; with a sentence else.
+//! The standard `println!` panics when it cannot write. This module shadows the printing macros for all of `cli`. If
+//! stdout is a closed pipe, they exit silently with code 141, like a program killed by SIGPIPE. On any other stdout
+//! error, they print the error and exit with code 1.
 
 use std::fmt;
 use std::fs;
@@ -9,34 +10,37 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process;
 
-/// What a shell says of a program that was killed by SIGPIPE, as ours would have been.
-const UNREAD: i32 = 141;
+/// The exit code that a shell reports for a process killed by SIGPIPE.
+const SIGPIPE_EXIT_CODE: i32 = 141;
 
-/// No run, report or table comes near that; a device may never end.
+/// The size limit of input files. It is far above any real input, and stops endless reads from a device such as
+/// `/dev/zero`.
 const FILE_MIB_MAX: u64 = 64;
 
-/// Prints on stdout.
-pub(crate) fn print(words: fmt::Arguments<'_>) {
-    if let Err(error) = io::stdout().write_fmt(words) {
-        lost(&error);
+/// Prints to stdout, and exits the process if that fails.
+pub(crate) fn print(args: fmt::Arguments<'_>) {
+    if let Err(error) = io::stdout().write_fmt(args) {
+        exit_on_stdout_error(&error);
     }
 }
 
-/// Prints on stderr. Where that fails, the exit code must do.
-pub(crate) fn complain(words: fmt::Arguments<'_>) {
-    let _ = io::stderr().write_fmt(words);
+/// Prints to stderr. Errors are ignored, because there is nowhere left to report them.
+pub(crate) fn print_error(args: fmt::Arguments<'_>) {
+    let _ = io::stderr().write_fmt(args);
 }
 
-/// Ends the process: stdout takes no more, for this reason.
-pub(crate) fn lost(error: &io::Error) -> ! {
+/// Exits the process after a failed write to stdout.
+pub(crate) fn exit_on_stdout_error(error: &io::Error) -> ! {
     if error.kind() == io::ErrorKind::BrokenPipe {
-        process::exit(UNREAD);
+        process::exit(SIGPIPE_EXIT_CODE);
     }
-    complain(format_args!("tidelog-sim: could not write to stdout ({error}): repair that and run the command again\n"));
+    print_error(format_args!(
+        "tidelog-sim: could not write to stdout ({error}): repair that and run the command again\n"
+    ));
     process::exit(super::USAGE.into());
 }
 
-/// The text of a file or a pipe, up to [`FILE_MIB_MAX`].
+/// Reads a file or pipe as text. Fails at [`FILE_MIB_MAX`] MiB.
 pub(crate) fn read(file: &Path) -> io::Result<String> {
     let mut limited = fs::File::open(file)?.take(FILE_MIB_MAX << 20);
     let text = io::read_to_string(&mut limited)?;
@@ -46,35 +50,35 @@ pub(crate) fn read(file: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Writes a file, which holds what it held before until all is written, also behind a link. A device or a pipe is written to as it is.
-pub(crate) fn write(named: &Path, text: &str) -> Result<(), String> {
-    let (file, beside) = (&resolved(named), with_suffix(named, ".new"));
+/// Replaces a file atomically, following symbolic links. A device or pipe is written directly.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
+    let (file, temporary) = (&resolved(path), with_suffix(path, ".new"));
     let replace = || {
-        let mut new = fs::File::create(&beside)?;
+        let mut new = fs::File::create(&temporary)?;
         let written = new.write_all(text.as_bytes()).and_then(|()| new.sync_all());
-        // What there is of it would only be in the way; that it can not be removed says no more than the error.
-        written.and_then(|()| fs::rename(&beside, file)).inspect_err(|_| drop(fs::remove_file(&beside)))
+        // Remove the partial file. The original error matters more than a failure to remove it.
+        written.and_then(|()| fs::rename(&temporary, file)).inspect_err(|_| drop(fs::remove_file(&temporary)))
     };
-    let special = fs::symlink_metadata(file).is_ok_and(|there| !there.is_file());
-    if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", named.display()))
+    let special = fs::symlink_metadata(file).is_ok_and(|metadata| !metadata.is_file());
+    if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Keeps other processes that ask so from a file, as long as what it gives is kept. The lock is on a file beside it, for [`write()`]
-/// replaces the file itself.
+/// Takes an advisory lock for `file`, held until the returned handle is dropped. The lock is on a separate `.lock`
+/// file, because [`write()`] replaces `file` itself.
 pub(crate) fn lock(file: &Path) -> Result<fs::File, String> {
-    let told = |what: &dyn fmt::Display| format!("{}: {what}", file.display());
+    let in_file = |reason: &dyn fmt::Display| format!("{}: {reason}", file.display());
     if file.exists() && !file.is_file() {
-        return Err(told(&"this is no regular file, so it could not be read back: name one"));
+        return Err(in_file(&"this is no regular file, so it could not be read back: name one"));
     }
-    let lock = fs::File::create(with_suffix(file, ".lock")).map_err(|error| told(&error))?;
+    let lock = fs::File::create(with_suffix(file, ".lock")).map_err(|error| in_file(&error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(fs::TryLockError::WouldBlock) => Err(told(&"another process is writing it: name another file")),
-        Err(fs::TryLockError::Error(error)) => Err(told(&error)),
+        Err(fs::TryLockError::WouldBlock) => Err(in_file(&"another process is writing it: name another file")),
+        Err(fs::TryLockError::Error(error)) => Err(in_file(&error)),
     }
 }
 
-/// Where a link leads; what is not there yet stays as it is named.
+/// Resolves symbolic links. A path that does not exist is returned unchanged.
 fn resolved(file: &Path) -> PathBuf {
     fs::canonicalize(file).unwrap_or_else(|_| file.to_owned())
 }
@@ -86,18 +90,18 @@ fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
 }
 
 macro_rules! print {
-    ($($words:tt)*) => { $crate::cli::out::print(format_args!($($words)*)) };
+    ($($args:tt)*) => { $crate::cli::out::print(format_args!($($args)*)) };
 }
 
 macro_rules! println {
     () => { print!("\n") };
-    ($($words:tt)*) => { print!("{}\n", format_args!($($words)*)) };
+    ($($args:tt)*) => { print!("{}\n", format_args!($($args)*)) };
 }
 
 macro_rules! eprint {
-    ($($words:tt)*) => { $crate::cli::out::complain(format_args!($($words)*)) };
+    ($($args:tt)*) => { $crate::cli::out::print_error(format_args!($($args)*)) };
 }
 
 macro_rules! eprintln {
-    ($($words:tt)*) => { eprint!("{}\n", format_args!($($words)*)) };
+    ($($args:tt)*) => { eprint!("{}\n", format_args!($($args)*)) };
 }

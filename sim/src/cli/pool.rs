@@ -1,4 +1,4 @@
-//! Runs seeds on as many threads as there are cores. Seeds know nothing of each other, so the results are the same on any.
+//! Runs seeds on one thread per core. Seeds are independent, so the number of threads does not affect their outcomes.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,51 +11,51 @@ use tidelog_sim::{Options, Outcome, Plan, Scenario, Verdict, Without, World};
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-    static SIMULATES: Cell<bool> = const { Cell::new(false) };
+    static SIMULATING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on a panic in a simulation is kept for the report instead of being printed.
-pub(crate) fn quiet_panics() {
+/// Installs a panic hook that captures panics inside a simulation for the report instead of printing them.
+pub(crate) fn capture_panics() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
-        if !SIMULATES.get() {
+        if !SIMULATING.get() {
             return print(info);
         }
         let payload = info.payload();
-        let words = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
-            (Some(words), _) => (*words).to_owned(),
-            (None, Some(words)) => words.clone(),
+        let message = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
+            (Some(message), _) => (*message).to_owned(),
+            (None, Some(message)) => message.clone(),
             (None, None) => "a panic without words".to_owned(),
         };
-        let place = info.location().map_or(String::new(), |at| format!(" ({}:{})", at.file(), at.line()));
-        PANIC.with(|panic| *panic.borrow_mut() = Some(words + &place));
+        let location = info.location().map_or(String::new(), |at| format!(" ({}:{})", at.file(), at.line()));
+        PANIC.with(|panic| *panic.borrow_mut() = Some(message + &location));
     }));
 }
 
-/// Runs a world to its end; a panic becomes a verdict.
+/// Runs a world to completion, and turns a panic into a verdict.
 pub(crate) fn finish(world: &mut World) -> Outcome {
     let run = AssertUnwindSafe(|| {
         world.run();
         world.outcome()
     });
-    SIMULATES.set(true);
+    SIMULATING.set(true);
     let ran = catch_unwind(run);
-    SIMULATES.set(false);
+    SIMULATING.set(false);
     match ran {
         Ok(outcome) => outcome,
         Err(_) => {
-            let words = PANIC.with(|panic| panic.borrow_mut().take());
-            world.panicked(&words.unwrap_or_else(|| "a panic without words".to_owned()))
+            let message = PANIC.with(|panic| panic.borrow_mut().take());
+            world.panicked(&message.unwrap_or_else(|| "a panic without words".to_owned()))
         }
     }
 }
 
-/// What is different from how seeds are run otherwise.
+/// Deviations from the default way to run a seed.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Variant {
     pub(crate) mutants: Mutants,
     pub(crate) without: Without,
-    /// It ends after so many steps.
+    /// The step limit.
     pub(crate) until: Option<u64>,
 }
 
@@ -65,8 +65,8 @@ impl From<Mutants> for Variant {
     }
 }
 
-/// Runs a seed of the default profile.
-pub(crate) fn one(seed: u64, variant: &Variant) -> Outcome {
+/// Runs the scenario and plan that `seed` generates.
+pub(crate) fn run_seed(seed: u64, variant: &Variant) -> Outcome {
     let scenario = Scenario::draw(seed);
     let plan = Plan::draw(&scenario);
     let &Variant { mutants, ref without, until } = variant;
@@ -74,21 +74,26 @@ pub(crate) fn one(seed: u64, variant: &Variant) -> Outcome {
     finish(&mut World::new(scenario, plan, options))
 }
 
-/// Runs a seed that failed once more: if its trace differs, that is what is wrong.
+/// Runs a failed seed again, and changes its verdict to `Nondeterminism` if the trace differs.
 pub(crate) fn repeat(before: &mut Outcome, variant: &Variant) {
-    if one(before.seed, variant).trace_hash != before.trace_hash {
+    if run_seed(before.seed, variant).trace_hash != before.trace_hash {
         before.verdict = Verdict::Nondeterminism;
         before.findings.clear();
     }
 }
 
-/// Runs `count` seeds from `first`, until `stop` is set, and shows each outcome as it comes.
-pub(crate) fn range(first: u64, count: u64, variant: &Variant, stop: &AtomicBool, see: impl FnMut(Outcome)) {
-    each(count, stop, |nth| one(first.wrapping_add(nth), variant), see);
+/// Runs `count` seeds from `first` until `stop` is set. Outcomes reach `on_result` in order of completion.
+pub(crate) fn range(first: u64, count: u64, variant: &Variant, stop: &AtomicBool, on_result: impl FnMut(Outcome)) {
+    each(count, stop, |nth| run_seed(first.wrapping_add(nth), variant), on_result);
 }
 
-/// Does `count` pieces of work, until `stop` is set, and shows what comes of each as it comes.
-pub(crate) fn each<T: Send>(count: u64, stop: &AtomicBool, work: impl Fn(u64) -> T + Sync, mut see: impl FnMut(T)) {
+/// Runs `work(0..count)` in parallel until `stop` is set. Results reach `on_result` in order of completion.
+pub(crate) fn each<T: Send>(
+    count: u64,
+    stop: &AtomicBool,
+    work: impl Fn(u64) -> T + Sync,
+    mut on_result: impl FnMut(T),
+) {
     let threads = thread::available_parallelism().map_or(1, usize::from).min(usize::try_from(count).unwrap_or(1));
     let next = AtomicU64::new(0);
     let (sender, receiver) = mpsc::channel();
@@ -105,6 +110,6 @@ pub(crate) fn each<T: Send>(count: u64, stop: &AtomicBool, work: impl Fn(u64) ->
             });
         }
         drop(sender);
-        receiver.into_iter().for_each(&mut see);
+        receiver.into_iter().for_each(&mut on_result);
     });
 }

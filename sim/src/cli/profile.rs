@@ -1,4 +1,4 @@
-//! `profile`: what a typical run does, and whether that is enough.
+//! `profile`: prints what a typical run does, and checks that runs still exercise enough.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
@@ -21,33 +21,34 @@ pub(crate) fn profile(args: &Profile) -> Result<u8, String> {
     let millis = started.elapsed().as_millis() as u64;
     let scenarios: Vec<Scenario> = outcomes.iter().map(|outcome| Scenario::draw(outcome.seed)).collect();
     let all = outcomes.len() as u64;
-    let of_runs = |value: &dyn Fn(&Outcome) -> u64| median(outcomes.iter().map(value).collect());
-    let of_worlds = |value: &dyn Fn(&Scenario) -> u64| median(scenarios.iter().map(value).collect());
-    let share =
-        |met: &dyn Fn(&Outcome) -> bool| outcomes.iter().filter(|outcome| met(outcome)).count() as u64 * 100 / all;
+    let median_outcome = |value: &dyn Fn(&Outcome) -> u64| median(outcomes.iter().map(value).collect());
+    let median_scenario = |value: &dyn Fn(&Scenario) -> u64| median(scenarios.iter().map(value).collect());
+    let share = |predicate: &dyn Fn(&Outcome) -> bool| {
+        outcomes.iter().filter(|outcome| predicate(outcome)).count() as u64 * 100 / all
+    };
     let mut enough = true;
-    let mut row = |what: &str, value: u64, unit: &str, least: Option<u64>| {
-        let verdict = match least {
-            Some(least) if value < least => {
+    let mut row = |label: &str, value: u64, unit: &str, minimum: Option<u64>| {
+        let verdict = match minimum {
+            Some(minimum) if value < minimum => {
                 enough = false;
-                format!("  (at least {least}: MISSED)")
+                format!("  (at least {minimum}: MISSED)")
             }
-            Some(least) => format!("  (at least {least})"),
+            Some(minimum) => format!("  (at least {minimum})"),
             None => String::new(),
         };
-        println!("{what:<44} {value:>8} {unit}{verdict}");
+        println!("{label:<44} {value:>8} {unit}{verdict}");
     };
     println!("medians over {all} seeds from {first:#x}");
-    row("brokers", of_worlds(&|world| u64::from(world.brokers)), "", Some(3));
-    row("clients", of_worlds(&|world| u64::from(world.clients())), "", Some(3));
-    row("partitions", of_worlds(&|world| u64::from(world.partitions())), "", Some(2));
-    row("simulated time under faults", of_worlds(&|world| world.chaos / 1_000_000), "s", Some(60));
-    row("simulated time", of_runs(&|run| run.sim_micros / 1_000_000), "s", Some(60));
-    row("steps", of_runs(&|run| run.steps), "", None);
-    row("acknowledged records", of_runs(&|run| run.tally.acked), "", Some(2_000));
-    row("records read", of_runs(&|run| run.tally.polled), "", None);
-    row("leader changes", of_runs(&|run| run.tally.leader_changes), "", Some(3));
-    row("power losses with unsynced data", of_runs(&|run| run.tally.dirty_crashes), "", Some(2));
+    row("brokers", median_scenario(&|world| u64::from(world.brokers)), "", Some(3));
+    row("clients", median_scenario(&|world| u64::from(world.clients())), "", Some(3));
+    row("partitions", median_scenario(&|world| u64::from(world.partitions())), "", Some(2));
+    row("simulated time under faults", median_scenario(&|world| world.chaos / 1_000_000), "s", Some(60));
+    row("simulated time", median_outcome(&|run| run.sim_micros / 1_000_000), "s", Some(60));
+    row("steps", median_outcome(&|run| run.steps), "", None);
+    row("acknowledged records", median_outcome(&|run| run.tally.acked), "", Some(2_000));
+    row("records read", median_outcome(&|run| run.tally.polled), "", None);
+    row("leader changes", median_outcome(&|run| run.tally.leader_changes), "", Some(3));
+    row("power losses with unsynced data", median_outcome(&|run| run.tally.dirty_crashes), "", Some(2));
     row("seeds with a power loss of all brokers", share(&|run| run.tally.blackouts > 0), "%", Some(30));
     row("seeds with a partition", share(&|run| run.tally.partitions > 0), "%", Some(60));
     row("seeds with a doubled or late message", share(&|run| run.tally.stray_messages > 0), "%", Some(60));

@@ -1,9 +1,9 @@
-//! `replay`: one run again, with a closer look.
+//! `replay`: runs one seed or saved run again, optionally with its trace, timeline and final state.
 
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
-use tidelog_sim::failure::{self, Proof};
+use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::shrink::Fingerprint;
 use tidelog_sim::{Line, Options, Outcome, Plan, Scenario, Sink, Tally, Verdict, World};
 
@@ -11,54 +11,59 @@ use super::args::Replay;
 use super::seed::SeedArg;
 use super::{out, pool, report};
 
-/// The file of a saved run.
-pub(super) struct Saved {
-    /// As it is called in a command.
+/// A saved run's file.
+pub(super) struct SavedFile {
+    /// The path as given on the command line.
     name: String,
-    pub(super) proof: Option<Proof>,
+    pub(super) saved_failure: Option<SavedFailure>,
 }
 
-/// The scenario and plan of a seed or a file.
-pub(super) fn load(what: &str) -> Result<(Scenario, Plan, Option<Saved>), String> {
-    match what.parse::<SeedArg>() {
+/// Generates the scenario and plan of a seed, or reads them from a file.
+pub(super) fn load(source: &str) -> Result<(Scenario, Plan, Option<SavedFile>), String> {
+    match source.parse::<SeedArg>() {
         Ok(seed) => {
             let scenario = Scenario::draw(seed.number()?);
             let plan = Plan::draw(&scenario);
             Ok((scenario, plan, None))
         }
         Err(not_a_seed) => {
-            let text = out::read(Path::new(what)).map_err(|error| format!("{not_a_seed}, nor a file: {error}"))?;
-            let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{what}: {error}"))?;
-            Ok((scenario, plan, Some(Saved { name: what.to_owned(), proof: Proof::read(&text) })))
+            let text = out::read(Path::new(source)).map_err(|error| format!("{not_a_seed}, nor a file: {error}"))?;
+            let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{source}: {error}"))?;
+            Ok((scenario, plan, Some(SavedFile { name: source.to_owned(), saved_failure: SavedFailure::read(&text) })))
         }
     }
 }
 
 pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
-    let (scenario, plan, file) = load(&args.what)?;
+    let (scenario, plan, file) = load(&args.source)?;
     if let Some(node) = args.node.filter(|node| !(1..=scenario.brokers).contains(node)) {
         return Err(format!("there is no broker {node} in this run: {}", scenario.broker_names()));
     }
-    let proof = file.as_ref().and_then(|file| file.proof.as_ref());
-    let plant = args.plant.clone().or_of(proof);
+    let saved_failure = file.as_ref().and_then(|file| file.saved_failure.as_ref());
+    let plant = args.plant.clone().or_saved(saved_failure);
     let mutants = plant.mutants()?;
-    let again = match &file {
+    let replay_command = match &file {
         Some(file) => report::replay_of_file(&file.name, &plant),
         None => report::replay_command(scenario.seed, &plant),
     };
     if let Some(file) = &args.save {
-        out::write(file, &failure::write_with(&scenario, &plan, proof))?;
+        out::write(file, &failure::write_with(&scenario, &plan, saved_failure))?;
     }
     if let Some(file) = &args.history {
-        // A file that cannot be written is known before anything is run for it.
+        // Fail on an unwritable file before running anything.
         std::fs::write(file, "").map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let options =
-        Options { mutants, trace: trace(args), until: args.until, course: proof.is_some(), ..Options::default() };
+    let options = Options {
+        mutants,
+        trace: trace(args),
+        until: args.until,
+        course: saved_failure.is_some(),
+        ..Options::default()
+    };
     let mut world = World::new(scenario, plan, options);
     let mut outcome = pool::finish(&mut world);
-    // A run that was made small is there to show one failure, and may do too little to prove anything else.
-    if proof.is_some() && outcome.verdict == Verdict::Vacuous {
+    // A shrunk run exists to reproduce one failure, so it is expected to test little else.
+    if saved_failure.is_some() && outcome.verdict == Verdict::Vacuous {
         outcome.verdict = Verdict::Pass;
     }
     if args.story {
@@ -72,14 +77,17 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     }
     let history = args.history.as_ref().map(|file| (file, world.history()));
     let cut_short = world.was_cut_short();
-    let otherwise = proof.filter(|_| !cut_short).and_then(|proof| otherwise(proof, &outcome, &world));
+    let difference =
+        saved_failure.filter(|_| !cut_short).and_then(|saved_failure| difference(saved_failure, &outcome, &world));
     // Dropping the world flushes the trace before the verdict is printed.
     drop(world);
-    let code = print_verdict(&outcome, cut_short, &again);
-    if let Some(otherwise) = otherwise {
-        println!("{otherwise}");
+    let code = print_verdict(&outcome, cut_short, &replay_command);
+    if let Some(difference) = difference {
+        println!("{difference}");
     }
-    if let Some(name) = proof.and_then(|proof| proof.mutant.as_ref()).filter(|_| plant.mutant.is_none()) {
+    if let Some(name) =
+        saved_failure.and_then(|saved_failure| saved_failure.mutant.as_ref()).filter(|_| plant.mutant.is_none())
+    {
         println!("it was saved with the planted bug {name}, which only a build with `--features mutants` has");
     }
     if let Some((file, history)) = history
@@ -91,22 +99,22 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     Ok(code)
 }
 
-/// What is different from how the run failed when it was saved, if anything is.
-fn otherwise(proof: &Proof, outcome: &Outcome, world: &World) -> Option<String> {
+/// Describes how the result differs from the saved failure. Returns `None` if the run fails in the same way.
+fn difference(saved_failure: &SavedFailure, outcome: &Outcome, world: &World) -> Option<String> {
     let now = Fingerprint::of(outcome).map(|now| now.to_string());
-    let from = match (proof.deviation(world.course()), proof.last_step()) {
+    let from = match (saved_failure.deviation(world.course()), saved_failure.last_step()) {
         (Some(step), _) => format!("first deviation at event {step}"),
         (None, Some(last)) => format!("no deviation before event {last}, the last that was saved"),
         (None, None) => "its course was not saved".to_owned(),
     };
     match now {
-        Some(now) if now == proof.what => None,
-        Some(_) => Some(format!("it failed by {} when it was saved: {from}", proof.what)),
-        None => Some(format!("it no longer fails, {from} (it failed by {} when it was saved)", proof.what)),
+        Some(now) if now == saved_failure.what => None,
+        Some(_) => Some(format!("it failed by {} when it was saved: {from}", saved_failure.what)),
+        None => Some(format!("it no longer fails, {from} (it failed by {} when it was saved)", saved_failure.what)),
     }
 }
 
-/// Prints the lines of the trace that were asked for, if any were.
+/// A sink that prints the selected trace lines, or `None` if no trace was requested.
 fn trace(args: &Replay) -> Option<Sink> {
     if !args.trace && args.node.is_none() && args.grep.is_none() {
         return None;
@@ -119,13 +127,13 @@ fn trace(args: &Replay) -> Option<Sink> {
         }
         let text = line.to_string();
         if grep.as_ref().is_none_or(|wanted| text.contains(wanted.as_str())) {
-            writeln!(lines, "{text}").unwrap_or_else(|error| out::lost(&error));
+            writeln!(lines, "{text}").unwrap_or_else(|error| out::exit_on_stdout_error(&error));
         }
     }))
 }
 
-/// Prints the verdict, and for a failure the command that shows it `again`. Gives the exit code.
-fn print_verdict(outcome: &Outcome, cut_short: bool, again: &str) -> u8 {
+/// Prints the verdict, followed by `replay_command` for a failure. Returns the exit code.
+fn print_verdict(outcome: &Outcome, cut_short: bool, replay_command: &str) -> u8 {
     let (seed, steps, hash) = (outcome.seed, outcome.steps, outcome.trace_hash);
     let Tally { acked, polled, .. } = outcome.tally;
     match outcome.verdict {
@@ -143,7 +151,7 @@ fn print_verdict(outcome: &Outcome, cut_short: bool, again: &str) -> u8 {
             Verdict::Pass.code()
         }
         verdict => {
-            print!("{}", report::failure(outcome, again));
+            print!("{}", report::failure(outcome, replay_command));
             verdict.code()
         }
     }

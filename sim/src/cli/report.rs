@@ -1,4 +1,4 @@
-//! What is printed.
+//! Formats outcomes as text and JSON.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use tidelog_sim::{Outcome, Verdict};
 
 use super::args::Plant;
 
-/// The command that shows the run of a seed again.
+/// The shell command that replays a seed.
 pub(crate) fn replay_command(seed: u64, plant: &Plant) -> String {
     replay_of(&format!("{seed:#x}"), plant)
 }
 
-/// The command that shows the run of a file again.
+/// The shell command that replays a saved run. The path is quoted if necessary.
 pub(crate) fn replay_of_file(file: &str, plant: &Plant) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c);
     match file.chars().all(plain) {
@@ -21,22 +21,22 @@ pub(crate) fn replay_of_file(file: &str, plant: &Plant) -> String {
     }
 }
 
-fn replay_of(what: &str, plant: &Plant) -> String {
-    let features = if plant.words().is_empty() { "" } else { " --features mutants" };
-    format!("cargo run --release -p tidelog-sim{features} -- replay {what}{}", plant.words())
+fn replay_of(source: &str, plant: &Plant) -> String {
+    let features = if plant.flag().is_empty() { "" } else { " --features mutants" };
+    format!("cargo run --release -p tidelog-sim{features} -- replay {source}{}", plant.flag())
 }
 
-/// Whether something is wrong with a run.
+/// Whether the run failed. A vacuous run is not a failure.
 pub(crate) fn failed(outcome: &Outcome) -> bool {
     !matches!(outcome.verdict, Verdict::Pass | Verdict::Vacuous)
 }
 
-/// What found that a run failed.
+/// The name of the violated property, or of the verdict if there is no finding.
 pub(crate) fn oracle(outcome: &Outcome) -> &str {
     outcome.findings.first().map_or(outcome.verdict.name(), |finding| finding.property.as_str())
 }
 
-/// What is wrong with it, in a sentence.
+/// A one-sentence description of the failure.
 pub(crate) fn sentence(outcome: &Outcome) -> &str {
     match (outcome.findings.first(), outcome.verdict) {
         (Some(finding), _) => &finding.sentence,
@@ -49,7 +49,7 @@ fn seconds(micros: u64) -> String {
     format!("{}.{:03}", micros / 1_000_000, micros / 1_000 % 1_000)
 }
 
-/// A run that failed: what, where, why, and how to see it again.
+/// The report of a failed run: the finding, its evidence, the events that led to it, and the replay command.
 pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
     let mut text = format!(
         "{}  seed {:#x}  at {} s of simulated time, step {}\n",
@@ -72,25 +72,25 @@ pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
     text + &format!("replay: {replay}\n")
 }
 
-/// From so many seeds on, a rare situation that was never met is a blind spot worth a line.
-const MARKS_EXPECTED_AFTER_SEEDS: usize = 100;
+/// With at least this many seeds, `run` lists the rare situations that never occurred.
+const COVERAGE_SEEDS_MIN: usize = 100;
 
-/// A campaign: what became of each of its seeds.
+/// The outcomes of one `run` command.
 pub(crate) struct Summary {
     pub(crate) first: u64,
-    /// One for each seed that was run, in their order.
+    /// One outcome per seed, in seed order.
     pub(crate) outcomes: Vec<Outcome>,
     pub(crate) millis: u128,
     pub(crate) plant: Plant,
 }
 
 impl Summary {
-    /// The first that failed.
+    /// The first failed run.
     pub(crate) fn failed(&self) -> Option<&Outcome> {
         self.outcomes.iter().find(|outcome| failed(outcome))
     }
 
-    /// The one that is shown: the first that failed, or else the first that proved nothing.
+    /// The run to report: the first failed one, or else the first vacuous one.
     pub(crate) fn shown(&self) -> Option<&Outcome> {
         self.failed().or_else(|| self.outcomes.iter().find(|outcome| outcome.verdict == Verdict::Vacuous))
     }
@@ -103,14 +103,14 @@ impl Summary {
         self.outcomes.iter().filter(|outcome| outcome.verdict == verdict).count()
     }
 
-    /// How many seeds passed, and how many proved nothing, before this one.
+    /// The numbers of passed and of vacuous seeds before `outcome`.
     fn before(&self, outcome: &Outcome) -> (usize, usize) {
         let before = self.outcomes.iter().take_while(|other| other.seed != outcome.seed);
         let (passed, rest): (Vec<&Outcome>, Vec<&Outcome>) = before.partition(|other| other.verdict == Verdict::Pass);
         (passed.len(), rest.into_iter().filter(|other| other.verdict == Verdict::Vacuous).count())
     }
 
-    /// The verdict on all of it.
+    /// The overall verdict.
     pub(crate) fn verdict(&self) -> Verdict {
         self.shown().map_or(Verdict::Pass, |outcome| outcome.verdict)
     }
@@ -127,7 +127,7 @@ impl Summary {
         faults
     }
 
-    /// How often each registered rare situation was met; zero for those that were not.
+    /// How often each rare situation occurred, including registered ones that never did.
     fn marks(&self) -> BTreeMap<&str, u64> {
         let mut marks: BTreeMap<&str, u64> = tidelog_core::coverage::ALL.iter().map(|name| (*name, 0)).collect();
         for (name, count) in self.outcomes.iter().flat_map(|outcome| &outcome.tally.marks) {
@@ -136,7 +136,7 @@ impl Summary {
         marks
     }
 
-    /// One hash for all runs: of a single one, its own.
+    /// The combined trace hash of all runs. For a single run, it is that run's hash.
     fn hash(&self) -> u64 {
         match self.outcomes.as_slice() {
             [only] => only.trace_hash,
@@ -148,11 +148,11 @@ impl Summary {
         }
     }
 
-    /// For machines.
+    /// The output of `--json`.
     pub(crate) fn json(&self) -> Value {
         let shown = self.failed();
         let failures: Vec<Value> =
-            self.outcomes.iter().filter(|outcome| failed(outcome)).map(|outcome| self.told(outcome)).collect();
+            self.outcomes.iter().filter(|outcome| failed(outcome)).map(|outcome| self.failure_json(outcome)).collect();
         let violations: Vec<Value> =
             shown.map(|outcome| outcome.findings.iter().map(|finding| json!(finding)).collect()).unwrap_or_default();
         json!({
@@ -181,8 +181,7 @@ impl Summary {
         })
     }
 
-    /// One failure, for machines.
-    fn told(&self, outcome: &Outcome) -> Value {
+    fn failure_json(&self, outcome: &Outcome) -> Value {
         json!({
             "seed": outcome.seed,
             "verdict": outcome.verdict.name(),
@@ -192,7 +191,7 @@ impl Summary {
         })
     }
 
-    /// The run that is shown, for people.
+    /// The report of the run `shown`, followed by the number of seeds before it.
     pub(crate) fn failure(&self, shown: &Outcome) -> String {
         let text = failure(shown, &self.replay(Some(shown)));
         let (passed, vacuous) = self.before(shown);
@@ -205,8 +204,8 @@ impl Summary {
         }
     }
 
-    /// What became of all seeds, for people: how many failed for each reason, and where to see the first of each.
-    pub(crate) fn sum_up(&self) -> String {
+    /// The totals, and for each violated property the number of failures and the first failing seed.
+    pub(crate) fn totals(&self) -> String {
         let mut reasons: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
         for outcome in self.outcomes.iter().filter(|outcome| failed(outcome)) {
             reasons.entry((outcome.verdict.name(), oracle(outcome))).or_default().push(outcome.seed);
@@ -226,18 +225,17 @@ impl Summary {
         text
     }
 
-    /// Rare situations that were never met, although there were seeds enough; a line, or nothing.
-    pub(crate) fn never_met(&self) -> String {
+    /// A line that lists the rare situations that never occurred. Empty if there are none or too few seeds ran.
+    pub(crate) fn missing_situations(&self) -> String {
         let missed: Vec<&str> =
             self.marks().into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect();
-        // One seed cannot be asked to meet everything.
-        if missed.is_empty() || self.outcomes.len() < MARKS_EXPECTED_AFTER_SEEDS {
+        if missed.is_empty() || self.outcomes.len() < COVERAGE_SEEDS_MIN {
             return String::new();
         }
         format!("never met: {}\n", missed.join(", "))
     }
 
-    /// For people, if nothing failed.
+    /// The report when no seed failed.
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults().iter().map(|(kind, count)| format!("{kind} {count}")).collect();
         format!(
@@ -289,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_how_many_seeds_passed_before_it() {
+    fn failure_report_counts_the_earlier_seeds() {
         let passed = summary(&[Verdict::Pass, Verdict::Pass, Verdict::Vacuous, Verdict::Liveness, Verdict::Pass]);
         let shown = passed.shown().expect("one failed");
         assert_eq!(shown.seed, 10);
@@ -301,31 +299,31 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_is_summed_up_by_oracle() {
+    fn failures_are_grouped_by_oracle() {
         use Verdict::{Invariant, Liveness, Nondeterminism, Pass, Vacuous};
         let all = summary(&[Pass, Invariant, Vacuous, Liveness, Invariant, Nondeterminism]);
         assert_eq!(
-            all.sum_up(),
+            all.totals(),
             "6 seeds from 0x7: 1 passed, 4 failed, 1 proved nothing; 60 records acknowledged\n     \
              2  invariant/durable-early, first at seed 0x8\n     1  liveness/stuck, first at seed 0xa\n     \
              1  nondeterminism/nondeterminism, first at seed 0xc\n"
         );
-        let told = all.json();
+        let json = all.json();
         let failures: Vec<&str> =
-            told["failures"].as_array().into_iter().flatten().filter_map(|it| it["oracle"].as_str()).collect();
+            json["failures"].as_array().into_iter().flatten().filter_map(|it| it["oracle"].as_str()).collect();
         assert_eq!(failures, ["durable-early", "stuck", "durable-early", "nondeterminism"]);
-        assert_eq!((&told["passed"], &told["failed"], &told["vacuous"]), (&1.into(), &4.into(), &1.into()));
+        assert_eq!((&json["passed"], &json["failed"], &json["vacuous"]), (&1.into(), &4.into(), &1.into()));
     }
 
     #[test]
-    fn what_was_never_met_is_told_once_there_were_seeds_enough() {
-        let many = summary(&[Verdict::Pass; MARKS_EXPECTED_AFTER_SEEDS]);
-        assert!(many.never_met().starts_with("never met: "), "{}", many.never_met());
-        assert_eq!(summary(&[Verdict::Pass]).never_met(), "");
+    fn missing_situations_are_listed_only_after_enough_seeds() {
+        let many = summary(&[Verdict::Pass; COVERAGE_SEEDS_MIN]);
+        assert!(many.missing_situations().starts_with("never met: "), "{}", many.missing_situations());
+        assert_eq!(summary(&[Verdict::Pass]).missing_situations(), "");
     }
 
     #[test]
-    fn a_command_can_be_pasted() {
+    fn replay_command_is_quoted_for_the_shell() {
         let plant = Plant { mutant: Some("lost-vote".to_owned()) };
         assert_eq!(replay_command(31, &Plant::default()), "cargo run --release -p tidelog-sim -- replay 0x1f");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `run`: seeds, until one fails, time is over, or the user presses Ctrl-C.
+//! `run`: runs seeds until one fails, the time is up, or the user presses Ctrl-C.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         (None, None) => 1,
     };
     if let Some(file) = &args.save {
-        // A file that cannot be written is known before anything is run for it.
+        // Fail on an unwritable file before running any seed.
         save(file, first, None)?;
     }
     let started = Instant::now();
@@ -38,8 +38,9 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
     pool::range(first, count, &variant, &stop, |outcome| {
         let failed = report::failed(&outcome);
         if failed && args.keep_going && !args.json {
-            let (name, oracle, what) = (outcome.verdict.name(), report::oracle(&outcome), report::sentence(&outcome));
-            println!("{name:<10} {:#x} {what} [{oracle}]", outcome.seed);
+            let (name, oracle, message) =
+                (outcome.verdict.name(), report::oracle(&outcome), report::sentence(&outcome));
+            println!("{name:<10} {:#x} {message} [{oracle}]", outcome.seed);
         }
         if failed && !args.keep_going || args.for_.is_some_and(|limit| started.elapsed() >= limit) {
             stop.store(true, Ordering::Relaxed);
@@ -62,13 +63,13 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         && let Err(error) = save(file, outcome.seed, (args.shrink && report::failed(outcome)).then_some(&args.plant))
     {
         eprintln!("tidelog-sim: {error}");
-        // What was found counts for more than that it could not be kept.
+        // The exit code of a failed run takes precedence over the I/O error.
         return Ok(if code == 0 { super::USAGE } else { code });
     }
     Ok(code)
 }
 
-/// The seed that was asked for, or a random one, which is shown.
+/// Returns the seed given with `--seed`, or picks a random one and prints it.
 fn first_seed(args: &Run) -> Result<u64, String> {
     if let Some(seed) = args.seed {
         return seed.number();
@@ -80,7 +81,7 @@ fn first_seed(args: &Run) -> Result<u64, String> {
     Ok(chosen)
 }
 
-/// Prints what came of all seeds.
+/// Prints the results of all seeds.
 fn print(summary: &Summary, args: &Run, interrupted: bool) {
     if args.json {
         println!("{}", summary.json());
@@ -93,22 +94,25 @@ fn print(summary: &Summary, args: &Run, interrupted: bool) {
         print!("{}", summary.text());
     }
     if args.keep_going && shown.is_some() {
-        print!("{}", summary.sum_up());
+        print!("{}", summary.totals());
     }
-    print!("{}", summary.never_met());
+    print!("{}", summary.missing_situations());
 }
 
-/// Writes the scenario and plan of a seed to a file; made small, if it is to be run with a planted bug, or with none, for that.
-fn save(file: &Path, seed: u64, small: Option<&Plant>) -> Result<(), String> {
+/// Saves the scenario and plan of a seed. If `shrink_with` is given, shrinks the run first, with that planted bug if
+/// any.
+fn save(file: &Path, seed: u64, shrink_with: Option<&Plant>) -> Result<(), String> {
     let run = Case::draw(seed);
-    // Whatever becomes of making it small.
+    // Save the full run first, in case shrinking fails or is interrupted.
     super::out::write(file, &shrink::text(&run, None))?;
-    let Some(small) = small.map(|plant| shrink::small(&run, plant, None)).transpose()?.flatten() else { return Ok(()) };
-    eprintln!("{}", small.said);
-    super::out::write(file, &shrink::text(&small.case, Some(&small.proof)))
+    let Some(small) = shrink_with.map(|plant| shrink::shrink_case(&run, plant, None)).transpose()?.flatten() else {
+        return Ok(());
+    };
+    eprintln!("{}", small.summary);
+    super::out::write(file, &shrink::text(&small.case, Some(&small.saved_failure)))
 }
 
-/// One line that is written over and over, on a terminal only.
+/// A progress line on stderr, shown only on a terminal.
 struct Progress {
     on: bool,
     total: Option<u64>,
@@ -137,7 +141,7 @@ impl Progress {
             (None, None) => String::new(),
         };
         eprint!("\r{} seeds{of}   ", outcomes.len());
-        // Progress that cannot be shown is not worth a failure.
+        // A failure to show progress must not fail the run.
         let _ = std::io::stderr().flush();
     }
 

@@ -1,4 +1,4 @@
-//! Seeds as people write them: decimal, hex, or `last` for the one that was run before.
+//! Seed and shard arguments, and the file that stores the seed for `last`.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -6,9 +6,9 @@ use std::str::FromStr;
 /// A seed on the command line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SeedArg {
-    /// This one.
+    /// An explicit seed.
     Number(u64),
-    /// The one that failed last, or else was run last.
+    /// The seed that the most recent `run` reported, or its first seed if all passed.
     Last,
 }
 
@@ -28,12 +28,12 @@ impl FromStr for SeedArg {
 }
 
 impl SeedArg {
-    /// The number.
+    /// Resolves the argument to a seed. Fails for `last` if no seed was stored.
     pub(crate) fn number(self) -> Result<u64, String> {
         match self {
             Self::Number(number) => Ok(number),
             Self::Last => {
-                let file = memory();
+                let file = last_seed_file();
                 let text = std::fs::read_to_string(&file)
                     .map_err(|error| format!("no run is remembered in {}: {error}", file.display()))?;
                 match text.trim().parse() {
@@ -45,7 +45,7 @@ impl SeedArg {
     }
 }
 
-/// A part of the seeds: the how manyth of how many.
+/// Shard `nth` (counted from 0) out of `of` equal parts of a range of seeds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Shard {
     pub(crate) nth: u64,
@@ -64,19 +64,20 @@ impl FromStr for Shard {
     }
 }
 
-/// Where the last seed is remembered: beside the build, or in the directory for temporary files.
-fn memory() -> PathBuf {
+/// The file that stores the seed for `last`: in the target directory if there is one, or else in the temporary
+/// directory.
+fn last_seed_file() -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
     let directory = if target.is_dir() { target } else { std::env::temp_dir() };
     directory.join("tidelog-sim.last")
 }
 
-/// Remembers a seed for `last`. A place that cannot be written to only costs the convenience.
+/// Stores a seed for `last`. Errors are ignored, because this is only a convenience.
 pub(crate) fn remember(seed: u64) {
-    let _ = std::fs::write(memory(), format!("{seed:#x}\n"));
+    let _ = std::fs::write(last_seed_file(), format!("{seed:#x}\n"));
 }
 
-/// A random seed.
+/// A random 32-bit seed.
 pub(crate) fn random() -> u64 {
     use std::hash::{BuildHasher, Hasher};
     std::collections::hash_map::RandomState::new().build_hasher().finish() & 0xffff_ffff
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_the_parts_of_a_whole() {
+    fn shard_index_must_be_below_the_shard_count() {
         assert_eq!("1/4".parse(), Ok(Shard { nth: 1, of: 4 }));
         assert!(["4/4", "0/0", "1", "a/2", "-1/2"].iter().all(|bad| bad.parse::<Shard>().is_err()));
     }

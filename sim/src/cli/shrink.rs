@@ -1,10 +1,10 @@
-//! `shrink`: a run that fails, made small.
+//! `shrink`: reduces a failing run to a minimal one that fails in the same way.
 
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::failure::{self, Proof};
+use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::shrink::{self, Attempt, Case, Failing, Fingerprint};
 use tidelog_sim::{Options, Outcome, World};
 
@@ -19,19 +19,19 @@ fn run(run: &Case, mutants: Mutants, until: Option<u64>) -> (Outcome, World) {
 }
 
 pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
-    let (scenario, plan, file) = replay::load(&args.what)?;
-    let plant = args.plant.clone().or_of(file.as_ref().and_then(|file| file.proof.as_ref()));
-    let whole = Case { scenario, plan };
+    let (scenario, plan, file) = replay::load(&args.source)?;
+    let plant = args.plant.clone().or_saved(file.as_ref().and_then(|file| file.saved_failure.as_ref()));
+    let original = Case { scenario, plan };
     if let Some(file) = args.output.as_ref().filter(|file| !file.exists()) {
-        // A file that can not be written is known before anything is run for it.
+        // Fail on an unwritable file before running anything.
         write(file, "")?;
         std::fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let Some(small) = small(&whole, &plant, args.limit)? else {
-        return Err(format!("{} does not fail: there is nothing to make small", args.what));
+    let Some(small) = shrink_case(&original, &plant, args.limit)? else {
+        return Err(format!("{} does not fail: there is nothing to make small", args.source));
     };
-    eprintln!("{}", small.said);
-    let text = if args.test { small.test() } else { text(&small.case, Some(&small.proof)) };
+    eprintln!("{}", small.summary);
+    let text = if args.test { small.test() } else { text(&small.case, Some(&small.saved_failure)) };
     match &args.output {
         Some(file) => {
             write(file, &text)?;
@@ -44,43 +44,44 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
     Ok(0)
 }
 
-/// A run that was made small.
+/// A shrunk run.
 #[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "only the table of planted bugs counts"))]
-pub(super) struct Small {
+pub(super) struct Shrunk {
     pub(super) case: Case,
     pub(super) entries: usize,
-    /// Each entry is needed.
+    /// Whether every remaining entry is needed to reproduce the failure.
     pub(super) minimal: bool,
-    pub(super) proof: Proof,
-    /// How small, and how it fails.
-    pub(super) said: String,
+    pub(super) saved_failure: SavedFailure,
+    /// A description of the size reduction and of the failure.
+    pub(super) summary: String,
 }
 
-/// Of the processor, by this thread: how busy the machine is shall not decide how small a run becomes.
-pub(super) fn processor_time() -> Duration {
+/// The CPU time of this thread. Limits use it so that the load on the machine does not affect how far a run shrinks.
+pub(super) fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("no thread has run for less than no time")
 }
 
-/// A small run that fails as this one does, if it does. After `limit` of the processor's time, what there is by then.
-pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Result<Option<Small>, String> {
-    let started = processor_time();
+/// Shrinks a run, or returns `None` if it does not fail. After `limit` of CPU time, returns the smallest run so far.
+pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration>) -> Result<Option<Shrunk>, String> {
+    let started = cpu_time();
     let mutants = plant.mutants()?;
-    let (outcome, world) = run(whole, mutants, None);
+    let (outcome, world) = run(original, mutants, None);
     let Some(fingerprint) = Fingerprint::of(&outcome) else { return Ok(None) };
     let attempt =
         |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
-    let whole = Failing { case: whole.clone(), attempt: attempt(true, world) };
-    let (before, mut runs, mut undecided) = (size(&whole), 1, 0);
-    let (small, minimal) = shrink::shrink(whole, &mut |case, steps| {
-        if limit.is_some_and(|limit| processor_time() - started >= limit) {
+    let original = Failing { case: original.clone(), attempt: attempt(true, world) };
+    let (before, mut runs, mut undecided) = (size(&original), 1, 0);
+    let (small, minimal) = shrink::shrink(original, &mut |case, steps| {
+        if limit.is_some_and(|limit| cpu_time() - started >= limit) {
             return None;
         }
         runs += 1;
         let (outcome, world) = run(case, mutants, Some(steps));
-        // What fails without the planted bug, too, says nothing of it: no cluster survives everything that can be written down.
-        let by_itself = || plant.mutant.is_some() && report::failed(&run(case, Mutants::default(), None).0);
+        // Shrinking can produce a plan that even a correct cluster does not survive. Such a run does not demonstrate
+        // the planted bug.
+        let fails_without_bug = || plant.mutant.is_some() && report::failed(&run(case, Mutants::default(), None).0);
         let same = Fingerprint::of(&outcome).as_ref() == Some(&fingerprint) && !world.was_cut_short();
-        let fails = same && !by_itself();
+        let fails = same && !fails_without_bug();
         undecided = if fails { 0 } else { undecided + u32::from(same || world.was_cut_short()) };
         Some(attempt(fails, world))
     });
@@ -89,7 +90,7 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
         return Err("the small run does not fail a second time: the simulator is not deterministic".to_owned());
     }
     let entries = small.entries();
-    let least = match minimal {
+    let minimality = match minimal {
         true if undecided > 0 => {
             format!(
                 "1-minimal, but for {undecided} smaller runs that did not end, or fail without the planted bug, too"
@@ -99,10 +100,10 @@ pub(super) fn small(whole: &Case, plant: &Plant, limit: Option<Duration>) -> Res
         false => "time was up, and more may be left out".to_owned(),
     };
     let (after, sentence, oracle) = (size(&small), report::sentence(&outcome), report::oracle(&outcome));
-    let said = format!("after {runs} runs: {before} -> {after}\n{least}\n{sentence} [{oracle}]");
-    let proof =
-        Proof { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
-    Ok(Some(Small { case: small.case, entries, minimal: minimal && undecided == 0, proof, said }))
+    let summary = format!("after {runs} runs: {before} -> {after}\n{minimality}\n{sentence} [{oracle}]");
+    let saved_failure =
+        SavedFailure { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
+    Ok(Some(Shrunk { case: small.case, entries, minimal: minimal && undecided == 0, saved_failure, summary }))
 }
 
 fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String {
@@ -110,10 +111,11 @@ fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String 
     format!("{} brokers, {faults} faults, {acts} acts, {turns} turns, {} steps", scenario.brokers, attempt.steps)
 }
 
-impl Small {
-    /// A Rust test that it passes.
+impl Shrunk {
+    /// The source of a Rust test that passes once the failure is fixed.
     fn test(&self) -> String {
-        let name: String = self.proof.what.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+        let name: String =
+            self.saved_failure.what.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
         format!(
             "#[test]\nfn {}() {{\n    let run = r#\"{}\"#;\n    \
              let (scenario, plan) = tidelog_sim::failure::parse(run).expect(\"a whole run\");\n    \
@@ -127,7 +129,7 @@ impl Small {
     }
 }
 
-/// What stands in a file.
-pub(super) fn text(run: &Case, proof: Option<&Proof>) -> String {
-    failure::write_with(&run.scenario, &run.plan, proof)
+/// The run in the saved-run format.
+pub(super) fn text(run: &Case, saved_failure: Option<&SavedFailure>) -> String {
+    failure::write_with(&run.scenario, &run.plan, saved_failure)
 }

@@ -1,8 +1,9 @@
-//! The trace hash: 64 bits chained over everything that happened, equal in every build.
+//! The trace hash: a 64-bit running hash of everything that happens in a run. It does not depend on the platform or the
+//! build profile, but it can change between versions of tidelog.
 
 use tidelog_core::rng::mix;
 
-/// A chained hash. Not cryptographic; only meant to differ when anything differs.
+/// A running, non-cryptographic hash that detects differences between two runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Digest(u64);
 
@@ -13,12 +14,13 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// Chains a number.
+    /// Adds a 64-bit word.
     pub fn word(&mut self, word: u64) {
         self.0 = (self.0.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 
-    /// Chains bytes and their length. A checksum of them will do: it is compared with that of the same run, not searched for twins.
+    /// Adds the length and the CRC-32C of `bytes`. A checksum is enough, because the hash only compares two executions
+    /// of one run.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.word((bytes.len() as u64) << 32 | u64::from(crc32c::crc32c(bytes)));
     }

@@ -1,22 +1,23 @@
-//! What is wrong with a run: a promise that was broken, and the facts that prove it.
+//! Findings: violated properties and their evidence.
 
 use tidelog_properties::Violation;
 
 use crate::report::invariants;
 
-/// What is wrong, so that a person can understand it.
+/// A violated property, described for a reader.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
 pub struct Finding {
-    /// The property that does not hold, by name.
+    /// The name of the violated property, such as `lost-write`.
     pub property: String,
-    /// One sentence in a Kafka user's words.
+    /// A one-sentence description in a Kafka user's terms.
     pub sentence: String,
-    /// The facts that prove it.
+    /// The observations that demonstrate the violation.
     pub evidence: Vec<String>,
-    /// Words by which the moments are found that led to it.
+    /// The brokers, Raft groups and clients involved, such as `broker 2`. Used to select related events from the
+    /// timeline.
     #[serde(skip)]
     pub about: Vec<String>,
-    /// When it began, if that is known: virtual microseconds.
+    /// The virtual time of the earliest evidence, in microseconds, if known.
     #[serde(skip)]
     pub around: Option<u64>,
 }
@@ -28,9 +29,9 @@ impl From<Violation> for Finding {
         about.extend(invariants::brokers_in(&sentence));
         let around = evidence.iter().filter_map(|line| invariants::moment_of(line)).min();
         let sentence = match invariants::for_users(kind) {
-            Some(words) => {
+            Some(explanation) => {
                 evidence.insert(0, sentence);
-                words.to_owned()
+                explanation.to_owned()
             }
             None => sentence,
         };
@@ -39,7 +40,7 @@ impl From<Violation> for Finding {
 }
 
 impl Finding {
-    /// One about a broker, of which the sentence says all.
+    /// A finding about one broker, without further evidence.
     pub(crate) fn of_broker(property: &str, node: impl std::fmt::Display, sentence: String) -> Self {
         let about = vec![format!("broker {node}")];
         Self { property: property.to_owned(), sentence, evidence: Vec::new(), about, around: None }

@@ -1,10 +1,12 @@
-//! What a broken promise means to a user of Kafka: one sentence for each promise that is kept inside the cluster.
+//! Explains violated internal invariants in a Kafka user's terms, and extracts the brokers, Raft groups and clients
+//! that a message mentions.
 //!
-//! Checkers of client histories speak that language already; what the white-box checkers say becomes evidence here.
+//! The white-box checkers describe a violation in terms of Raft. A report shows the explanation from this module first,
+//! and the checker's message as evidence. The client history checkers need no explanation.
 
 use tidelog_core::id::RaftGroupId;
 
-/// A group for people.
+/// The name of a Raft group in messages.
 pub(crate) fn group_name(group: RaftGroupId) -> String {
     match group {
         RaftGroupId::CONTROLLER => "the controller".to_owned(),
@@ -12,7 +14,7 @@ pub(crate) fn group_name(group: RaftGroupId) -> String {
     }
 }
 
-/// What kind of thing a finding is about, by the words that it is found by.
+/// The kind of the first subject of a finding: `controller`, `partition`, `broker`, or empty.
 pub(crate) fn kind_of(about: &[String]) -> &'static str {
     match about.first().and_then(|first| first.split(' ').next()) {
         Some("the") => "controller",
@@ -22,8 +24,8 @@ pub(crate) fn kind_of(about: &[String]) -> &'static str {
     }
 }
 
-/// What a broken promise means to a user, by its names.
-const MEANINGS: &[(&[&str], &str)] = &[
+/// Property names, and what their violation means for a user.
+const EXPLANATIONS: &[(&[&str], &str)] = &[
     (
         &["two-leaders"],
         "Two brokers lead one partition at the same time: both may acknowledge different records at one offset.",
@@ -136,12 +138,12 @@ const MEANINGS: &[(&[&str], &str)] = &[
     (&["never-answered"], "A client never got an answer to a request on a connection that stayed open."),
 ];
 
-/// What a broken promise of this name means to a user, if its checker does not say so itself.
+/// The explanation of a property, or `None` if its checker's message needs none.
 pub(crate) fn for_users(property: &str) -> Option<&'static str> {
-    MEANINGS.iter().find(|(names, _)| names.contains(&property)).map(|(_, meaning)| *meaning)
+    EXPLANATIONS.iter().find(|(names, _)| names.contains(&property)).map(|(_, explanation)| *explanation)
 }
 
-/// The groups a text speaks of, as the story names them.
+/// The Raft groups that `text` mentions, named as in the timeline.
 pub(crate) fn groups_in(text: &str) -> Vec<String> {
     let mut numbers: Vec<&str> =
         ["Group ", "group ", "GroupId(", "(g"].iter().flat_map(|word| numbers_after(text, word)).collect();
@@ -154,43 +156,43 @@ pub(crate) fn groups_in(text: &str) -> Vec<String> {
     numbers.into_iter().map(name).collect()
 }
 
-/// The brokers a text speaks of, as the story names them.
+/// The brokers that `text` mentions, named as in the timeline.
 pub(crate) fn brokers_in(text: &str) -> Vec<String> {
     named_in(text, "broker")
 }
 
-/// The clients a text speaks of, as the story names them.
+/// The clients that `text` mentions, named as in the timeline.
 pub(crate) fn clients_in(text: &str) -> Vec<String> {
     named_in(text, "client")
 }
 
-fn named_in(text: &str, what: &str) -> Vec<String> {
+fn named_in(text: &str, noun: &str) -> Vec<String> {
     let mut names: Vec<String> =
-        numbers_after(text, &format!("{what} ")).map(|number| format!("{what} {number}")).collect();
+        numbers_after(text, &format!("{noun} ")).map(|number| format!("{noun} {number}")).collect();
     names.sort();
     names.dedup();
     names
 }
 
-/// The numbers that follow a word in a text.
+/// The numbers that directly follow `word` in `text`.
 fn numbers_after<'a>(text: &'a str, word: &str) -> impl Iterator<Item = &'a str> {
     let rests: Vec<&str> = text.match_indices(word).map(|(at, found)| &text[at + found.len()..]).collect();
     let numbers = rests.into_iter().filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next());
     numbers.filter(|number| !number.is_empty())
 }
 
-/// Whether a text holds a word, and not only as the beginning of a greater number.
+/// Whether `text` contains `word` without a digit after it, so that `broker 1` does not match `broker 12`.
 pub(crate) fn speaks_of(text: &str, word: &str) -> bool {
     let mut found = text.match_indices(word);
     found.any(|(at, word)| !text[at + word.len()..].starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// The partitions of a topic that a text speaks of: `topic/0`, `topic-0`, or of one of its lives, `topic#1f/0`.
+/// The partitions of `topic` that `text` mentions, as `topic/0`, `topic-0`, or with a topic id as `topic#1f/0`.
 pub(crate) fn partitions_in(text: &str, topic: &str) -> Vec<i32> {
     let number = |at: usize| {
         let rest = &text[at + topic.len()..];
         let rest = match rest.strip_prefix('#') {
-            Some(life) => life.trim_start_matches(|c: char| c.is_ascii_alphanumeric()),
+            Some(topic_id) => topic_id.trim_start_matches(|c: char| c.is_ascii_alphanumeric()),
             None => rest,
         };
         let digits = rest.strip_prefix(['/', '-'])?;
@@ -202,7 +204,7 @@ pub(crate) fn partitions_in(text: &str, topic: &str) -> Vec<i32> {
     partitions
 }
 
-/// Which brokers a cluster of so many has.
+/// Lists the brokers of a cluster of `count` brokers, for error messages.
 pub(crate) fn brokers(count: u32) -> String {
     match count {
         1 => "there is only broker 1".to_owned(),
@@ -213,7 +215,7 @@ pub(crate) fn brokers(count: u32) -> String {
     }
 }
 
-/// The moment an evidence line begins with (`12.345678s ...`), in microseconds.
+/// Parses the timestamp at the start of an evidence line (`12.345678s ...`) into microseconds.
 pub(crate) fn moment_of(line: &str) -> Option<u64> {
     let (time, _) = line.split_once("s ")?;
     let (seconds, micros) = time.split_once('.')?;
@@ -226,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_tell_groups_brokers_and_moments() {
+    fn subjects_and_timestamps_are_extracted_from_messages() {
         assert_eq!(groups_in("Group 0, broker 3: it leads; Group 17 too"), ["the controller", "group 17"]);
         assert_eq!(brokers_in("broker 3 and broker 12 and broker 3"), ["broker 12", "broker 3"]);
         assert_eq!(groups_in("group 12 and Some(g3), and the controller"), ["the controller", "group 12", "group 3"]);

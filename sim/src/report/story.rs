@@ -1,23 +1,23 @@
-//! The moments of a run worth telling, so that a failure can be told in five lines.
+//! The timeline of a run: its faults, elections and restarts. A failure report shows the few most relevant events.
 
 use crate::report::invariants;
 
-/// One moment.
+/// One event in the timeline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Moment {
     /// Virtual microseconds since the start.
     pub at: u64,
-    /// Steps taken before it.
+    /// The number of steps before this event.
     pub step: u64,
-    /// The broker it is about (`node.id`), if it is about one.
+    /// The `node.id` of the broker involved, if any.
     pub node: Option<u32>,
-    /// What happened.
+    /// A description of the event.
     pub text: String,
-    /// Whether it harmed something for good: a disk, not only the moment.
+    /// Whether this is a fault that caused permanent damage, such as a corrupted disk.
     pub lasts: bool,
 }
 
-/// The moments of a run, in order.
+/// The timeline of a run, in chronological order.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
     moments: Vec<Moment>,
@@ -28,42 +28,43 @@ impl Story {
         self.moments.push(Moment { at, step, node, text, lasts: false });
     }
 
-    /// What was told last harmed something for good.
+    /// Marks the most recent event as permanent damage.
     pub(crate) fn that_lasts(&mut self) {
         if let Some(moment) = self.moments.last_mut() {
             moment.lasts = true;
         }
     }
 
-    /// All moments.
+    /// All events, oldest first.
     pub fn moments(&self) -> &[Moment] {
         &self.moments
     }
 
-    /// A few moments up to `until`, oldest first: faults and what holds the words of `about` rather than others.
+    /// Selects the `count` events up to the time `until` that best explain a failure, oldest first. `about` names the
+    /// subjects of the failure, such as `broker 2`.
     ///
-    /// - A fault on a broker that the failure is about weighs more than any other, however old it is.
-    /// - Harm that lasts, as a flipped bit does, weighs more than what passes, as a pause does.
-    /// - What is long past pales, but no further than what twenty moments do to it.
+    /// - A fault that involves a subject ranks above other faults, regardless of its age.
+    /// - Permanent damage, such as a flipped bit, ranks above a transient fault, such as a pause.
+    /// - Older events rank lower. The penalty stops growing after twenty events.
     pub fn chain(&self, about: &[String], until: u64, count: usize) -> Vec<Moment> {
-        let mut words: Vec<&str> = about.iter().map(|word| word.trim_end_matches([' ', ','])).collect();
-        words.sort_unstable();
-        words.dedup();
-        let worth = |moment: &Moment| {
-            let told = words.iter().filter(|word| invariants::speaks_of(&moment.text, word)).count();
-            let concerned = moment.node.is_some_and(|node| words.contains(&format!("broker {node}").as_str()));
-            match (moment.text.starts_with("fault: "), concerned || told > 0) {
+        let mut subjects: Vec<&str> = about.iter().map(|subject| subject.trim_end_matches([' ', ','])).collect();
+        subjects.sort_unstable();
+        subjects.dedup();
+        let relevance = |moment: &Moment| {
+            let matches = subjects.iter().filter(|subject| invariants::speaks_of(&moment.text, subject)).count();
+            let on_subject = moment.node.is_some_and(|node| subjects.contains(&format!("broker {node}").as_str()));
+            match (moment.text.starts_with("fault: "), on_subject || matches > 0) {
                 (true, true) if moment.lasts => 7,
                 (true, true) => 5,
-                // It struck all brokers, or it is unknown which.
+                // The fault affects all brokers, or its target is unknown.
                 (true, false) if moment.node.is_none() => 2,
                 (true, false) => 1,
-                (false, _) => (2 * told as i64).min(4),
+                (false, _) => (2 * matches as i64).min(4),
             }
         };
         let before = self.moments.iter().take_while(|moment| moment.at <= until).count();
-        let fade = |at: usize| ((before - at) as i64).min(FADED);
-        let rank = |at: usize| worth(&self.moments[at]) * WORTH - fade(at);
+        let age = |at: usize| ((before - at) as i64).min(AGE_MAX);
+        let rank = |at: usize| relevance(&self.moments[at]) * RELEVANCE_WEIGHT - age(at);
         let mut ranked: Vec<(i64, usize)> = (0..before).map(|at| (rank(at), at)).collect();
         ranked.sort_unstable_by(|a, b| b.cmp(a));
         let mut chosen: Vec<usize> = ranked.into_iter().take(count).map(|(_, at)| at).collect();
@@ -72,10 +73,10 @@ impl Story {
     }
 }
 
-/// So many moments later weigh as much as one step of worth.
-const WORTH: i64 = 8;
-/// So many moments are a long time: what is older pales no further.
-const FADED: i64 = 20;
+/// One point of relevance offsets this much age, measured in events.
+const RELEVANCE_WEIGHT: i64 = 8;
+/// The cap on an event's age, measured in events.
+const AGE_MAX: i64 = 20;
 
 impl std::fmt::Display for Moment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chain_prefers_faults_and_what_the_failure_is_about() {
+    fn chain_prefers_faults_and_events_about_the_subjects() {
         let mut story = Story::default();
         for step in 0..20 {
             let text = match step {
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn harm_to_the_broker_concerned_is_told_however_long_ago_it_was() {
+    fn old_damage_to_the_failing_broker_stays_in_the_chain() {
         let mut story = Story::default();
         story.tell(1, 1, Some(2), "fault: on broker 2, a bit flips in byte 77 of segment-1-9".to_owned());
         story.that_lasts();
@@ -121,10 +122,10 @@ mod tests {
             story.tell(step, step, Some(if step == 298 { 3 } else { 1 }), text);
         }
         let steps = |about: &[&str], count: usize| -> Vec<u64> {
-            let about: Vec<String> = about.iter().map(|word| (*word).to_owned()).collect();
+            let about: Vec<String> = about.iter().map(|subject| (*subject).to_owned()).collect();
             story.chain(&about, 299, count).iter().map(|moment| moment.step).collect()
         };
-        // Broker 12 is not broker 2, nor does the pause of another tell anything of it.
+        // `broker 2` must match neither broker 12 nor the pause of broker 3.
         assert_eq!(steps(&["broker 2", "broker 2 "], 2), [1, 3]);
         assert_eq!(steps(&["broker 2", "group 7"], 5), [1, 3, 291, 294, 297]);
         assert_eq!(steps(&["broker 12"], 1), [2]);

@@ -1,29 +1,29 @@
-//! What a run did, counted: so that a run that tested nothing says so.
+//! Counters of what happened in a run. They are used to detect vacuous runs and gaps in coverage.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// Counts of one run.
+/// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Tally {
-    /// Faults that struck, by kind, and what they touched.
+    /// The number of injected faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// Records acknowledged to producers.
     pub acked: u64,
     /// Records read by consumers.
     pub polled: u64,
-    /// Elections won, the first of each group not counted.
+    /// Elections won, excluding the first in each Raft group.
     pub leader_changes: u64,
-    /// Power losses that met data not yet synced.
+    /// Power losses on a disk with unsynced data.
     pub dirty_crashes: u64,
-    /// Second or very late copies of peer messages that reached a running broker.
+    /// Duplicated or long-delayed peer messages that reached a running broker.
     pub stray_messages: u64,
     /// Power losses of all brokers at once.
     pub blackouts: u64,
-    /// Partitions between brokers.
+    /// Network partitions between brokers.
     pub partitions: u64,
-    /// Rare situations met, by name.
+    /// How often each rare situation occurred, by name.
     pub marks: BTreeMap<String, u64>,
 }
 
@@ -41,7 +41,7 @@ impl Tally {
         }
     }
 
-    /// Whether a fault changed what a broker, its disk or its connections hold: any but a jump of a wall clock.
+    /// Whether any fault affected a broker's state, disk or connections. Every kind except a wall-clock jump counts.
     pub fn touched_state(&self) -> bool {
         self.faults.iter().any(|(kind, count)| *count > 0 && kind != "clock_jump")
     }

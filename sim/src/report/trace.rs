@@ -1,6 +1,6 @@
-//! What is chained into the trace hash for each input, effect and event, and how it is printed when asked.
+//! Hashes each input, effect and event into the trace hash, and formats them for `--trace`.
 //!
-//! The hash covers the wire form of messages and the fields of events; `Debug` text is made only for `--trace`.
+//! The hash covers the wire form of messages and the fields of events. Trace lines are formatted only on request.
 
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use tidelog_core::effect::Input;
@@ -16,15 +16,15 @@ use crate::report::digest::Digest;
 pub struct Line {
     /// Virtual microseconds since the start.
     pub at: u64,
-    /// Steps taken before it.
+    /// The number of steps before this line.
     pub step: u64,
-    /// The broker (`node.id`) it is about, if it is about one.
+    /// The `node.id` of the broker involved, if any.
     pub node: Option<u32>,
-    /// What happened.
+    /// A description of the input, effect or event.
     pub text: String,
 }
 
-/// Takes the lines of a trace.
+/// A callback that receives each line of a trace.
 pub type Sink = Box<dyn FnMut(Line)>;
 
 impl std::fmt::Display for Line {
@@ -37,35 +37,35 @@ impl std::fmt::Display for Line {
     }
 }
 
-/// Chains what an input says. Messages were chained when they were sent: here their arrival counts.
+/// Hashes an input. For a message, only its arrival is hashed, because its content was hashed when it was sent.
 pub(crate) fn input(digest: &mut Digest, input: &Input) {
-    let mut words = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
+    let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
     match input {
-        Input::Wake => words(&[1]),
-        Input::Opened { conn, .. } => words(&[2, conn.0]),
-        Input::Request { conn, id, .. } => words(&[3, conn.0, id.0]),
-        Input::Closed { conn } => words(&[4, conn.0]),
-        Input::Peer { from, .. } => words(&[5, u64::from(from.0)]),
+        Input::Wake => hash(&[1]),
+        Input::Opened { conn, .. } => hash(&[2, conn.0]),
+        Input::Request { conn, id, .. } => hash(&[3, conn.0, id.0]),
+        Input::Closed { conn } => hash(&[4, conn.0]),
+        Input::Peer { from, .. } => hash(&[5, u64::from(from.0)]),
         Input::DiskDone { op, result } => {
-            words(&[6, op.0]);
+            hash(&[6, op.0]);
             disk_result(digest, result);
         }
-        Input::Computed { job, .. } => words(&[7, job.0]),
-        Input::Stop => words(&[8]),
-        Input::Lost { node } => words(&[9, u64::from(node.0)]),
-        Input::Flushed { conn } => words(&[10, conn.0]),
+        Input::Computed { job, .. } => hash(&[7, job.0]),
+        Input::Stop => hash(&[8]),
+        Input::Lost { node } => hash(&[9, u64::from(node.0)]),
+        Input::Flushed { conn } => hash(&[10, conn.0]),
     }
 }
 
-/// Chains an envelope of appends and heartbeats. What entries hold is chained when they are appended.
+/// Hashes an envelope of appends and heartbeats. Entry payloads are hashed when they are appended.
 pub(crate) fn routine(digest: &mut Digest, envelope: &Envelope) {
-    let mut words = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
-    words(&[envelope.to.0.into(), envelope.leading.len() as u64]);
+    let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
+    hash(&[envelope.to.0.into(), envelope.leading.len() as u64]);
     for (group, term) in envelope.leading.iter().chain(envelope.quiescent.iter().flatten()) {
-        words(&[group.0, term.0]);
+        hash(&[group.0, term.0]);
     }
     for GroupMessage { group, raft, .. } in &envelope.messages {
-        words(&[group.0, raft.kind as u64, raft.term.0, raft.index.0, raft.commit.0, raft.entries.len() as u64]);
+        hash(&[group.0, raft.kind as u64, raft.term.0, raft.index.0, raft.commit.0, raft.entries.len() as u64]);
     }
 }
 
@@ -89,27 +89,27 @@ fn disk_result(digest: &mut Digest, result: &DiskResult) {
     }
 }
 
-/// Chains a command for the disk, bytes included.
+/// Hashes a disk command, including the bytes that it writes.
 pub(crate) fn disk_command(digest: &mut Digest, command: &DiskCommand) {
-    let mut words = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
+    let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
     match command {
-        DiskCommand::List => words(&[1]),
-        DiskCommand::Read { file, at, len } => words(&[2, file.raw(), *at, *len]),
+        DiskCommand::List => hash(&[1]),
+        DiskCommand::Read { file, at, len } => hash(&[2, file.raw(), *at, *len]),
         DiskCommand::Write { file, at, bytes, durable, cold } => {
-            words(&[3, file.raw(), *at, u64::from(*durable), u64::from(*cold)]);
+            hash(&[3, file.raw(), *at, u64::from(*durable), u64::from(*cold)]);
             bytes.iter().for_each(|slice| digest.bytes(slice));
         }
         DiskCommand::Sync { files } => {
-            words(&[4]);
+            hash(&[4]);
             files.iter().for_each(|file| digest.word(file.raw()));
         }
-        DiskCommand::Allocate { file, len } => words(&[5, file.raw(), *len]),
-        DiskCommand::Truncate { file, len } => words(&[6, file.raw(), *len]),
-        DiskCommand::Remove { file } => words(&[7, file.raw()]),
+        DiskCommand::Allocate { file, len } => hash(&[5, file.raw(), *len]),
+        DiskCommand::Truncate { file, len } => hash(&[6, file.raw(), *len]),
+        DiskCommand::Remove { file } => hash(&[7, file.raw()]),
     }
 }
 
-/// A command for the disk without its bytes, for people.
+/// Formats a disk command without its payload.
 pub(crate) fn show_disk(command: &DiskCommand) -> String {
     match command {
         DiskCommand::Write { file, at, bytes, durable, cold: _ } => {
@@ -120,7 +120,7 @@ pub(crate) fn show_disk(command: &DiskCommand) -> String {
     }
 }
 
-/// An input without bulk, for people.
+/// Formats an input without bulk data.
 pub(crate) fn show_input(input: &Input) -> String {
     match input {
         Input::DiskDone { op, result: Ok(DiskOutput::Read(bytes)) } => {
@@ -129,8 +129,9 @@ pub(crate) fn show_input(input: &Input) -> String {
         Input::Request { conn, id, request } => match &request.body {
             RequestBody::Produce(produce) => {
                 let topics = produce.topic_data.iter();
-                let places = topics.flat_map(|topic| topic.partition_data.iter().map(|part| (&topic.name, part.index)));
-                let parts: Vec<String> = places
+                let partitions =
+                    topics.flat_map(|topic| topic.partition_data.iter().map(|part| (&topic.name, part.index)));
+                let parts: Vec<String> = partitions
                     .zip(&request.batches)
                     .map(|((topic, partition), batch)| match batch {
                         Ok(batch) => format!(
@@ -151,16 +152,16 @@ pub(crate) fn show_input(input: &Input) -> String {
     }
 }
 
-/// A text, or its beginning.
-pub(crate) fn clipped(mut text: String, most: usize) -> String {
-    if let Some((at, _)) = text.char_indices().nth(most) {
+/// Truncates `text` to `max_chars` characters, and marks the cut with an ellipsis.
+pub(crate) fn clipped(mut text: String, max_chars: usize) -> String {
+    if let Some((at, _)) = text.char_indices().nth(max_chars) {
         text.truncate(at);
         text.push('…');
     }
     text
 }
 
-/// Why a broker ended, for people.
+/// Describes why a broker stopped.
 pub(crate) fn show_halt(halt: &Halt) -> String {
     match halt {
         Halt::Stopped => "stopped when asked".to_owned(),
@@ -171,54 +172,54 @@ pub(crate) fn show_halt(halt: &Halt) -> String {
     }
 }
 
-/// Chains an event.
+/// Hashes an event.
 pub(crate) fn event(digest: &mut Digest, event: &Event) {
-    let mut words = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
+    let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
     match event {
         Event::Recovered { group, replica, term, vote, commit, applied, last } => {
-            words(&[1, group.0, replica.0, term.0, vote.0, commit.0, applied.0, last.0]);
+            hash(&[1, group.0, replica.0, term.0, vote.0, commit.0, applied.0, last.0]);
         }
-        Event::Appended { group, index, term, digest } => words(&[2, group.0, index.0, term.0, *digest]),
-        Event::Persisted { group, index, term } => words(&[3, group.0, index.0, term.0]),
-        Event::HardStatePersisted { group, term, vote } => words(&[4, group.0, term.0, vote.0]),
+        Event::Appended { group, index, term, digest } => hash(&[2, group.0, index.0, term.0, *digest]),
+        Event::Persisted { group, index, term } => hash(&[3, group.0, index.0, term.0]),
+        Event::HardStatePersisted { group, term, vote } => hash(&[4, group.0, term.0, vote.0]),
         Event::Applied { group, index, term, digest, next_offset, log_start } => {
-            words(&[5, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
+            hash(&[5, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
         }
         Event::Judged { group, index, judged } => {
-            let (kind, what) = match judged.fate {
+            let (kind, detail) = match judged.fate {
                 BatchOutcome::Appended(at) => (0, at.0 as u64),
                 BatchOutcome::Duplicate(at) => (1, at.0 as u64),
                 BatchOutcome::Refused(error) => (2, error.code() as u16 as u64),
                 BatchOutcome::NoBatch => (3, 0),
             };
-            words(&[18, group.0, index.0, judged.stamp.0 as u64, kind, what]);
+            hash(&[18, group.0, index.0, judged.stamp.0 as u64, kind, detail]);
         }
-        Event::Commanded { index, ruling, .. } => words(&[21, index.0, *ruling as u64]),
-        Event::Elected { group, term } => words(&[6, group.0, term.0]),
-        Event::Serving { group, term } => words(&[7, group.0, term.0]),
-        Event::Deposed { group, term } => words(&[8, group.0, term.0]),
+        Event::Commanded { index, ruling, .. } => hash(&[21, index.0, *ruling as u64]),
+        Event::Elected { group, term } => hash(&[6, group.0, term.0]),
+        Event::Serving { group, term } => hash(&[7, group.0, term.0]),
+        Event::Deposed { group, term } => hash(&[8, group.0, term.0]),
         Event::Configured { group, index, voters, outgoing } => {
-            words(&[9, group.0, index.0]);
+            hash(&[9, group.0, index.0]);
             voters.iter().for_each(|(node, replica)| {
                 digest.word(u64::from(node.0));
                 digest.word(replica.0);
             });
             outgoing.iter().for_each(|replica| digest.word(replica.0));
         }
-        Event::Checkpointed { group, applied } => words(&[10, group.0, applied.0]),
+        Event::Checkpointed { group, applied } => hash(&[10, group.0, applied.0]),
         Event::Installing { group, index, term, repairs_files } => {
-            words(&[14, group.0, index.0, term.0, u64::from(*repairs_files)])
+            hash(&[14, group.0, index.0, term.0, u64::from(*repairs_files)])
         }
         Event::Installed { group, index, term, digest, next_offset, log_start } => {
-            words(&[15, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
+            hash(&[15, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
         }
         Event::Healed { group, index, term, digest, next_offset, log_start } => {
-            words(&[16, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
+            hash(&[16, group.0, index.0, term.0, *digest, next_offset.0 as u64, log_start.0 as u64]);
         }
-        Event::Started => words(&[11]),
+        Event::Started => hash(&[11]),
         Event::Chartered { cluster, directory, replica, members, level } => {
-            words(&[20, u64::from(level.0)]);
-            words(&[14, replica.0]);
+            hash(&[20, u64::from(level.0)]);
+            hash(&[14, replica.0]);
             digest.bytes(&cluster.0);
             digest.bytes(&directory.0);
             members.iter().for_each(|(node, directory, replica)| {
@@ -228,18 +229,18 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
             });
         }
         Event::Sometimes(name) => {
-            words(&[12]);
+            hash(&[12]);
             digest.bytes(name.as_bytes());
         }
         Event::Note(text) => {
-            words(&[13]);
+            hash(&[13]);
             digest.bytes(text.as_bytes());
         }
         Event::MemberRemoved { .. } => digest.bytes(format!("{event:?}").as_bytes()),
-        Event::NoRoom { needed, starting } => words(&[18, *needed, u64::from(*starting)]),
-        Event::LevelRaised { level } => words(&[19, u64::from(level.0)]),
+        Event::NoRoom { needed, starting } => hash(&[18, *needed, u64::from(*starting)]),
+        Event::LevelRaised { level } => hash(&[19, u64::from(level.0)]),
         Event::Progress(text) => {
-            words(&[17]);
+            hash(&[17]);
             digest.bytes(text.as_bytes());
         }
     }

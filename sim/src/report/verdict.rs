@@ -1,4 +1,4 @@
-//! What a run says in the end.
+//! The verdict and outcome of a run.
 
 use crate::report::finding::Finding;
 use crate::report::story::Moment;
@@ -8,19 +8,19 @@ use crate::report::tally::Tally;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Everything held.
+    /// All checks passed.
     Pass,
-    /// Something that must always hold inside the cluster did not.
+    /// An internal invariant of the cluster was violated.
     Invariant,
-    /// Clients saw what they must not see.
+    /// The client history violates a guarantee, for example by a lost or duplicated record.
     History,
-    /// After everything was healed, something never came to its end.
+    /// The cluster or a client failed to make progress in time after all faults had ended.
     Liveness,
-    /// The program panicked.
+    /// A broker, a client or the simulator panicked.
     Panic,
-    /// The same seed ran differently a second time.
+    /// The same seed produced a different trace when it ran again.
     Nondeterminism,
-    /// Too little happened to say anything.
+    /// No check failed, but the run had too few records or faults to be meaningful.
     Vacuous,
 }
 
@@ -38,7 +38,7 @@ impl Verdict {
         }
     }
 
-    /// Its name in reports.
+    /// The verdict's name in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Verdict::Pass => "pass",
@@ -52,23 +52,23 @@ impl Verdict {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// The seed.
+    /// The seed of the scenario.
     pub seed: u64,
     /// The verdict.
     pub verdict: Verdict,
-    /// The chained hash of everything that happened.
+    /// The hash of everything that happened. It is comparable only between runs of the same version of tidelog.
     pub trace_hash: u64,
-    /// Virtual microseconds.
+    /// The simulated time, in microseconds.
     pub sim_micros: u64,
-    /// Steps brokers took.
+    /// The number of steps taken by all brokers.
     pub steps: u64,
-    /// Counts.
+    /// Counters of records, faults and rare situations.
     pub tally: Tally,
-    /// What is wrong, the gravest first.
+    /// The violations, most severe first.
     pub findings: Vec<Finding>,
-    /// The moments that led to it, oldest first.
+    /// The timeline events that best explain the failure, oldest first.
     pub chain: Vec<Moment>,
 }

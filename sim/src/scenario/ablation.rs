@@ -1,11 +1,11 @@
-//! Ablation: runs without some faults or oracles, to see which bugs are found by those alone.
+//! Ablation: runs with some faults or oracles disabled, to find out which bugs depend on them.
 
 use std::collections::BTreeSet;
 
 use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan};
 
-/// The kinds of faults: those of plans ([`crate::scenario::plan::Fault::kind`]), and those that strike when something happens.
+/// The kinds of faults: scheduled ones ([`crate::scenario::plan::Fault::kind`]) and those triggered by events.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial";
@@ -58,50 +58,51 @@ const ORACLES: &[(&str, &str)] = &[
     ),
 ];
 
-/// What is left out of a run, by name: kinds of faults, and rules that brokers are not held to.
+/// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Without(BTreeSet<&'static str>);
 
 impl Without {
-    /// Without these faults, oracles and rules.
+    /// Disables the named faults, oracles and rules.
     ///
     /// # Errors
-    /// A sentence, if nothing has one of the names.
+    ///
+    /// Returns a message that lists the valid names if a name is unknown.
     pub fn new(names: &[impl AsRef<str>]) -> Result<Self, String> {
         let mut without = BTreeSet::new();
         for name in names.iter().map(AsRef::as_ref) {
             let mut single = FAULTS.split(' ').chain(ORACLES.iter().flat_map(|(_, rules)| rules.split(' ')));
             let rules = ORACLES.iter().find(|(oracle, _)| *oracle == name).map(|(_, rules)| *rules);
-            let Some(meant) = rules.or_else(|| single.find(|known| *known == name)) else {
+            let Some(expanded) = rules.or_else(|| single.find(|known| *known == name)) else {
                 let known = Self::names().collect::<Vec<_>>().join(", ");
                 return Err(format!(
                     "`{name}` can not be left out; name a rule that a failure shows, or one of {known}"
                 ));
             };
-            without.extend(meant.split(' '));
+            without.extend(expanded.split(' '));
         }
         Ok(Self(without))
     }
 
-    /// All oracles, and all kinds of faults.
+    /// The names of all oracles and all kinds of faults.
     pub fn names() -> impl Iterator<Item = &'static str> {
         ORACLES.iter().map(|(oracle, _)| *oracle).chain(FAULTS.split(' '))
     }
 
-    /// Whether a promise is held to.
+    /// Whether the rule `property` is enabled.
     pub fn judges(&self, property: &str) -> bool {
         !self.0.contains(property)
     }
 
-    /// Whether nothing is left out.
+    /// Whether nothing is disabled.
     pub fn is_nothing(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Leaves the faults out.
+    /// Removes the disabled faults from a scenario and its plan.
     pub fn thin(&self, scenario: &mut Scenario, plan: &mut Plan) {
         plan.faults.retain(|timed| !self.0.contains(timed.fault.kind()));
-        // These strike when something happens, not at a time.
+        // These faults are triggered by events, so they are not in the plan.
         if self.0.contains("targeted-crash") {
             scenario.rates.targeted_crash = 0;
         }
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_named_is_left_out() {
+    fn only_the_named_faults_and_rules_are_disabled() {
         let mut scenario = Scenario::draw(1);
         let mut plan = Plan::draw(&scenario);
         let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();

@@ -1,6 +1,7 @@
-//! Whether a run, perhaps edited by hand, can be simulated: every number that no run could be made of is refused, by name.
+//! Validates a saved run, which may have been edited by hand. A value that cannot be simulated is rejected with the
+//! name of its field.
 //!
-//! What is only unusual is let through: runs are edited to see something unusual.
+//! Values that are merely unusual are accepted, because trying them is the reason to edit a run.
 
 use std::ops::RangeInclusive;
 use tidelog_core::level::FeatureLevel;
@@ -10,9 +11,9 @@ use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
 use crate::scenario::{Act, ConsumerSpec, GroupSpec, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec};
 
-/// What is wrong stands here.
+/// The location of an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// A field of the scenario.
     Field(&'static str),
     /// The nth item of a list of the scenario.
@@ -21,75 +22,75 @@ pub(super) enum Place {
     Fault(usize),
 }
 
-/// What is wrong, and where.
-type Wrong = (Place, String);
+/// The location of an invalid value, and the error message.
+type Invalid = (Location, String);
 
-/// No run is longer than an hour, and nothing of it.
-const LONG: u64 = 3_600 * SECOND;
-/// A wall clock is off by no more, in milliseconds.
+/// The upper bound of every duration: one hour.
+const DURATION_MAX: u64 = 3_600 * SECOND;
+/// The largest jump of a wall clock, in milliseconds.
 const JUMP_MAX_MS: i64 = 8 * 3_600_000;
-/// A monotonic clock leaps by no more, in milliseconds.
+/// The largest leap of a monotonic clock, in milliseconds.
 const LEAP_MAX_MS: u64 = 24 * 3_600_000;
-/// What is given in parts per million.
+/// The range of a rate in parts per million.
 const PPM: RangeInclusive<u64> = 0..=1_000_000;
-/// What is given in parts per thousand.
+/// The range of a rate in parts per thousand.
 const PER_MILLE: RangeInclusive<u64> = 0..=1_000;
 
 const KIB: u64 = 1024;
 
-pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Wrong> {
+pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     fields(scenario)?;
     sizes(scenario)?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
-        let place = Place::Item("topics", nth);
-        of_topic(scenario, topic).map_err(|what| (place, what))?;
+        let location = Location::Item("topics", nth);
+        check_topic(scenario, topic).map_err(|reason| (location, reason))?;
         if scenario.topics[..nth].iter().any(|other| other.name == topic.name) {
-            return Err((place, format!("there are two topics `{}`", topic.name)));
+            return Err((location, format!("there are two topics `{}`", topic.name)));
         }
     }
-    let each = |list, nth, checked: Result<(), String>| checked.map_err(|what| (Place::Item(list, nth), what));
+    let each = |list, nth, checked: Result<(), String>| checked.map_err(|reason| (Location::Item(list, nth), reason));
     for (nth, producer) in scenario.producers.iter().enumerate() {
-        each("producers", nth, of_producer(producer))?;
+        each("producers", nth, check_producer(producer))?;
     }
     for (nth, consumer) in scenario.consumers.iter().enumerate() {
-        each("consumers", nth, of_consumer(consumer))?;
+        each("consumers", nth, check_consumer(consumer))?;
     }
     for (nth, raw) in scenario.raw.iter().enumerate() {
-        each("raw", nth, of_raw(raw))?;
+        each("raw", nth, check_raw(raw))?;
     }
     for (nth, group) in scenario.groups.iter().enumerate() {
-        each("groups", nth, of_group(group))?;
+        each("groups", nth, check_group(group))?;
     }
     for (nth, act) in scenario.ending.iter().enumerate() {
-        each("ending", nth, of_act(scenario, act))?;
+        each("ending", nth, check_act(scenario, act))?;
     }
     for (nth, timed) in plan.faults.iter().enumerate() {
-        let place = Place::Fault(nth);
+        let location = Location::Fault(nth);
         if timed.at >= scenario.chaos {
-            let what = format!("it would strike at {}, and faults end at {} (`chaos`)", timed.at, scenario.chaos);
-            return Err((place, what));
+            let reason = format!("it would strike at {}, and faults end at {} (`chaos`)", timed.at, scenario.chaos);
+            return Err((location, reason));
         }
-        of_fault(scenario, &timed.fault).map_err(|what| (place, what))?;
+        check_fault(scenario, &timed.fault).map_err(|reason| (location, reason))?;
     }
     Ok(())
 }
 
-fn within(what: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), String> {
+fn within(label: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), String> {
     if range.contains(&value) {
         return Ok(());
     }
-    Err(format!("{what} is {value}; from {} to {} can be simulated", range.start(), range.end()))
+    Err(format!("{label} is {value}; from {} to {} can be simulated", range.start(), range.end()))
 }
 
-fn fields(scenario: &Scenario) -> Result<(), Wrong> {
+fn fields(scenario: &Scenario) -> Result<(), Invalid> {
     let brokers = u64::from(scenario.brokers);
     let all = [
         ("brokers", "brokers", brokers, 1..=9),
         ("voters", "voters", u64::from(scenario.voters), u64::from(brokers > 1)..=brokers),
-        ("chaos", "chaos (microseconds)", scenario.chaos, 1..=LONG),
+        ("chaos", "chaos (microseconds)", scenario.chaos, 1..=DURATION_MAX),
         ("spread", "spread (microseconds)", scenario.spread, 1..=scenario.chaos.min(60 * SECOND)),
         ("late", "late (microseconds)", scenario.late, 0..=scenario.chaos.min(60 * SECOND)),
-        ("settle", "settle (microseconds)", scenario.settle, SECOND..=LONG),
+        ("settle", "settle (microseconds)", scenario.settle, SECOND..=DURATION_MAX),
         ("topics", "the number of partitions", partitions(scenario), 0..=1_000),
         ("producers", "the number of producers and consumers", u64::from(scenario.clients()), 0..=40),
         ("ending", "the number of acts", scenario.ending.len() as u64, 0..=40),
@@ -99,18 +100,18 @@ fn fields(scenario: &Scenario) -> Result<(), Wrong> {
         ("patience", "poll (microseconds)", scenario.patience.poll, 0..=60 * SECOND),
         ("patience", "slow_deletions (in a thousand)", scenario.patience.slow_deletions, PER_MILLE),
     ];
-    for (field, what, value, range) in all {
-        within(what, value, range).map_err(|what| (Place::Field(field), what))?;
+    for (field, label, value, range) in all {
+        within(label, value, range).map_err(|reason| (Location::Field(field), reason))?;
     }
-    weather(&scenario.weather).map_err(|what| (Place::Field("weather"), what))
+    weather(&scenario.weather).map_err(|reason| (Location::Field("weather"), reason))
 }
 
-/// Their sum, which no text can make overflow.
+/// The total number of partitions, as a `u64` so that no input can overflow it.
 fn partitions(scenario: &Scenario) -> u64 {
     scenario.topics.iter().map(|topic| u64::from(topic.partitions)).sum()
 }
 
-fn sizes(scenario: &Scenario) -> Result<(), Wrong> {
+fn sizes(scenario: &Scenario) -> Result<(), Invalid> {
     let sizes = &scenario.sizes;
     let all = [
         ("tick (microseconds)", sizes.tick, 1_000..=SECOND),
@@ -127,11 +128,12 @@ fn sizes(scenario: &Scenario) -> Result<(), Wrong> {
         ("producers", u64::from(sizes.producers), 1..=u64::from(u32::MAX)),
         ("producer_silence (microseconds)", sizes.producer_silence, 1_000..=u64::MAX),
     ];
-    let place = Place::Field("sizes");
-    all.into_iter().try_for_each(|(what, value, range)| within(what, value, range).map_err(|what| (place, what)))
+    let location = Location::Field("sizes");
+    all.into_iter()
+        .try_for_each(|(label, value, range)| within(label, value, range).map_err(|reason| (location, reason)))
 }
 
-fn of_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {
+fn check_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {
     let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let name = topic.name.as_str();
     if !(1..=200).contains(&name.len()) || !name.chars().all(letter) || matches!(name, "." | "..") {
@@ -154,27 +156,27 @@ fn of_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {
     }
 }
 
-fn of_group(group: &GroupSpec) -> Result<(), String> {
+fn check_group(group: &GroupSpec) -> Result<(), String> {
     within("members", group.members.into(), 0..=40)?;
     within("assignor", group.assignor.into(), 0..=3)?;
     within("session (microseconds)", group.session, SECOND..=60 * SECOND)?;
     within("rebalance (microseconds)", group.rebalance, SECOND..=60 * SECOND)?;
-    within("pause (microseconds)", group.pause, 1_000..=LONG)?;
+    within("pause (microseconds)", group.pause, 1_000..=DURATION_MAX)?;
     within("strays", group.strays.into(), 0..=100)?;
-    within("look", group.look, 1..=LONG)?;
-    within("kept", group.kept, 0..=LONG)?;
-    within("glitch", group.glitch, 0..=LONG)?;
+    within("look", group.look, 1..=DURATION_MAX)?;
+    within("kept", group.kept, 0..=DURATION_MAX)?;
+    within("glitch", group.glitch, 0..=DURATION_MAX)?;
     let shares = [("commits", group.commits), ("leaves", group.leaves), ("sleeps", group.sleeps)];
-    shares.into_iter().try_for_each(|(what, share)| within(&format!("{what} (in a thousand)"), share, PER_MILLE))
+    shares.into_iter().try_for_each(|(label, share)| within(&format!("{label} (in a thousand)"), share, PER_MILLE))
 }
 
-fn of_raw(raw: &RawSpec) -> Result<(), String> {
-    within("pause (microseconds)", raw.pause, 1_000..=LONG)?;
+fn check_raw(raw: &RawSpec) -> Result<(), String> {
+    within("pause (microseconds)", raw.pause, 1_000..=DURATION_MAX)?;
     within("writers", raw.writers.into(), 1..=100)?;
     within("leader_acks (in a thousand)", raw.leader_acks, PER_MILLE)
 }
 
-fn of_producer(producer: &ProducerSpec) -> Result<(), String> {
+fn check_producer(producer: &ProducerSpec) -> Result<(), String> {
     if !matches!(producer.acks, -1..=1) {
         return Err(format!("acks is {}; there are 0, 1 and -1 (all)", producer.acks));
     }
@@ -185,34 +187,34 @@ fn of_producer(producer: &ProducerSpec) -> Result<(), String> {
         return Err("skips leave out sequences, and only who is idempotent has some".to_owned());
     }
     within("skips (in a thousand)", producer.skips, PER_MILLE)?;
-    within("pause (microseconds)", producer.pause, 1..=LONG)?;
+    within("pause (microseconds)", producer.pause, 1..=DURATION_MAX)?;
     within("linger (microseconds)", producer.linger, 0..=5 * SECOND)?;
     within("padding (bytes)", producer.padding.into(), 0..=64 * KIB)
 }
 
-fn of_consumer(consumer: &ConsumerSpec) -> Result<(), String> {
-    within("pause (microseconds)", consumer.pause, 1..=LONG)?;
+fn check_consumer(consumer: &ConsumerSpec) -> Result<(), String> {
+    within("pause (microseconds)", consumer.pause, 1..=DURATION_MAX)?;
     within("seeks (in a thousand)", consumer.seeks, PER_MILLE)?;
     within("asks (in a thousand)", consumer.asks, PER_MILLE)
 }
 
-fn of_act(scenario: &Scenario, act: &Act) -> Result<(), String> {
+fn check_act(scenario: &Scenario, act: &Act) -> Result<(), String> {
     match act {
         Act::Listen { wait, moves } => {
             within("wait (microseconds)", *wait, 10_000..=60 * SECOND)?;
-            moves.map_or(Ok(()), |target| of_target(scenario, target))
+            moves.map_or(Ok(()), |target| check_target(scenario, target))
         }
         Act::Stop { target, down } | Act::Kill { target, down, .. } => {
             within("down (microseconds)", *down, 1..=60 * SECOND)?;
-            of_target(scenario, *target)
+            check_target(scenario, *target)
         }
         Act::Manage | Act::Mistakes | Act::Join | Act::Compact => Ok(()),
         Act::Exam { requests } => within("requests", u64::from(*requests), 0..=5_000),
-        Act::Silence { lasts } => within("lasts (microseconds)", *lasts, 0..=LONG),
+        Act::Silence { lasts } => within("lasts (microseconds)", *lasts, 0..=DURATION_MAX),
     }
 }
 
-fn of_target(scenario: &Scenario, target: Target) -> Result<(), String> {
+fn check_target(scenario: &Scenario, target: Target) -> Result<(), String> {
     match target {
         Target::Node(node) if node < 1 || node > scenario.brokers => {
             Err(format!("there is no broker {node}: {}", scenario.broker_names()))
@@ -224,32 +226,32 @@ fn of_target(scenario: &Scenario, target: Target) -> Result<(), String> {
 fn weather(weather: &Weather) -> Result<(), String> {
     let Weather { loss, duplicate, late, slow } = *weather;
     let all = [("loss", loss), ("duplicate", duplicate), ("late", late), ("slow", slow)];
-    all.into_iter().try_for_each(|(what, value)| within(&format!("{what} (in a million)"), value, PPM))
+    all.into_iter().try_for_each(|(label, value)| within(&format!("{label} (in a million)"), value, PPM))
 }
 
-fn of_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
-    let lasts = |value: u64| within("lasts (microseconds)", value, 0..=LONG);
-    let down = |value: u64| within("down (microseconds)", value, 0..=LONG);
-    let target = |target: Target| of_target(scenario, target);
+fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
+    let lasts = |value: u64| within("lasts (microseconds)", value, 0..=DURATION_MAX);
+    let down = |value: u64| within("down (microseconds)", value, 0..=DURATION_MAX);
+    let target = |target: Target| check_target(scenario, target);
     match *fault {
-        Fault::Kill { target: whom, down: time }
-        | Fault::Power { target: whom, down: time }
-        | Fault::DiskError { target: whom, down: time }
-        | Fault::Wipe { target: whom, down: time }
-        | Fault::Stop { target: whom, down: time }
-        | Fault::Rot { target: whom, down: time, .. } => target(whom).and_then(|()| down(time)),
-        Fault::Isolate { target: whom, lasts: time, .. }
-        | Fault::Stall { target: whom, lasts: time }
-        | Fault::Pause { target: whom, lasts: time }
-        | Fault::Full { target: whom, lasts: time } => target(whom).and_then(|()| lasts(time)),
-        Fault::FullStart { target: whom, down: time, lasts: full, times } => {
-            target(whom)?;
+        Fault::Kill { target: victim, down: time }
+        | Fault::Power { target: victim, down: time }
+        | Fault::DiskError { target: victim, down: time }
+        | Fault::Wipe { target: victim, down: time }
+        | Fault::Stop { target: victim, down: time }
+        | Fault::Rot { target: victim, down: time, .. } => target(victim).and_then(|()| down(time)),
+        Fault::Isolate { target: victim, lasts: time, .. }
+        | Fault::Stall { target: victim, lasts: time }
+        | Fault::Pause { target: victim, lasts: time }
+        | Fault::Full { target: victim, lasts: time } => target(victim).and_then(|()| lasts(time)),
+        Fault::FullStart { target: victim, down: time, lasts: full, times } => {
+            target(victim)?;
             down(time)?;
             lasts(full)?;
             within("times", times.into(), 0..=1_000)
         }
         Fault::Blackout { down: time, spread } => {
-            down(time).and_then(|()| within("spread (microseconds)", spread, 0..=LONG))
+            down(time).and_then(|()| within("spread (microseconds)", spread, 0..=DURATION_MAX))
         }
         Fault::Split { side, lasts: time } => {
             let all = (1 << scenario.brokers) - 1;
@@ -262,32 +264,34 @@ fn of_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
             }
             lasts(time)
         }
-        Fault::Storm { weather: how, lasts: time } => weather(&how).and_then(|()| lasts(time)),
-        Fault::Reset { target: whom, .. } => target(whom),
-        Fault::Clog { target: whom, extra, lasts: time } => {
-            target(whom)?;
-            within("extra (microseconds)", extra, 0..=LONG)?;
+        Fault::Storm { weather: rates, lasts: time } => weather(&rates).and_then(|()| lasts(time)),
+        Fault::Reset { target: victim, .. } => target(victim),
+        Fault::Clog { target: victim, extra, lasts: time } => {
+            target(victim)?;
+            within("extra (microseconds)", extra, 0..=DURATION_MAX)?;
             lasts(time)
         }
-        Fault::Clock { target: whom, millis } => {
-            target(whom)?;
+        Fault::Clock { target: victim, millis } => {
+            target(victim)?;
             match (-JUMP_MAX_MS..=JUMP_MAX_MS).contains(&millis) {
                 true => Ok(()),
                 false => Err(format!("millis is {millis}; clocks jump by no more than {JUMP_MAX_MS}")),
             }
         }
-        Fault::Version { target: whom, down: time, newest } if newest <= FeatureLevel::NEWEST.0 => {
-            target(whom).and_then(|()| down(time))
+        Fault::Version { target: victim, down: time, newest } if newest <= FeatureLevel::NEWEST.0 => {
+            target(victim).and_then(|()| down(time))
         }
         Fault::Version { newest, .. } => {
             Err(format!("newest is {newest}; feature levels are 0 to {}", FeatureLevel::NEWEST))
         }
-        Fault::Rolling { down: time, gap } => down(time).and_then(|()| within("gap (microseconds)", gap, 0..=LONG)),
-        Fault::Leap { target: whom, millis } => {
-            target(whom)?;
+        Fault::Rolling { down: time, gap } => {
+            down(time).and_then(|()| within("gap (microseconds)", gap, 0..=DURATION_MAX))
+        }
+        Fault::Leap { target: victim, millis } => {
+            target(victim)?;
             within("millis", millis, 0..=LEAP_MAX_MS)
         }
-        Fault::BadRead { target: whom } => target(whom),
+        Fault::BadRead { target: victim } => target(victim),
         Fault::ClientKill { down: time, .. } => down(time),
     }
 }

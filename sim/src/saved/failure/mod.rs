@@ -1,4 +1,5 @@
-//! A run as text: versioned, one fact per line, so that two of them can be compared and edited by hand.
+//! The text format of a saved run. It is versioned and has one fact per line, so that runs can be compared and edited
+//! by hand.
 //!
 //! ```text
 //! tidelog-sim 2
@@ -6,10 +7,14 @@
 //! fault 12500000 {"kind":"kill","target":{"node":2},"down":400000}
 //! end
 //! ```
-//! Without `end` the file was cut; version 1, which had none, is still read.
-//! A line that begins with `#` is a comment. The core that ran it is not in it, but how it failed there may be, in lines that begin with
-//! `failed`: replayed by a build that does otherwise, it can be told from where on.
-//! What cannot be understood or simulated is an error that names its line: nothing is taken silently.
+//!
+//! A file without `end` is rejected as truncated. Version 1, which had no such line, is still accepted. Lines that
+//! start with `#` are comments.
+//!
+//! Optional `failed` lines record how the run failed, along with a sample of its trace hashes. Another version of
+//! tidelog may produce a different trace, and the sample shows at which step it diverges.
+//!
+//! Any line that cannot be parsed or simulated is an error that names the line.
 
 mod check;
 
@@ -20,35 +25,36 @@ use serde_json::{Map, Value};
 
 use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan, Timed};
-use check::Place;
+use check::Location;
 
 const HEADER: &str = "tidelog-sim 2";
 const HEADER_WITHOUT_END: &str = "tidelog-sim 1";
 const END: &str = "end";
 
-/// The fields of a scenario that are lists: one line for each item.
+/// The scenario fields that are lists. Each item has its own line.
 const LISTS: [&str; 7] = ["topics", "producers", "consumers", "groups", "ending", "raw", "turns"];
 
-/// How many steps of the course stand in one line.
-const COURSE_LINE: usize = 128;
+/// The number of trace digits in one `failed course` line.
+const TRACE_DIGITS_PER_LINE: usize = 128;
 
-/// Of so many steps the course tells each; then only one in `COURSE_STRIDE`, for what is saved is to be small.
-const COURSE_STEPS: u64 = 20_000;
-const COURSE_STRIDE: u64 = 64;
+/// The saved trace has one digit for each of the first `TRACE_DENSE_STEPS` steps. After that it has one for every
+/// `TRACE_STRIDE` steps, to keep the file small.
+const TRACE_DENSE_STEPS: u64 = 20_000;
+const TRACE_STRIDE: u64 = 64;
 
-/// The step, from 1, of which a course tells at this place, from 0.
-pub(crate) fn course_step(place: usize) -> u64 {
-    let place = place as u64;
-    1 + place.min(COURSE_STEPS) + place.saturating_sub(COURSE_STEPS) * COURSE_STRIDE
+/// The step (counted from 1) that the trace digit at `index` (counted from 0) belongs to.
+pub(crate) fn course_step(index: usize) -> u64 {
+    let index = index as u64;
+    1 + index.min(TRACE_DENSE_STEPS) + index.saturating_sub(TRACE_DENSE_STEPS) * TRACE_STRIDE
 }
 
-/// The text of a run.
+/// Formats a run.
 pub fn write(scenario: &Scenario, plan: &Plan) -> String {
     write_with(scenario, plan, None)
 }
 
-/// The text of a run, and of how it failed.
-pub fn write_with(scenario: &Scenario, plan: &Plan, proof: Option<&Proof>) -> String {
+/// Formats a run and, if given, how it failed.
+pub fn write_with(scenario: &Scenario, plan: &Plan, saved_failure: Option<&SavedFailure>) -> String {
     let mut text = format!("{HEADER}\n");
     for (name, value) in fields_of(scenario) {
         match value {
@@ -61,52 +67,56 @@ pub fn write_with(scenario: &Scenario, plan: &Plan, proof: Option<&Proof>) -> St
         text += &format!("# {}.{:03} s: {}\n", timed.at / 1_000_000, timed.at / 1_000 % 1_000, timed.fault);
         text += &format!("fault {} {fault}\n", timed.at);
     }
-    text + &proof.map(Proof::write).unwrap_or_default() + END + "\n"
+    text + &saved_failure.map(SavedFailure::write).unwrap_or_default() + END + "\n"
 }
 
 /// How a run failed when it was saved.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Proof {
-    /// The promise that was broken, and of what kind of thing ([`crate::saved::shrink::Fingerprint`]).
+pub struct SavedFailure {
+    /// The [`Fingerprint`](crate::shrink::Fingerprint) of the failure, as text.
     pub what: String,
-    /// The bug that was planted, if one was.
+    /// The planted bug that was enabled, if any.
     pub mutant: Option<String>,
-    /// See [`crate::World::course`].
+    /// The trace prefix: one hex digit of the trace hash per sampled step. See [`crate::World::course`].
     pub course: String,
 }
 
-impl Proof {
-    /// Its lines.
+#[doc(hidden)]
+pub use SavedFailure as Proof;
+
+impl SavedFailure {
+    /// Formats the `failed` lines.
     fn write(&self) -> String {
         let mutant = self.mutant.iter().map(|name| format!("failed mutant {name}\n"));
         let course = self
             .course
             .as_bytes()
-            .chunks(COURSE_LINE)
+            .chunks(TRACE_DIGITS_PER_LINE)
             .map(|part| format!("failed course {}\n", std::str::from_utf8(part).expect("digits are text")));
         format!("failed by {}\n", self.what) + &mutant.chain(course).collect::<String>()
     }
 
-    /// That of a text which [`parse`] takes, if there is any.
+    /// Reads the `failed` lines of a text that [`parse`] accepts. Returns `None` if it has no `failed by` line.
     pub fn read(text: &str) -> Option<Self> {
-        let mut proof = Self::default();
+        let mut saved_failure = Self::default();
         for line in text.lines().filter_map(|line| line.strip_prefix("failed ")) {
             match line.split_once(' ') {
-                Some(("by", what)) => what.clone_into(&mut proof.what),
-                Some(("mutant", name)) => proof.mutant = Some(name.to_owned()),
-                Some(("course", part)) => proof.course += part,
+                Some(("by", fingerprint)) => fingerprint.clone_into(&mut saved_failure.what),
+                Some(("mutant", name)) => saved_failure.mutant = Some(name.to_owned()),
+                Some(("course", part)) => saved_failure.course += part,
                 _ => {}
             }
         }
-        (!proof.what.is_empty()).then_some(proof)
+        (!saved_failure.what.is_empty()).then_some(saved_failure)
     }
 
-    /// The last step, from 1, that its course tells of.
+    /// The last step (counted from 1) that the trace prefix covers.
     pub fn last_step(&self) -> Option<u64> {
         self.course.len().checked_sub(1).map(course_step)
     }
 
-    /// The first step, from 1, at which another course differs from this one. Behind step 20,000 they may have parted some 64 steps before.
+    /// The first step (counted from 1) at which the trace prefix `course` differs from the saved one. After step 20,000
+    /// only every 64th step is sampled, so the traces may have diverged that much earlier.
     pub fn deviation(&self, course: &str) -> Option<u64> {
         let same = self.course.bytes().zip(course.bytes()).take_while(|(one, other)| one == other).count();
         (same < self.course.len()).then(|| course_step(same))
@@ -120,7 +130,11 @@ fn fields_of(scenario: &Scenario) -> Map<String, Value> {
     }
 }
 
-/// The run in a text, or what is wrong with it and in which line.
+/// Parses and validates a saved run.
+///
+/// # Errors
+///
+/// Returns a message that names the offending line, where there is one.
 pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
     let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     match lines.next() {
@@ -131,11 +145,11 @@ pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
         Some((other, number)) => return Err(format!("line {number}: expected `{HEADER}`, found `{other}`")),
         None => return Err("the file is empty".to_owned()),
     }
-    let mut reading = Reading::new();
+    let mut parser = Parser::new();
     for (line, number) in lines.filter(|(line, _)| *line != END) {
-        reading.line(number, line).map_err(|what| format!("line {number}{what}"))?;
+        parser.line(number, line).map_err(|reason| format!("line {number}{reason}"))?;
     }
-    reading.finish()
+    parser.finish()
 }
 
 /// Whether a run can be simulated.
@@ -143,17 +157,17 @@ pub fn can_run(scenario: &Scenario, plan: &Plan) -> bool {
     check::check(scenario, plan).is_ok()
 }
 
-/// What was read so far, and in which lines.
-struct Reading {
-    /// A whole scenario, to hold one field at a time against.
+/// The values parsed so far, and their line numbers.
+struct Parser {
+    /// A complete scenario. Each field is substituted into it to be type-checked on its own.
     example: Map<String, Value>,
     fields: Map<String, Value>,
-    /// The line of each field; of a list, those of its items.
+    /// The line number of each field, or of each item of a list.
     lines: BTreeMap<String, Vec<usize>>,
     faults: Vec<(usize, Timed)>,
 }
 
-impl Reading {
+impl Parser {
     fn new() -> Self {
         let empty = LISTS.map(|list| (list.to_owned(), Value::Array(Vec::new())));
         let mut example = fields_of(&Scenario::draw(0));
@@ -161,7 +175,7 @@ impl Reading {
         Self { example, fields: empty.into_iter().collect(), lines: BTreeMap::new(), faults: Vec::new() }
     }
 
-    /// Takes one line. What is wrong with it begins with `: `, or with the column where that is known.
+    /// Parses one line. An error starts with `: ` or `, column N: `, so that it can follow the line number.
     fn line(&mut self, number: usize, line: &str) -> Result<(), String> {
         let mut words = line.splitn(3, ' ');
         let (Some(kind), Some(name), Some(value)) = (words.next(), words.next(), words.next()) else {
@@ -202,16 +216,16 @@ impl Reading {
                 None => unreachable!("both are false"),
             });
         }
-        // The same scenario but for this field, which stands last: whatever is wrong is wrong with it.
+        // Deserialize the example with this field replaced and placed last, so that any error is due to this field.
         let mut others = self.example.clone();
         others.remove(field);
-        let mut whole = Value::Object(others).to_string();
-        whole.pop();
-        whole += &format!(",{}:{}", Value::from(field), if list.is_some() { "[" } else { "" });
-        let skipped = whole.len();
-        whole += text;
-        whole += if list.is_some() { "]}" } else { "}" };
-        json::<Scenario>(&whole, before, skipped)?;
+        let mut document = Value::Object(others).to_string();
+        document.pop();
+        document += &format!(",{}:{}", Value::from(field), if list.is_some() { "[" } else { "" });
+        let skipped = document.len();
+        document += text;
+        document += if list.is_some() { "]}" } else { "}" };
+        json::<Scenario>(&document, before, skipped)?;
         let lines = self.lines.entry(field.to_owned()).or_default();
         match self.fields.get_mut(field) {
             Some(Value::Array(items)) if list.is_some() => items.push(parsed),
@@ -228,28 +242,28 @@ impl Reading {
         let scenario: Scenario = serde_json::from_value(Value::Object(self.fields))
             .map_err(|error| format!("something is left out: {error}"))?;
         let mut plan = Plan { faults: self.faults.iter().map(|(_, timed)| timed.clone()).collect() };
-        if let Err((place, what)) = check::check(&scenario, &plan) {
-            let line = match place {
-                Place::Field(name) => self.lines.get(name).and_then(|lines| lines.last()).copied(),
-                Place::Item(name, nth) => self.lines.get(name).and_then(|lines| lines.get(nth)).copied(),
-                Place::Fault(nth) => self.faults.get(nth).map(|(line, _)| *line),
+        if let Err((location, reason)) = check::check(&scenario, &plan) {
+            let line = match location {
+                Location::Field(name) => self.lines.get(name).and_then(|lines| lines.last()).copied(),
+                Location::Item(name, nth) => self.lines.get(name).and_then(|lines| lines.get(nth)).copied(),
+                Location::Fault(nth) => self.faults.get(nth).map(|(line, _)| *line),
             };
-            return Err(line.map_or(what.clone(), |line| format!("line {line}: {what}")));
+            return Err(line.map_or(reason.clone(), |line| format!("line {line}: {reason}")));
         }
         plan.faults.sort_by_key(|timed| timed.at);
         Ok((scenario, plan))
     }
 }
 
-/// A value from JSON that stands so far behind the beginning of its line; `skipped` bytes before it are not of the line.
-/// What is wrong begins with the column, where there is one.
+/// Deserializes JSON and maps an error to a column of the original line. `before` is the offset of the value in that
+/// line, and `skipped` is the number of leading bytes of `text` that do not come from it.
 fn json<T: DeserializeOwned>(text: &str, before: usize, skipped: usize) -> Result<T, String> {
     serde_json::from_str(text).map_err(|error| {
-        let words = error.to_string();
-        let what = words.rsplit_once(" at line ").map_or(words.as_str(), |(what, _)| what);
+        let message = error.to_string();
+        let reason = message.rsplit_once(" at line ").map_or(message.as_str(), |(reason, _)| reason);
         match error.column().checked_sub(skipped) {
-            Some(column) if column > 0 => format!(", column {}: {what}", before + column),
-            Some(_) | None => format!(": {what}"),
+            Some(column) if column > 0 => format!(", column {}: {reason}", before + column),
+            Some(_) | None => format!(": {reason}"),
         }
     })
 }

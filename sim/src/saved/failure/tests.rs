@@ -2,7 +2,7 @@ use super::*;
 use crate::scenario::{Act, SECOND};
 
 #[test]
-fn a_run_comes_back_from_its_text() {
+fn run_round_trips_through_text() {
     for seed in 0..400 {
         let scenario = Scenario::draw(seed);
         let plan = Plan::draw(&scenario);
@@ -11,20 +11,20 @@ fn a_run_comes_back_from_its_text() {
 }
 
 #[test]
-fn how_it_failed_comes_back_too() {
+fn saved_failure_round_trips_through_text() {
     let scenario = Scenario::draw(1);
     let run = write(&scenario, &Plan::default());
     let course: String = "0123456789abcdef".repeat(20);
     for mutant in [None, Some("ack-before-sync".to_owned())] {
-        let proof = Proof { what: "lost-write of partition".to_owned(), mutant, course: course.clone() };
-        let text = write_with(&scenario, &Plan::default(), Some(&proof));
+        let saved_failure = SavedFailure { what: "lost-write of partition".to_owned(), mutant, course: course.clone() };
+        let text = write_with(&scenario, &Plan::default(), Some(&saved_failure));
         assert_eq!(parse(&text), Ok((scenario.clone(), Plan::default())));
-        assert_eq!(Proof::read(&text), Some(proof.clone()));
-        assert_eq!((proof.deviation(&course), proof.deviation(&course[..7])), (None, Some(8)));
-        assert_eq!(proof.deviation(&course.replacen('5', "6", 1)), Some(6));
+        assert_eq!(SavedFailure::read(&text), Some(saved_failure.clone()));
+        assert_eq!((saved_failure.deviation(&course), saved_failure.deviation(&course[..7])), (None, Some(8)));
+        assert_eq!(saved_failure.deviation(&course.replacen('5', "6", 1)), Some(6));
     }
-    assert_eq!(Proof::read(&run), None);
-    let long = Proof { course: "0".repeat(20_002), ..Proof::default() };
+    assert_eq!(SavedFailure::read(&run), None);
+    let long = SavedFailure { course: "0".repeat(20_002), ..SavedFailure::default() };
     assert_eq!((long.deviation(&long.course[1..]), long.last_step()), (Some(20_065), Some(20_065)));
     assert!(parse(&(run.clone() + "failed course 0é\n")).unwrap_err().contains("hexadecimal digits"));
     assert!(parse(&(run + "failed often 3\n")).unwrap_err().contains("expected `by`"));
@@ -42,23 +42,23 @@ fn errors_name_the_line() {
 }
 
 #[test]
-fn a_file_that_was_cut_at_the_end_of_a_line_is_refused() {
+fn file_truncated_at_a_line_boundary_is_rejected() {
     let scenario = Scenario::draw(1);
-    let proof = Proof { what: "stuck".to_owned(), mutant: None, course: "0123".to_owned() };
-    let text = write_with(&scenario, &Plan::draw(&scenario), Some(&proof));
+    let saved_failure = SavedFailure { what: "stuck".to_owned(), mutant: None, course: "0123".to_owned() };
+    let text = write_with(&scenario, &Plan::draw(&scenario), Some(&saved_failure));
     for (at, _) in text.trim_end().match_indices('\n') {
         assert!(parse(&text[..=at]).unwrap_err().contains("was cut"), "after {at} bytes");
     }
 }
 
 #[test]
-fn a_comment_may_stand_first() {
+fn comment_may_precede_the_header() {
     let text = write(&Scenario::draw(1), &Plan::default());
     assert_eq!(parse(&format!("# why it is kept\n\n{text}")), Ok((Scenario::draw(1), Plan::default())));
     assert!(parse("# why it is kept\nscenario brokers 3\n").unwrap_err().starts_with("line 2: expected"));
 }
 
-/// A run with one of everything, three brokers and twenty seconds of faults.
+/// A valid saved run with three brokers, twenty seconds of faults, and an item in most lists.
 fn example() -> String {
     let mut scenario = Scenario::draw(1);
     (scenario.brokers, scenario.voters, scenario.chaos) = (3, 3, 20 * SECOND);
@@ -79,16 +79,17 @@ fn example() -> String {
     text
 }
 
-/// The line that begins like this, and its number.
-fn line(text: &str, begins: &str) -> (usize, String) {
-    let found = text.lines().enumerate().find(|(_, line)| line.starts_with(begins));
+/// The number and text of the first line that starts with `prefix`.
+fn line(text: &str, prefix: &str) -> (usize, String) {
+    let found = text.lines().enumerate().find(|(_, line)| line.starts_with(prefix));
     found.map(|(at, line)| (at + 1, line.to_owned())).expect("there is such a line")
 }
 
-/// What is said of the example with something else in the line that begins like this; it names that line, once.
-fn refused(begins: &str, from: &str, to: &str) -> String {
+/// Replaces `from` with `to` in the example's line that starts with `prefix`, and returns the parse error. A trailing
+/// `{}` in `from` selects the value after that key. Asserts that the error names the line exactly once.
+fn parse_error(prefix: &str, from: &str, to: &str) -> String {
     let text = example();
-    let (number, before) = line(&text, begins);
+    let (number, before) = line(&text, prefix);
     let key = from.trim_end_matches("{}");
     let at = before.find(key).unwrap_or_else(|| panic!("no {key} in {before}")) + key.len();
     let end = match from.ends_with("{}") {
@@ -104,20 +105,20 @@ fn refused(begins: &str, from: &str, to: &str) -> String {
 }
 
 #[test]
-fn keys_that_nobody_knows_are_errors() {
-    assert!(refused("scenario chaos", "chaos", "chaoss").contains("unknown field `chaoss`"));
+fn unknown_keys_are_rejected() {
+    assert!(parse_error("scenario chaos", "chaos", "chaoss").contains("unknown field `chaoss`"));
     for list in ["topics+", "producers+", "consumers+", "ending+", "sizes", "rates", "weather", "patience"] {
-        let error = refused(&format!("scenario {list}"), "{", "{\"colour\":3,");
+        let error = parse_error(&format!("scenario {list}"), "{", "{\"colour\":3,");
         assert!(error.contains("unknown field `colour`"), "{list}: {error}");
     }
-    assert!(refused("fault", "{\"kind\"", "{\"colour\":3,\"kind\"").contains("unknown field `colour`"));
-    assert!(refused("fault", "\"kill\"", "\"kiss\"").contains("unknown variant `kiss`"));
-    assert!(refused("scenario seed", "scenario seed", "scenario seed+").contains("is no list"));
-    assert!(refused("scenario topics+", "topics+", "topics").contains("is a list"));
+    assert!(parse_error("fault", "{\"kind\"", "{\"colour\":3,\"kind\"").contains("unknown field `colour`"));
+    assert!(parse_error("fault", "\"kill\"", "\"kiss\"").contains("unknown variant `kiss`"));
+    assert!(parse_error("scenario seed", "scenario seed", "scenario seed+").contains("is no list"));
+    assert!(parse_error("scenario topics+", "topics+", "topics").contains("is a list"));
 }
 
 #[test]
-fn nothing_is_said_twice_or_left_out() {
+fn duplicate_and_missing_fields_are_rejected() {
     let text = example();
     let error = parse(&(text.clone() + "scenario brokers 4\n")).unwrap_err();
     assert!(error.contains("`brokers` stands in line"), "{error}");
@@ -127,19 +128,19 @@ fn nothing_is_said_twice_or_left_out() {
 }
 
 #[test]
-fn errors_in_json_name_one_place() {
-    let error = refused("scenario sizes", "{\"", "{'");
+fn json_errors_name_the_line_and_column() {
+    let error = parse_error("scenario sizes", "{\"", "{'");
     let (number, before) = line(&example(), "scenario sizes");
     let column = before.find('{').expect("an object") + 2;
     assert!(error.starts_with(&format!("line {number}, column {column}: ")), "{error}");
-    let error = refused("scenario topics+", "\"partitions\":{}", "\"two\"");
+    let error = parse_error("scenario topics+", "\"partitions\":{}", "\"two\"");
     let column =
         line(&example(), "scenario topics+").1.find("\"partitions\":").expect("a key") + "\"partitions\":".len();
     assert!(error.contains(&format!(", column {}: invalid type", column + "\"two\"".len())), "{error}");
 }
 
 #[test]
-fn what_can_not_be_run_is_refused_where_it_stands() {
+fn invalid_values_are_rejected_with_their_line() {
     let cases = [
         ("scenario brokers", "brokers {}", "0", "brokers is 0"),
         ("scenario voters", "voters {}", "4", "voters is 4"),
@@ -166,9 +167,9 @@ fn what_can_not_be_run_is_refused_where_it_stands() {
         ("fault", "\"down\":{}", "99999999999", "down (microseconds) is 99999999999"),
         ("fault", "fault 5000000", "fault 20000000", "it would strike at 20000000, and faults end at 20000000"),
     ];
-    for (begins, from, to, said) in cases {
-        let error = refused(begins, from, to);
-        assert!(error.contains(said), "{begins} {from} {to}: {error}");
+    for (prefix, from, to, expected) in cases {
+        let error = parse_error(prefix, from, to);
+        assert!(error.contains(expected), "{prefix} {from} {to}: {error}");
     }
     let split = r#"{"kind":"split","side":7,"lasts":1}"#;
     let text = example() + &format!("fault 1 {split}\n");

@@ -1,4 +1,5 @@
-//! All that makes a run, and the ways to make less of it. Does not know whether a run fails.
+//! The inputs of a run, and transformations that simplify them. The caller decides whether a simplified run still
+//! fails.
 
 use tidelog_core::rng::Rng;
 
@@ -8,22 +9,22 @@ use crate::saved::failure;
 use crate::scenario::plan::{Fault, Plan, Timed};
 use crate::scenario::{Act, Patience, Rates, SECOND, Scenario, Sizes, Target, TopicSpec};
 
-/// By then a cluster is formed and has its topics.
+/// The time by which a cluster has normally formed and created its topics.
 const FORMED: u64 = SECOND;
 
-/// Where clients write less often, their records grow up to so many bytes.
+/// The largest padding, in bytes, of the records of a producer that was slowed down.
 const PADDING_MAX: u32 = 12_000;
 
-/// All that makes a run.
+/// The complete inputs of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Case {
-    /// Brokers, clients, surroundings.
+    /// The cluster, the workload and the network conditions.
     pub scenario: Scenario,
-    /// Timed faults.
+    /// The schedule of faults.
     pub plan: Plan,
 }
 
-/// Each takes something away that is in no list, or makes it what it is in a calm run.
+/// Simplifications that each disable one feature of a scenario or reset it to its fault-free value.
 pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.drills = false,
     |it| it.connect = None,
@@ -53,7 +54,7 @@ fn topics(scenario: &mut Scenario, change: fn(&mut TopicSpec)) {
 }
 
 impl Case {
-    /// The run of a seed.
+    /// Generates the scenario and plan of a seed.
     pub fn draw(seed: u64) -> Self {
         let scenario = Scenario::draw(seed);
         Self { plan: Plan::draw(&scenario), scenario }
@@ -65,13 +66,14 @@ impl Case {
         digest.value()
     }
 
-    /// Forgets the rates that the plan was drawn from.
+    /// Clears the fault rates, which no longer matter once the plan has been generated.
     pub(super) fn forget_rates(&mut self) {
         self.scenario.rates = Rates { targeted_crash: self.scenario.rates.targeted_crash, ..Rates::default() };
         self.scenario.full_starts = 0;
     }
 
-    /// Everything heals at this moment, and has begun by then.
+    /// Ends the fault phase at `at`. Later faults are dropped, and later broker starts and topic creations move up to
+    /// `at`.
     pub(super) fn heal_at(&mut self, at: u64) {
         let scenario = &mut self.scenario;
         (scenario.chaos, scenario.spread, scenario.late) = (at, scenario.spread.min(at), scenario.late.min(at));
@@ -79,7 +81,7 @@ impl Case {
         self.plan.faults.retain(|timed| timed.at < at);
     }
 
-    /// All that is planned happens in so much time instead.
+    /// Scales all scheduled times so that the fault phase lasts `chaos` microseconds.
     pub(super) fn compress(&mut self, chaos: u64) {
         let before = self.scenario.chaos;
         let scale = |at: &mut u64| *at = (u128::from(*at) * u128::from(chaos) / u128::from(before)) as u64;
@@ -90,7 +92,7 @@ impl Case {
         self.heal_at(chaos);
     }
 
-    /// There are no more brokers than these; what struck the others strikes the last.
+    /// Limits the cluster to `brokers` brokers. Faults that targeted a removed broker move to the last remaining one.
     pub(super) fn keep_brokers(&mut self, brokers: u32) {
         let scenario = &mut self.scenario;
         (scenario.brokers, scenario.voters) = (scenario.brokers.min(brokers), scenario.voters.min(brokers));
@@ -103,7 +105,7 @@ impl Case {
                 *side &= all;
                 (1..all).contains(side)
             }
-            // A broker that is alone does not survive these.
+            // A single broker cannot recover from data loss.
             Fault::Wipe { .. } | Fault::Rot { .. } | Fault::BadRead { .. } if brokers == 1 => false,
             fault => {
                 if let Some(Target::Node(node)) = fault.target_mut() {
@@ -114,25 +116,25 @@ impl Case {
         });
     }
 
-    /// A run of the same kind under another seed, `chaos` microseconds long, and with less of everything.
+    /// A random, simplified variant of this run, with a new seed and a fault phase of `chaos` microseconds.
     pub(super) fn sketch(&self, chaos: u64, rng: &mut Rng) -> Self {
         let mut sketch = self.clone();
         sketch.scenario.seed = rng.next_u64() >> 32;
         sketch.scenario.turns.clear();
         sketch.compress(chaos);
-        sketch.plan.faults = self.some_faults(chaos, rng);
+        sketch.plan.faults = self.sample_faults(chaos, rng);
         if rng.per_mille(700) {
             sketch.keep_brokers(3);
         }
         let scenario = &mut sketch.scenario;
-        let odds = [100, 300, 600][rng.below(3) as usize];
-        SIMPLER.iter().filter(|_| rng.per_mille(odds * 2 / 3)).for_each(|simpler| simpler(scenario));
-        some(&mut scenario.topics, 1, odds, rng);
-        some(&mut scenario.producers, 1, 2 * odds, rng);
-        some(&mut scenario.consumers, 0, odds + 200, rng);
-        some(&mut scenario.raw, 0, odds, rng);
-        some(&mut scenario.groups, 0, odds, rng);
-        some(&mut scenario.ending, 0, odds, rng);
+        let drop_rate = [100, 300, 600][rng.below(3) as usize];
+        SIMPLER.iter().filter(|_| rng.per_mille(drop_rate * 2 / 3)).for_each(|simpler| simpler(scenario));
+        drop_randomly(&mut scenario.topics, 1, drop_rate, rng);
+        drop_randomly(&mut scenario.producers, 1, 2 * drop_rate, rng);
+        drop_randomly(&mut scenario.consumers, 0, drop_rate + 200, rng);
+        drop_randomly(&mut scenario.raw, 0, drop_rate, rng);
+        drop_randomly(&mut scenario.groups, 0, drop_rate, rng);
+        drop_randomly(&mut scenario.ending, 0, drop_rate, rng);
         if scenario.table.is_none() {
             scenario.ending.retain(|act| *act != Act::Compact);
         }
@@ -143,45 +145,45 @@ impl Case {
         sketch
     }
 
-    /// Faults for a run of `chaos` microseconds, from those of this one.
-    fn some_faults(&self, chaos: u64, rng: &mut Rng) -> Vec<Timed> {
+    /// Samples this run's faults for a fault phase of `chaos` microseconds.
+    fn sample_faults(&self, chaos: u64, rng: &mut Rng) -> Vec<Timed> {
         let mut faults = self.plan.faults.clone();
         let from = FORMED.min(chaos / 2);
         match rng.below(8) {
-            // The last ones, at their distances.
+            // Keep the last faults and their spacing.
             0..=2 => {
                 let earlier = self.scenario.chaos.saturating_sub(chaos);
                 faults.retain(|timed| timed.at >= earlier);
                 faults.iter_mut().for_each(|timed| timed.at -= earlier);
-                some(&mut faults, 1, rng.below(400), rng);
+                drop_randomly(&mut faults, 1, rng.below(400), rng);
             }
-            // The first ones.
+            // Keep the first faults.
             3 => faults.retain(|timed| timed.at < chaos),
-            // A few in their order, of all or of the last.
+            // Keep a few of all faults, or of the last six, in order but at new times.
             kind => {
                 if kind < 6 {
                     faults.drain(..faults.len().saturating_sub(6));
                 }
-                some(&mut faults, rng.between(1, 2 + chaos / SECOND / 2) as usize, 1_000, rng);
-                let mut moments: Vec<u64> = faults.iter().map(|_| rng.between(from, chaos - 1)).collect();
-                moments.sort_unstable();
-                faults.iter_mut().zip(moments).for_each(|(timed, at)| timed.at = at);
+                drop_randomly(&mut faults, rng.between(1, 2 + chaos / SECOND / 2) as usize, 1_000, rng);
+                let mut times: Vec<u64> = faults.iter().map(|_| rng.between(from, chaos - 1)).collect();
+                times.sort_unstable();
+                faults.iter_mut().zip(times).for_each(|(timed, at)| timed.at = at);
             }
         }
         faults
     }
 }
 
-/// Leaves out `odds` in a thousand of a list, as long as more than `least` are left.
-fn some<T>(list: &mut Vec<T>, least: usize, odds: u64, rng: &mut Rng) {
-    for _ in least..list.len() {
-        if rng.per_mille(odds) {
+/// Removes random items, each with a probability of `drop_rate` per thousand, but keeps at least `min_len`.
+fn drop_randomly<T>(list: &mut Vec<T>, min_len: usize, drop_rate: u64, rng: &mut Rng) {
+    for _ in min_len..list.len() {
+        if rng.per_mille(drop_rate) {
             list.remove(rng.below(list.len() as u64) as usize);
         }
     }
 }
 
-/// Clients take fewer turns, and producers write as many bytes in them.
+/// Makes clients act less often. Producers write larger records to keep their byte rate.
 fn slow_down(scenario: &mut Scenario, rng: &mut Rng) {
     let slower = |pause: &mut u64, times: u32| *pause = (*pause * u64::from(times)).min(SECOND.max(*pause));
     let times = 1 << rng.below(4);
@@ -195,7 +197,7 @@ fn slow_down(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.groups.iter_mut().for_each(|group| slower(&mut group.pause, 1 << rng.below(2)));
 }
 
-/// The least that seeds draw: with them, few records fill a file.
+/// Lowers sizes to the smallest that seeds generate, so that a few records fill a file.
 fn shrink_sizes(sizes: &mut Sizes) {
     let Sizes { journal_file, tail, checkpoint, window, segment, .. } = sizes;
     for (size, kib) in [(journal_file, 64), (tail, 8), (checkpoint, 16), (window, 8), (segment, 8)] {

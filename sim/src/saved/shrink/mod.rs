@@ -1,11 +1,14 @@
-//! Makes a run that fails small: fewer faults, clients, turns of clients and brokers, calmer surroundings, less time.
+//! Shrinks a failing run: fewer faults, clients, client turns and brokers, a more reliable network, and less time.
 //!
-//! Whatever is left out of a run moves all that follows, so a failure that owes something to luck does not survive being cut down. So it is
-//! first looked for anew, in *sketches*: shorter and thinner runs of the same kind under other seeds, as long as that is cheaper than the
-//! second way. That is delta debugging (Zeller and Hildebrandt 2002): halves are left out, and single *entries* at last (faults, acts after
-//! the heal, turns of clients), until without any one of them the run passes, or fails in another way.
+//! Removing anything from a run changes the timing of everything after it, so a failure that depends on timing rarely
+//! survives a plain removal. Shrinking therefore has two phases:
 //!
-//! Effort is counted in steps of brokers, so the same run shrinks to the same on every machine.
+//! 1. Search for the same failure in *sketches*: shorter, simpler variants of the run with other seeds. This continues
+//!    for as long as it is cheaper than the second phase.
+//! 2. Apply delta debugging (Zeller and Hildebrandt 2002): remove chunks, and finally single *entries* (faults,
+//!    liveness checks and client turns). It ends when removing any one entry makes the run pass or fail differently.
+//!
+//! Effort is measured in broker steps, so a run shrinks to the same result on every machine.
 
 mod case;
 mod fingerprint;
@@ -20,94 +23,94 @@ use crate::random::streams;
 use crate::saved::failure;
 use crate::scenario::{Act, SECOND, Turn};
 
-/// The most steps of sketches without a gain: about twenty seconds.
+/// The most steps to spend on sketches without an improvement. They take about twenty seconds.
 const SKETCH_STEPS_MAX: u64 = 2_500_000;
 
-/// A run costs as much as so many steps besides its own.
-const OVERHEAD: u64 = 500;
+/// The fixed cost of a run, expressed in steps.
+const OVERHEAD_STEPS: u64 = 500;
 
-/// Of so few entries no sketch is made.
-const FEW: usize = 24;
+/// A run with at most this many entries goes straight to delta debugging.
+const SKETCH_ENTRIES_MIN: usize = 24;
 
-/// What came of running a case.
+/// The result of running a case.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// Whether it failed in the way that is looked for.
+    /// Whether the case reproduced the original failure.
     pub fails: bool,
-    /// Of all brokers.
+    /// The number of steps taken by all brokers.
     pub steps: u64,
-    /// When it ended, in virtual microseconds.
+    /// The virtual time at the end of the run, in microseconds.
     pub micros: u64,
-    /// Those that clients took.
+    /// The turns that clients took.
     pub turns: Vec<Turn>,
 }
 
-/// Runs a case, for so many steps at most. `None` says that time is up.
+/// Runs a case with a step limit. Returns `None` to stop shrinking, for example at a time limit.
 pub type Runner<'a> = dyn FnMut(&Case, u64) -> Option<Attempt> + 'a;
 
-/// A case that fails, and how it ran.
+/// A failing case and the result of running it.
 #[derive(Clone, Debug)]
 pub struct Failing {
-    /// What was run.
+    /// The inputs of the run.
     pub case: Case,
-    /// What came of it.
+    /// The result of the run.
     pub attempt: Attempt,
 }
 
 impl Failing {
-    /// Its faults, acts after the heal, and turns of clients.
+    /// The number of faults, liveness checks and client turns.
     pub fn entries(&self) -> usize {
         self.case.plan.faults.len() + self.case.scenario.ending.len() + self.attempt.turns.len()
     }
 
-    /// What it would take to leave out each entry once, in steps.
+    /// The estimated cost, in steps, of trying to remove each entry once.
     fn weight(&self) -> u64 {
-        (self.entries() as u64 + 1) * (self.attempt.steps + OVERHEAD)
+        (self.entries() as u64 + 1) * (self.attempt.steps + OVERHEAD_STEPS)
     }
 }
 
-/// A small run that fails as `whole` does, and whether it is 1-minimal: it is, unless time was up.
-pub fn shrink(whole: Failing, run: &mut Runner<'_>) -> (Failing, bool) {
-    let rng = Rng::stream(whole.case.scenario.seed, &[streams::SKETCH]);
-    let mut shrinker = Shrinker { best: whole, run, rng, passed: BTreeSet::new(), spent: 0, over: false };
+/// Returns a smaller run that fails like `original`, and whether it is 1-minimal. It is, unless `run` returned `None`.
+pub fn shrink(original: Failing, run: &mut Runner<'_>) -> (Failing, bool) {
+    let rng = Rng::stream(original.case.scenario.seed, &[streams::SKETCH]);
+    let mut shrinker = Shrinker { best: original, run, rng, passed: BTreeSet::new(), spent: 0, timed_out: false };
     if shrinker.best.case.scenario.turns.is_empty() {
         while shrinker.sketch() {}
-        // What is needed is known better once the rest is gone.
-        while shrinker.outline() && shrinker.sketch() {
+        // Sketches of a simplified scenario are more likely to reproduce the failure.
+        while shrinker.simplify_scenario() && shrinker.sketch() {
             while shrinker.sketch() {}
         }
     }
-    // From now on clients stay, and act only when it matters.
+    // From here on, the set of clients is fixed and only their turns are removed.
     shrinker.list_turns();
     shrinker.change(Case::forget_rates);
     shrinker.entries();
-    if shrinker.sooner() | shrinker.shorter_exam() {
+    if shrinker.shorten() | shrinker.shorten_model_check() {
         shrinker.entries();
     }
-    (shrinker.best, !shrinker.over)
+    (shrinker.best, !shrinker.timed_out)
 }
 
-/// The smallest run that is known to fail, and what is tried with it. Each way says whether it came to anything.
+/// The smallest failing run so far. Each strategy returns whether it made progress.
 struct Shrinker<'a, 'b> {
     best: Failing,
     run: &'a mut Runner<'b>,
     rng: Rng,
-    /// Digests of cases that did not fail so: none is run twice.
+    /// Digests of the cases that did not reproduce the failure, so that none runs twice.
     passed: BTreeSet<u64>,
-    /// Steps.
+    /// The effort so far, in steps.
     spent: u64,
-    over: bool,
+    timed_out: bool,
 }
 
 impl Shrinker<'_, '_> {
     fn attempt(&mut self, case: Case) -> Option<Failing> {
-        self.spent += OVERHEAD;
-        if self.over || !failure::can_run(&case.scenario, &case.plan) || self.passed.contains(&case.digest()) {
+        self.spent += OVERHEAD_STEPS;
+        if self.timed_out || !failure::can_run(&case.scenario, &case.plan) || self.passed.contains(&case.digest()) {
             return None;
         }
-        // Some bugs have brokers talk for ever.
+        // Limit the steps, because some bugs make brokers exchange messages forever.
         let attempt = (self.run)(&case, 2 * self.best.attempt.steps + 50_000);
-        self.over = attempt.is_none();
+        self.timed_out = attempt.is_none();
         let attempt = attempt?;
         self.spent += attempt.steps;
         if !attempt.fails {
@@ -129,9 +132,10 @@ impl Shrinker<'_, '_> {
         self.attempt(case).map(|failing| self.best = failing).is_some()
     }
 
-    /// Looks for a sketch that fails, and is clearly lighter. Each length gets its share of the steps (Levin 1973).
+    /// Searches for a failing sketch that is at least a fifth cheaper. Each run length gets an equal share of the steps
+    /// (Levin 1973).
     fn sketch(&mut self) -> bool {
-        if self.best.entries() <= FEW {
+        if self.best.entries() <= SKETCH_ENTRIES_MIN {
             return false;
         }
         let mut model = self.best.case.clone();
@@ -143,7 +147,7 @@ impl Shrinker<'_, '_> {
             std::iter::successors(Some(model.scenario.chaos), |chaos| (*chaos > 3 * SECOND).then_some(chaos / 2));
         let mut lengths: Vec<(u64, u64)> = halves.map(|chaos| (chaos / 1_000, chaos)).collect();
         let until = self.spent + (self.best.weight() / 8).min(SKETCH_STEPS_MAX);
-        while self.spent < until && !self.over {
+        while self.spent < until && !self.timed_out {
             let (spent, chaos) = lengths.iter_mut().min().expect("there is its own length");
             let (sketch, before) = (model.sketch(*chaos, &mut self.rng), self.spent);
             if let Some(lighter) = self.attempt(sketch).filter(|it| it.weight() < self.best.weight() * 4 / 5) {
@@ -155,11 +159,11 @@ impl Shrinker<'_, '_> {
         false
     }
 
-    /// Leaves out faults, clients, brokers and what else there is. Whether that made the run clearly lighter.
-    fn outline(&mut self) -> bool {
+    /// Removes faults, clients, topics, brokers and optional features. Returns whether the cost fell by a third.
+    fn simplify_scenario(&mut self) -> bool {
         let before = self.best.weight();
         self.thin(|case| &mut case.scenario.ending);
-        self.sooner();
+        self.shorten();
         self.thin(|case| &mut case.plan.faults);
         self.thin(|case| &mut case.scenario.consumers);
         self.thin(|case| &mut case.scenario.groups);
@@ -175,8 +179,8 @@ impl Shrinker<'_, '_> {
         self.best.weight() < before * 2 / 3
     }
 
-    /// The heal comes with the failure, or after the last fault, or everything in half the time.
-    fn sooner(&mut self) -> bool {
+    /// Shortens the fault phase: ends it after the last fault or at the failure, then halves it repeatedly.
+    fn shorten(&mut self) -> bool {
         let before = self.best.case.scenario.chaos;
         let last = self.best.case.plan.faults.last().map_or(0, |timed| timed.at);
         for at in [last + SECOND, self.best.attempt.micros + 1] {
@@ -187,8 +191,8 @@ impl Shrinker<'_, '_> {
         self.best.case.scenario.chaos < before
     }
 
-    /// An exam ends with the request whose answer is wrong.
-    fn shorter_exam(&mut self) -> bool {
+    /// Bisects the number of requests in a final model check, so that it ends with the first wrong response.
+    fn shorten_model_check(&mut self) -> bool {
         let Some(Act::Exam { mut requests }) = self.best.case.scenario.ending.last().cloned() else { return false };
         let (before, last, mut too_few) = (requests, self.best.case.scenario.ending.len() - 1, 0);
         while too_few + 1 < requests {
@@ -201,13 +205,13 @@ impl Shrinker<'_, '_> {
         requests < before
     }
 
-    /// Lists the turns that were taken, which changes nothing.
+    /// Lists the turns that were taken in the scenario, so that they can be removed. This does not change the run.
     fn list_turns(&mut self) {
         let taken = &self.best.attempt.turns;
         self.best.case.scenario.turns = if taken.is_empty() { vec![Turn::NONE] } else { taken.clone() };
     }
 
-    /// Leaves out entries, until a whole round finds that each is needed.
+    /// Removes entries until a full pass removes none.
     fn entries(&mut self) {
         loop {
             self.list_turns();
@@ -218,20 +222,20 @@ impl Shrinker<'_, '_> {
         }
     }
 
-    /// Leaves out what it can of a list, from its end: what comes late moves least.
+    /// Removes as many items of a list as possible. It starts at the end, because later items affect less of the run.
     fn thin<T>(&mut self, list: fn(&mut Case) -> &mut Vec<T>) -> bool {
-        let mut thinned = false;
+        let mut removed = false;
         let mut size = list(&mut self.best.case).len();
-        while size > 0 && !self.over {
+        while size > 0 && !self.timed_out {
             let mut end = list(&mut self.best.case).len();
             while end > 0 {
                 let start = end.saturating_sub(size);
-                thinned |= self.change(|case| drop(list(case).drain(start..end)));
+                removed |= self.change(|case| drop(list(case).drain(start..end)));
                 end = start;
             }
             size = if size == 1 { 0 } else { size.div_ceil(3) };
         }
-        thinned
+        removed
     }
 }
 
@@ -239,7 +243,8 @@ impl Shrinker<'_, '_> {
 mod tests {
     use super::*;
 
-    /// Shrinks a run that fails while two of its faults and these turns are there, in so many runs at most.
+    /// Shrinks a mock run that fails as long as it has two specific faults and the `needed` turns. Allows `runs`
+    /// attempts.
     fn shrunk(needed: &[Turn], mut runs: u32) -> (Failing, bool) {
         let case = Case::draw(7);
         let faults = [case.plan.faults[1].fault.clone(), case.plan.faults[4].fault.clone()];
@@ -248,8 +253,8 @@ mod tests {
             let all = (1..=4).flat_map(|client| (1..100).map(move |nth| Turn { client, nth }));
             let listed = &case.scenario.turns;
             let turns: Vec<Turn> = all.filter(|turn| listed.is_empty() || listed.contains(turn)).collect();
-            let struck = faults.iter().all(|fault| case.plan.faults.iter().any(|timed| timed.fault == *fault));
-            let fails = struck && needed.iter().all(|turn| turns.contains(turn));
+            let has_faults = faults.iter().all(|fault| case.plan.faults.iter().any(|timed| timed.fault == *fault));
+            let fails = has_faults && needed.iter().all(|turn| turns.contains(turn));
             Some(Attempt { fails, steps: 1_000, micros: case.scenario.chaos, turns })
         };
         let attempt = run(&case, 0).expect("there is time for one");
@@ -257,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_can_not_be_left_out() {
+    fn shrinking_keeps_exactly_the_needed_entries() {
         for needed in [&[Turn { client: 2, nth: 17 }, Turn { client: 4, nth: 3 }][..], &[]] {
             let (small, minimal) = shrunk(needed, 500);
             assert!(minimal);
@@ -267,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_when_time_is_up_is_not_called_minimal() {
+    fn result_after_a_timeout_is_not_minimal() {
         let (small, minimal) = shrunk(&[], 5);
         assert!(small.attempt.fails && !minimal);
     }
