@@ -7,7 +7,7 @@
     clippy::disallowed_types,
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "what is banned from the simulation belongs here"
+    reason = "the command line does the I/O that the simulation must not do"
 )]
 
 mod cli;

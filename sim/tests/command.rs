@@ -2,7 +2,7 @@
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "a command is run, and files are written for it"
+    reason = "the tests run a binary and write its input files"
 )]
 
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ fn run_command(arguments: &[&str]) -> (i32, String, String) {
     let output = command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output();
     let output = output.expect("the program runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
-    (output.status.code().expect("it ends by itself"), text(&output.stdout), text(&output.stderr))
+    (output.status.code().expect("not killed by a signal"), text(&output.stdout), text(&output.stderr))
 }
 
 /// Asserts that the command exits with code 1 and an empty stdout, and returns its stderr.
@@ -33,7 +33,7 @@ fn file(name: &str) -> PathBuf {
 
 #[test]
 fn endless_device_is_rejected_as_input() {
-    assert!(usage_error(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("no regular file"));
+    assert!(usage_error(&["fuzz", "--seeds", "1", "--report", "/dev/full"]).contains("not a regular file"));
     for command in ["replay", "shrink"] {
         assert!(usage_error(&[command, "/dev/zero"]).contains("64 MiB or more"), "{command}");
     }
@@ -69,7 +69,7 @@ fn unknown_broker_error_lists_the_brokers() {
     // Seed 1 has five brokers.
     assert!(
         usage_error(&["replay", "1", "--node", "9"])
-            .contains("there is no broker 9 in this run: there are 1, 2, 3, 4 and 5")
+            .contains("there is no broker 9 in this run: the brokers are 1, 2, 3, 4 and 5")
     );
     assert!(usage_error(&["replay", "1", "--node", "0"]).contains("there is no broker 0"));
 }
@@ -97,7 +97,7 @@ fn invalid_saved_run_is_rejected_with_its_line() {
         ),
     ];
     for (text, expected) in cases {
-        std::fs::write(&bad, text).expect("there is room");
+        std::fs::write(&bad, text).expect("the file is writable");
         let stderr = usage_error(&["replay", bad.to_str().expect("text")]);
         assert!(stderr.contains(bad.to_str().expect("text")) && stderr.contains(&expected), "{stderr}");
     }
@@ -110,7 +110,7 @@ fn json_output_counts_passed_and_failed_seeds() {
     assert_eq!((code, json["passed"].as_u64(), json["failed"].as_u64()), (0, Some(1), Some(0)));
     assert_eq!((json["failures"].as_array().map(Vec::len), &json["passed_before"]), (Some(0), &Value::Null));
     for key in ["verdict", "acked", "vacuous", "trace_hash", "violations", "chain", "marks", "faults"] {
-        assert!(json.get(key).is_some(), "{key} is gone");
+        assert!(json.get(key).is_some(), "{key} is missing");
     }
 }
 
@@ -132,10 +132,7 @@ mod planted {
     #[test]
     fn unknown_bug_error_suggests_similar_names() {
         let stderr = usage_error(&["run", "--mutant", "ack-befor-sync", "--seeds", "1"]);
-        assert!(
-            stderr.contains("no planted bug is called `ack-befor-sync`; the nearest are ack-before-sync, "),
-            "{stderr}"
-        );
+        assert!(stderr.contains("unknown planted bug `ack-befor-sync`; similar names: ack-before-sync, "), "{stderr}");
         assert!(usage_error(&["mutants", "ack-befor-sync"]).contains("ack-before-sync"));
     }
 
@@ -145,7 +142,7 @@ mod planted {
         let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());
         assert_eq!(code, 2, "{stdout}");
         let lines: Vec<&str> = stdout.lines().collect();
-        assert!(stdout.contains("\n4 seeds from 0x1: 0 passed, 4 failed, 0 proved nothing; "), "{stdout}");
+        assert!(stdout.contains("\n4 seeds from 0x1: 0 passed, 4 failed, 0 vacuous; "), "{stdout}");
         assert_eq!(lines.last(), Some(&"     4  invariant/durable-early, first at seed 0x1"), "{stdout}");
 
         let (_, stdout, _) = run_command(&[&run[..], &BUG[..], &["--json"]].concat());
@@ -187,7 +184,7 @@ mod planted {
     fn the_table_of_planted_bugs_is_printed_and_written() {
         let table = file("planted.tsv");
         std::fs::write(&table, "ack-before-sync\t0x99\tstuck\nvote-before-sync\t0x7\tvote-twice\n")
-            .expect("there is room");
+            .expect("the file is writable");
         let path = table.to_str().expect("text");
         let search = ["mutants", "ack-before-sync", "--starts", "3", "--budget", "2", "--json", "--write", path];
         let (code, stdout, _) = run_command(&search);
@@ -224,7 +221,7 @@ mod planted {
         let sentence = json["violations"][0]["sentence"].as_str().expect("a sentence");
         assert_eq!(code, 5, "{sentence}");
         let (subject, rest) =
-            sentence.split_once(" broke one of its own assertions over ").expect("who, and over what");
+            sentence.split_once(" broke one of its own assertions over ").expect("a subject and a cause");
         assert!(subject.starts_with("broker ") && rest.contains(": "), "{sentence}");
         let chain: Vec<&str> = json["chain"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         assert!(chain.iter().any(|moment| moment.contains(subject)), "{chain:?}");
@@ -250,14 +247,14 @@ fn campaign_resumes_from_its_report() {
     assert_eq!(run_command(&["merge", report, "--seeds", "1"]).0, 0);
     assert!(usage_error(&["merge", report, "--seeds", "2"]).contains("not 2: a shard may be missing"));
     let text = std::fs::read_to_string(report).expect("it was written");
-    std::fs::write(report, &text[..text.len() / 2]).expect("it can be written");
+    std::fs::write(report, &text[..text.len() / 2]).expect("the file is writable");
     let (code, _, why) = fuzz("2");
-    assert!(code == 1 && why.contains("no whole report"), "{why}");
+    assert!(code == 1 && why.contains("not a complete campaign report"), "{why}");
     let unwritable = file("no-such-directory").join("campaign.json");
     assert!(
         usage_error(&["fuzz", "--seeds", "9", "--report", unwritable.to_str().expect("text")]).contains("No such file")
     );
-    assert!(usage_error(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("is no shard"));
+    assert!(usage_error(&["fuzz", "--seed", "1", "--shard", "4/4"]).contains("invalid shard"));
 }
 
 #[test]
@@ -265,12 +262,12 @@ fn report_is_locked_and_a_hung_seed_fails() {
     let (report, lock) = (file("hung.json"), file("hung.json.lock"));
     let _ = std::fs::remove_file(&report);
     let fuzz = ["fuzz", "--report", report.to_str().expect("text"), "--seed", "3", "--seeds", "1", "--hang", "0"];
-    let lock = std::fs::File::create(lock).expect("there is room");
-    lock.lock().expect("nobody else has it");
+    let lock = std::fs::File::create(lock).expect("the file is writable");
+    lock.lock().expect("the lock is free");
     assert!(usage_error(&fuzz).contains("another process is writing it"));
-    lock.unlock().expect("it was ours");
+    lock.unlock().expect("the lock is held");
     let (code, stdout, _) = run_command(&fuzz);
-    assert!(code == 4 && stdout.contains("0x3 does not come to its end"), "{stdout}");
+    assert!(code == 4 && stdout.contains("0x3 did not finish"), "{stdout}");
 }
 
 #[test]
@@ -278,13 +275,13 @@ fn save_keeps_the_failure_and_atomically_replaces_a_symlink_target() {
     let saved_run = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/ack-before-sync.txt");
     let (link, real, before) = (file("link"), file("behind-link"), file("behind-link-before"));
     [&link, &before].into_iter().for_each(|old| drop(std::fs::remove_file(old)));
-    std::fs::write(&real, "before").expect("there is room");
-    std::fs::hard_link(&real, &before).expect("there is room");
-    std::os::unix::fs::symlink(&real, &link).expect("there is room");
+    std::fs::write(&real, "before").expect("the file is writable");
+    std::fs::hard_link(&real, &before).expect("the directory is writable");
+    std::os::unix::fs::symlink(&real, &link).expect("the directory is writable");
     run_command(&["replay", saved_run, "--until", "10", "--save", link.to_str().expect("text")]);
     let read = |path: &PathBuf| std::fs::read_to_string(path).expect("text");
     assert!(link.is_symlink() && read(&real).contains("\nfailed mutant ack-before-sync\n"));
-    assert_eq!(read(&before), "before", "it was replaced, not written over");
+    assert_eq!(read(&before), "before", "the file must be replaced, not overwritten in place");
 }
 
 #[test]
@@ -292,7 +289,7 @@ fn fixed_saved_run_passes_and_reports_where_its_trace_diverges() {
     let saved_run =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/vote-forgotten.txt")).expect("text");
     let fixed = file("mended-run");
-    std::fs::write(&fixed, saved_run.replace("failed mutant ", "# ")).expect("there is room");
+    std::fs::write(&fixed, saved_run.replace("failed mutant ", "# ")).expect("the file is writable");
     let (code, stdout, _) = run_command(&["replay", fixed.to_str().expect("text")]);
-    assert!(code == 0 && stdout.contains("it no longer fails, first deviation at event "), "{stdout}");
+    assert!(code == 0 && stdout.contains("the trace diverges from the saved one at step "), "{stdout}");
 }

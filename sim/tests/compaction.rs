@@ -7,8 +7,8 @@ use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, Timed, V
 /// Three brokers with a compacted topic and a minimal workload.
 fn scenario() -> Scenario {
     let mut scenario = (1..).map(Scenario::draw).find(|it| it.table.is_some() && it.brokers == 3 && !it.older);
-    let scenario = scenario.as_mut().expect("there are many seeds");
-    let table = scenario.table.as_mut().expect("it has one");
+    let scenario = scenario.as_mut().expect("some seed has a table on three brokers");
+    let table = scenario.table.as_mut().expect("the scenario has a table");
     (table.pause, table.keys, table.deletions, table.dirty, table.segment_ms) = (SECOND / 50, 8, 100, 0, 500);
     (table.piece, table.known, table.cuts) = (1_000_000, 1_000, 0);
     scenario.chaos = 5 * SECOND;
@@ -33,13 +33,13 @@ fn run(faults: Vec<Timed>, trace: Option<tidelog_sim::Sink>) {
 /// removes the old segment.
 fn moments() -> (u32, Vec<u64>) {
     let (sink, lines) = mpsc::channel();
-    run(Vec::new(), Some(Box::new(move |line| sink.send(line).expect("it is read below"))));
+    run(Vec::new(), Some(Box::new(move |line| sink.send(line).expect("the receiver is alive"))));
     let lines: Vec<Line> = lines.iter().collect();
     let start = lines.iter().position(|line| line.text.contains("output: Compacted(Ok(")).expect("a log is compacted");
     let node = lines[start].node;
     let mut reads =
         lines[..start].iter().rev().filter(|line| line.node == node && line.text.contains("Read { file: segment-"));
-    let old = reads.next().expect("it was read").text.clone();
+    let old = reads.next().expect("the segment was read").text.clone();
     let old = old.split("file: ").nth(1).and_then(|rest| rest.split(',').next()).expect("a read names its file");
     let broker_lines = lines[start..].iter().filter(|line| line.node == node);
     let removal = format!("Remove {{ file: {old} }}");
@@ -55,7 +55,7 @@ fn moments() -> (u32, Vec<u64>) {
         }
         if line.text.contains(&removal) {
             at.dedup();
-            return (node.expect("it is a broker"), at);
+            return (node.expect("the line belongs to a broker"), at);
         }
     }
     panic!("{old} was never removed");

@@ -1,6 +1,6 @@
 //! A seed always produces the same trace, regardless of earlier runs in the process and of tracing.
 
-#![allow(clippy::disallowed_types, reason = "a test may count what passes by")]
+#![allow(clippy::disallowed_types, reason = "a test counts trace lines through an `Rc`")]
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ fn run((scenario, plan): (Scenario, Plan), options: Options) -> Outcome {
 fn same_seed_produces_the_same_outcome() {
     for seed in [1, 2, 3] {
         let first = run(short(seed), Options::default());
-        assert!(first.tally.acked > 100, "seed {seed} did something: {first:?}");
+        assert!(first.tally.acked > 100, "seed {seed} acknowledged too few records: {first:?}");
         assert_eq!(first, run(short(seed), Options::default()), "seed {seed}");
     }
 }
@@ -57,6 +57,6 @@ fn different_seeds_produce_different_traces() {
 fn saved_run_reproduces_its_seed() {
     let (scenario, plan) = short(7);
     let text = failure::write(&scenario, &plan);
-    let parsed = failure::parse(&text).expect("its own text");
+    let parsed = failure::parse(&text).expect("a written run parses");
     assert_eq!(run(parsed, Options::default()), run(short(7), Options::default()));
 }

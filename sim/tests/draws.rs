@@ -8,7 +8,7 @@ const V1: u64 = 0x9e95_7ecc_ed8a_72d2;
 fn files() -> Vec<(String, String)> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/draws/v1");
     let mut files: Vec<(String, String)> = std::fs::read_dir(folder)
-        .expect("the frozen draw is there")
+        .expect("draws/v1 exists")
         .map(|entry| entry.expect("a folder can be read").path())
         .map(|path| (path.display().to_string(), std::fs::read_to_string(&path).expect("a saved run is text")))
         .collect();
@@ -26,7 +26,7 @@ fn frozen_runs_are_unchanged() {
     assert_eq!(all.len(), 30);
     let fnv = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = all.iter().flat_map(|(_, text)| text.bytes()).fold(0xcbf2_9ce4_8422_2325, fnv);
-    assert_eq!(hash, V1, "the draw was frozen: what is drawn today belongs elsewhere (it hashes to {hash:#x})");
+    assert_eq!(hash, V1, "draws/v1 is frozen; put new runs in another directory (the files now hash to {hash:#x})");
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn frozen_runs_keep_every_value_when_parsed() {
         let now = facts(&again);
         for (name_of_fact, value) in facts(&text) {
             let kept = now.iter().any(|(name, now)| *name == name_of_fact && contains(now, &value));
-            assert!(kept, "{name}: {name_of_fact:?} {value} is not what it was");
+            assert!(kept, "{name}: {name_of_fact:?} {value} has changed");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! When stdout is a closed pipe or a full device, the simulator must neither panic nor exit with code 0.
 #![cfg(target_os = "linux")]
-#![allow(clippy::disallowed_types, reason = "what a command prints to is a file")]
+#![allow(clippy::disallowed_types, reason = "the tests redirect output to a file")]
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -23,7 +23,7 @@ fn closed_pipe() -> Stdio {
 }
 
 fn full_device() -> Stdio {
-    File::options().write(true).open("/dev/full").expect("it is there").into()
+    File::options().write(true).open("/dev/full").expect("/dev/full exists").into()
 }
 
 fn run_with_stdout(arguments: &[&str], stdout: Stdio) -> Output {
@@ -59,7 +59,7 @@ fn closing_the_pipe_stops_a_trace() {
     let mut first = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut first).expect("text");
     assert!(!first.is_empty());
-    assert_eq!(child.wait().expect("it ends").code(), Some(141));
+    assert_eq!(child.wait().expect("the process exits").code(), Some(141));
 }
 
 #[test]

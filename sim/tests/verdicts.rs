@@ -38,7 +38,7 @@ fn without_a_fault_a_run_is_vacuous() {
     (scenario.held, scenario.ending) = (0, Vec::new());
     let outcome = run(scenario, &[]);
     assert_eq!((outcome.verdict, outcome.findings.len()), (Verdict::Vacuous, 0));
-    assert!(outcome.tally.acked > 100, "it worked, but nothing was tested");
+    assert!(outcome.tally.acked > 100, "the workload must have run");
 }
 
 #[test]

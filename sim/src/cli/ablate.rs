@@ -19,31 +19,32 @@ pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<
     let (mut rows, mut uncovered) = (Vec::new(), Without::names().collect::<Vec<_>>());
     for (line, at) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
         let at_line = |reason: String| format!("{}, line {at}: {reason}", file.display());
-        let (name, bug) =
-            line.split_once('\t').ok_or_else(|| at_line("expected two names with a tab between".into()))?;
+        let (name, bug) = line
+            .split_once('\t')
+            .ok_or_else(|| at_line("expected an oracle or fault, a tab, and a planted bug".into()))?;
         let (mutants, without) = (args::planted(bug).map_err(at_line)?, Without::new(&[name]).map_err(at_line)?);
         uncovered.retain(|other| *other != name);
-        let seed = seed_of(bug)
-            .ok_or_else(|| at_line(format!("no seed is written down for {bug}; `.ci/planted` does that")))?;
+        let seed =
+            seed_of(bug).ok_or_else(|| at_line(format!("no seed is recorded for {bug}; run `.ci/planted {bug}`")))?;
         rows.push((name, bug, seed, Variant { mutants, without, until: Some(STEPS_MAX) }));
     }
     if rows.is_empty() {
-        return Err(format!("{} names no planted bug; sim/ablation.tsv is such a table", file.display()));
+        return Err(format!("{} lists no planted bug; see sim/ablation.tsv for the format", file.display()));
     }
     let check_row = |nth: u64| {
         let (name, bug, seed, variant) = &rows[nth as usize];
         if !report::failed(&pool::run_seed(*seed, &variant.mutants.into())) {
-            return Err(format!("{name}: {bug} is not caught with it at seed {seed:#x}"));
+            return Err(format!("{name}: {bug} is no longer caught at seed {seed:#x}; run `.ci/planted`"));
         }
         for outcome in (0..budget).map(|nth| pool::run_seed(seed.wrapping_add(nth), variant)) {
             let (at, rule) = (outcome.seed, report::oracle(&outcome));
             if report::failed(&outcome) {
-                return Err(format!("{name}: {bug} is caught without it, at seed {at:#x} by {rule}"));
+                return Err(format!("{name}: {bug} is still caught without {name}, at seed {at:#x} by {rule}"));
             } else if outcome.steps >= STEPS_MAX {
-                return Err(format!("{name}: with {bug} and without it, seed {at:#x} does not come to its end"));
+                return Err(format!("{name}: seed {at:#x} does not finish with {bug} and without {name}"));
             }
         }
-        Ok(format!("{name}: {bug} is caught at seed {seed:#x}, and escapes {budget} from there without it"))
+        Ok(format!("{name}: {bug} is caught at seed {seed:#x}, and missed in {budget} seeds without {name}"))
     };
     let mut verdict = Verdict::Pass;
     pool::each(rows.len() as u64, &AtomicBool::new(false), check_row, |message| {
@@ -51,7 +52,7 @@ pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<
         println!("{message}");
     });
     if !uncovered.is_empty() {
-        println!("the table has no planted bug for: {}", uncovered.join(", "));
+        println!("not covered by the table: {}", uncovered.join(", "));
     }
     Ok(verdict.code())
 }

@@ -16,8 +16,8 @@ use super::seed::{SeedArg, Shard};
 #[command(
     version = env!("TIDELOG_VERSION"),
     about,
-    after_help = "Exit codes: 0 pass, 1 usage or environment, 2 invariant, 3 client history, \
-4 liveness, 5 panic or assert, 6 nondeterminism, 7 vacuous."
+    after_help = "Exit codes: 0 passed, 1 usage or I/O error, 2 invariant violated, 3 client history violated, \
+4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested)."
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -76,7 +76,8 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
     let known = || REGISTRY.iter().map(|(_, name, _)| *name).chain(CONTROLS.iter().map(|control| control.name));
     Mutants::named(name).ok_or_else(|| {
         format!(
-            "no planted bug is called `{name}`; the nearest are {}; `tidelog-sim mutants --list` names all",
+            "unknown planted bug `{name}`; similar names: {}. Run `tidelog-sim mutants --list` to see all of \
+                 them.",
             near::nearest(name, known(), 4).join(", ")
         )
     })
@@ -85,15 +86,18 @@ pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
 /// Always fails, because this build has no planted bugs.
 #[cfg(not(feature = "mutants"))]
 pub(crate) fn planted(name: &str) -> Result<Mutants, String> {
-    Err(needs_feature(&format!("this build can not plant `{name}`"), &format!("run --mutant {name}")))
+    Err(needs_feature(
+        &format!("cannot enable `{name}`: this build has no planted bugs"),
+        &format!("run --mutant {name}"),
+    ))
 }
 
 /// Appends to `problem` the cargo invocation that runs `command` with planted bugs.
 #[cfg(not(feature = "mutants"))]
 pub(crate) fn needs_feature(problem: &str, command: &str) -> String {
     format!(
-        "{problem}; one with the feature `mutants` has them: \
-         cargo run --release -p tidelog-sim --features mutants -- {command}"
+        "{problem}. Enable the `mutants` feature: cargo run --release -p tidelog-sim --features mutants -- \
+             {command}"
     )
 }
 
@@ -238,7 +242,7 @@ pub(crate) struct Profile {
 }
 
 /// Arguments of `mutants`.
-#[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "there is nothing to look for in this build"))]
+#[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "this build has no planted bugs"))]
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MutantsArgs {
     /// Select these planted bugs [default: all].
@@ -280,14 +284,15 @@ fn jobs(text: &str) -> Result<usize, String> {
 
 fn duration(text: &str) -> Result<Duration, String> {
     let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let number: u64 = digits.parse().map_err(|_| format!("`{text}` is not a time; try 45s, 10m or 2h"))?;
+    let number: u64 =
+        digits.parse().map_err(|_| format!("invalid duration `{text}`; use for example 45s, 10m or 2h"))?;
     let seconds = match unit {
         "" | "s" => Some(number),
         "m" => number.checked_mul(60),
         "h" => number.checked_mul(3_600),
-        _ => return Err(format!("`{unit}` is no unit of time; try 45s, 10m or 2h")),
+        _ => return Err(format!("unknown time unit `{unit}`; use s, m or h")),
     };
-    seconds.map(Duration::from_secs).ok_or_else(|| "too long".to_owned())
+    seconds.map(Duration::from_secs).ok_or_else(|| "the duration is too large".to_owned())
 }
 
 #[cfg(test)]

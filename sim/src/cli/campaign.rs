@@ -103,9 +103,12 @@ impl Campaign {
         let in_file = |reason: String| format!("{}: {reason}", file.display());
         let text = super::out::read(file).map_err(|error| in_file(error.to_string()))?;
         let campaign: Self = serde_json::from_str(&text)
-            .map_err(|error| in_file(format!("this is no whole report of a campaign ({error})")))?;
+            .map_err(|error| in_file(format!("not a complete campaign report ({error})")))?;
         if campaign.version != VERSION {
-            return Err(in_file(format!("version {} of reports, this program reads {VERSION}", campaign.version)));
+            return Err(in_file(format!(
+                "report version {} is not supported; this build reads version {VERSION}",
+                campaign.version
+            )));
         }
         let ascending = campaign.ran.windows(2).all(|two| two[0].1 < two[1].0);
         let counted = campaign
@@ -113,7 +116,7 @@ impl Campaign {
             .iter()
             .try_fold(0_u64, |sum, (first, last)| last.checked_sub(*first)?.checked_add(1)?.checked_add(sum));
         if !ascending || counted != Some(campaign.seeds) || !campaign.is_consistent() {
-            return Err(in_file("it was edited: its figures do not add up".to_owned()));
+            return Err(in_file("the report's counts are inconsistent; it was edited or damaged".to_owned()));
         }
         Ok(campaign)
     }
@@ -141,7 +144,7 @@ impl Campaign {
 
     /// The report as JSON.
     pub(crate) fn text(&self) -> String {
-        serde_json::to_string_pretty(self).expect("a campaign is plain data") + "\n"
+        serde_json::to_string_pretty(self).expect("a report is serializable") + "\n"
     }
 
     /// The lowest seed at or above `seed` that has not run.
@@ -221,7 +224,7 @@ impl Campaign {
     pub(crate) fn add_hung_seed(&mut self, seed: u64) {
         self.cover(seed, seed).expect("no seed is run twice");
         self.seeds += 1;
-        let sentence = "the run does not come to its end".to_owned();
+        let sentence = "the run did not finish within the time limit".to_owned();
         self.failed("hangs".to_owned(), Failure { seeds: 1, seed, verdict: Verdict::Liveness, sentence });
     }
 
@@ -232,10 +235,13 @@ impl Campaign {
     /// Fails if the reports come from different builds or planted bugs, or share a seed.
     pub(crate) fn join(&mut self, other: &Self) -> Result<(), String> {
         if (&self.simulator, &self.mutant) != (&other.simulator, &other.mutant) {
-            return Err("it was made by another build of the simulator, or with another planted bug".to_owned());
+            return Err(
+                "the report was written by another build of the simulator, or with another planted bug".to_owned()
+            );
         }
         for (first, last) in &other.ran {
-            self.cover(*first, *last).ok_or_else(|| format!("seeds from {first:#x} to {last:#x} were run by both"))?;
+            self.cover(*first, *last)
+                .ok_or_else(|| format!("seeds {first:#x} to {last:#x} overlap those of another report"))?;
         }
         self.seeds += other.seeds;
         self.simulated(other.simulated_seconds, other.simulated_micros);
@@ -274,10 +280,10 @@ impl Campaign {
         let plant = Plant { mutant: self.mutant.clone() };
         let Self { seeds, simulated_seconds, acknowledged, vacuous, .. } = self;
         let mut text = format!("{seeds} seeds, {simulated_seconds} s simulated, {acknowledged} records acknowledged");
-        text += &format!("; {vacuous} tested too little\n");
+        text += &format!("; {vacuous} vacuous\n");
         for (fingerprint, Failure { seeds, seed, verdict, sentence }) in &self.failures {
             let name = verdict.name().to_uppercase();
-            text += &format!("{name}  {fingerprint}, {seeds} seeds, the first {seed:#x}: {sentence}\n");
+            text += &format!("{name}  {fingerprint}, {seeds} seeds, first at {seed:#x}: {sentence}\n");
             text += &format!("  {}\n", report::replay_command(*seed, &plant));
         }
         text
@@ -343,20 +349,20 @@ mod tests {
         let file = std::env::temp_dir().join(format!("tidelog-campaign-{}", std::process::id()));
         let mut campaign = empty();
         campaign.add_hung_seed(7);
-        campaign.save(&file).expect("it can be written");
+        campaign.save(&file).expect("the file is writable");
         assert_eq!(Campaign::load(&file), Ok(campaign.clone()));
         let text = campaign.text();
         let edited = |from: &str, to: &str| {
-            assert!(text.contains(from), "{from} is in it");
+            assert!(text.contains(from), "the report does not contain {from}");
             text.replace(from, to)
         };
         let more = edited("\"seeds\": 1,\n  \"ran\"", "\"seeds\": 2,\n  \"ran\"");
         let endless = edited("\"steps\": 0", &format!("\"steps\": {}", u64::MAX));
         let (passed, other) = (edited("\"liveness\"", "\"pass\""), edited("\"seed\": 7", "\"seed\": 8"));
         for bad in [&text[..text.len() / 2], "", &more, &endless, &passed, &other] {
-            std::fs::write(&file, bad).expect("it can be written");
+            std::fs::write(&file, bad).expect("the file is writable");
             assert!(Campaign::load(&file).is_err());
         }
-        std::fs::remove_file(&file).expect("it is there");
+        std::fs::remove_file(&file).expect("the file exists");
     }
 }

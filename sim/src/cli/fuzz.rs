@@ -57,18 +57,21 @@ impl Iterator for Seeds {
 fn range(args: &Fuzz, campaign: &Campaign) -> Result<(u64, u64), String> {
     let Shard { nth, of } = args.shard.unwrap_or(Shard { nth: 0, of: 1 });
     let requested = args.seed.map(SeedArg::number).transpose()?;
-    let out_of_range = || "there are no seeds so far up".to_owned();
+    let out_of_range = || "the range of seeds exceeds 64 bits; choose a lower --seed".to_owned();
     let Some(seeds) = args.seeds else {
         let first = requested.and_then(|first| first.checked_add(nth.checked_mul(SHARD_STRIDE)?));
         let first = first.or_else(|| campaign.first()).unwrap_or_else(seed::random);
         return Ok((first, first.checked_add(SHARD_STRIDE - 1).ok_or_else(out_of_range)?));
     };
     let first = requested.or_else(|| campaign.first().filter(|_| of == 1)).unwrap_or_else(seed::random);
-    let bound = |nth: u64| u64::try_from(u128::from(seeds) * u128::from(nth) / u128::from(of)).expect("less than all");
+    let bound =
+        |nth: u64| u64::try_from(u128::from(seeds) * u128::from(nth) / u128::from(of)).expect("at most `seeds`");
     let (begin, end) = (first.checked_add(bound(nth)), first.checked_add(bound(nth + 1)));
     match (begin, end) {
         (Some(begin), Some(end)) if begin < end => Ok((begin, end - 1)),
-        (Some(_), Some(_)) => Err(format!("{seeds} seeds are too few for {of} shards")),
+        (Some(_), Some(_)) => {
+            Err(format!("cannot split {seeds} seeds into {of} shards; raise --seeds or use fewer shards"))
+        }
         _ => Err(out_of_range()),
     }
 }
@@ -76,7 +79,7 @@ fn range(args: &Fuzz, campaign: &Campaign) -> Result<(u64, u64), String> {
 /// Identifies this build by its version and the checksum of its executable.
 fn simulator() -> Result<String, String> {
     let program = std::env::current_exe().and_then(std::fs::read);
-    let program = program.map_err(|error| format!("this program can not read itself: {error}"))?;
+    let program = program.map_err(|error| format!("cannot read this executable to identify the build: {error}"))?;
     Ok(format!("{} {:08x}", env!("CARGO_PKG_VERSION"), crc32c::crc32c(&program)))
 }
 
@@ -87,12 +90,14 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let _lock = out::lock(&args.report)?;
     if args.report.exists() {
         let previous = Campaign::load(&args.report)?;
-        campaign.join(&previous).map_err(|why| format!("{}: {why}; write to another file", args.report.display()))?;
+        campaign
+            .join(&previous)
+            .map_err(|why| format!("{}: {why}. Choose another file with --report.", args.report.display()))?;
     }
     let (first, last) = range(args, &campaign)?;
     // Fail on an unwritable file before running any seed.
     campaign.save(&args.report)?;
-    println!("seeds from {first:#x}, {} of them known; report: {}", campaign.seeds, args.report.display());
+    println!("starting at seed {first:#x}; {} seeds already ran; report: {}", campaign.seeds, args.report.display());
     let seeds = Seeds { next: Some(first), last, previous: campaign.clone() };
     let saved = Jobs::new(args, mutants, seeds)?.run(&mut campaign, args);
     print!("{}", campaign.totals());
@@ -104,7 +109,7 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
 fn exit_code(campaign: &Campaign, expected: Option<&Campaign>) -> u8 {
     let vanished = expected.map(|expected| campaign.vanished(expected)).unwrap_or_default();
     if !vanished.is_empty() {
-        println!("common before, and never met now: {}", vanished.join(", "));
+        println!("expected, but never occurred: {}", vanished.join(", "));
     }
     match campaign.verdict() {
         Verdict::Pass if !vanished.is_empty() => Verdict::Vacuous.code(),
@@ -122,11 +127,11 @@ pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
             None => all = Some(report),
         }
     }
-    let all = all.expect("clap asks for one at least");
-    let gap = all.first_gap().map(|(first, last)| format!("no report has the seeds from {first:#x} to {last:#x}"));
+    let all = all.expect("clap requires at least one report");
+    let gap = all.first_gap().map(|(first, last)| format!("no report covers seeds {first:#x} to {last:#x}"));
     let other = args.seeds.filter(|seeds| *seeds != all.seeds);
-    if let Some(problem) = gap.or(other.map(|seeds| format!("the reports hold {} seeds, not {seeds}", all.seeds))) {
-        let sentence = format!("{problem}: a shard may be missing, or not at its end");
+    if let Some(problem) = gap.or(other.map(|seeds| format!("the reports cover {} seeds, not {seeds}", all.seeds))) {
+        let sentence = format!("{problem}: a shard may be missing or unfinished");
         if args.seeds.is_some() {
             return Err(sentence);
         }
@@ -211,7 +216,7 @@ impl Jobs {
             match event {
                 Ok(event) => self.on_event(event, campaign),
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => unreachable!("one sender is kept here"),
+                Err(RecvTimeoutError::Disconnected) => unreachable!("`self` holds a sender"),
             }
             self.abandon_hung_jobs(campaign, now, args.hang);
             if args.for_.is_some_and(|limit| started.elapsed() >= limit) {
@@ -255,7 +260,7 @@ impl Jobs {
         let late = |job: &Job| job.seed.filter(|(_, since)| now - *since >= limit).map(|(seed, _)| seed);
         let late: Vec<_> = self.jobs.iter().filter_map(|(nth, job)| Some((*nth, late(job)?))).collect();
         for (job, seed) in late {
-            println!("{seed:#x} does not come to its end");
+            println!("{seed:#x} did not finish within the time limit (--hang)");
             campaign.add_hung_seed(seed);
             if let Some(job) = self.jobs.remove(&job) {
                 job.abandoned.store(true, Ordering::Relaxed);
@@ -269,7 +274,7 @@ impl Jobs {
 fn try_save(campaign: &Campaign, file: &Path) {
     if let Err(error) = campaign.save(file) {
         eprintln!(
-            "tidelog-sim: {error}; the report before stands, and is written anew in {} s",
+            "tidelog-sim: cannot save the report: {error}; keeping the previous one and retrying in {} s",
             SAVE_INTERVAL.as_secs()
         );
     }

@@ -53,7 +53,7 @@ pub(crate) fn main() -> ExitCode {
         #[cfg(feature = "mutants")]
         Command::Mutants(scoreboard) => mutants::scoreboard(&scoreboard),
         #[cfg(not(feature = "mutants"))]
-        Command::Mutants(_) => Err(args::needs_feature("there are no planted bugs in this build", "mutants")),
+        Command::Mutants(_) => Err(args::needs_feature("this build has no planted bugs", "mutants")),
     };
     if let Err(error) = std::io::stdout().flush() {
         out::exit_on_stdout_error(&error);

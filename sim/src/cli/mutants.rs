@@ -155,7 +155,7 @@ pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
     for control in &mut controls {
         control.run(first, seeds)?;
         if !args.json {
-            println!("{:<28} no bug: {} false alarms", control.name, control.false_alarms);
+            println!("{:<28} control: {} false alarms", control.name, control.false_alarms);
         }
     }
     if args.json {
@@ -179,7 +179,7 @@ fn shrink_all(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
         );
         (bug.name, small, shrink::cpu_time() - started)
     };
-    println!("{:<28} {:>7} {:>9}  made small", "mutant", "entries", "CPU ms");
+    println!("{:<28} {:>7} {:>9}  failure", "mutant", "entries", "CPU ms");
     let (mut entries, mut quick, mut failed) = (Vec::new(), 0, None);
     pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, small, took)| match small {
         Ok(Some(small)) => {
@@ -191,13 +191,13 @@ fn shrink_all(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
                 failed = out::write(&dir.join(format!("{name}.txt")), &text).err().or(failed.take());
             }
         }
-        Ok(None) => println!("{name:<28} is not caught where it is written down to be"),
+        Ok(None) => println!("{name:<28} not caught at its recorded seed; run `.ci/planted`"),
         Err(error) => failed = Some(error),
     });
     entries.sort_unstable();
     let median = entries.get(entries.len() / 2).copied().unwrap_or_default();
     println!(
-        "{} of {} made small ({} have no seed written down): median {median} entries, {quick} 1-minimal within {} s",
+        "shrank {} of {} ({} have no recorded seed): median {median} entries, {quick} 1-minimal within {} s",
         entries.len(),
         bugs.len(),
         bugs.len() - known.len(),
@@ -363,7 +363,7 @@ type Table = BTreeMap<String, Recorded>;
 fn read(text: &str) -> Result<Table, String> {
     let row = |(at, line): (usize, &str)| {
         let columns: Vec<&str> = line.split('\t').collect();
-        let malformed = || format!("line {}: expected a name, a seed (0x...) and an oracle, with tabs between", at + 1);
+        let malformed = || format!("line {}: expected a name, a seed (0x...) and an oracle, separated by tabs", at + 1);
         let [name, seed, oracle] = columns[..] else { return Err(malformed()) };
         let digits = seed.strip_prefix("0x").ok_or_else(malformed)?;
         let seed = u64::from_str_radix(digits, 16).map_err(|_| malformed())?;
@@ -429,7 +429,7 @@ mod tests {
         update_row(&mut table, &bug(&[None]));
         assert!(!table.contains_key(name));
         assert!(read("one\ttwo\n").unwrap_err().starts_with("line 1: "));
-        assert!(read(TABLE).expect("the committed table is one").len() > 40);
+        assert!(read(TABLE).expect("sim/planted.tsv is well formed").len() > 40);
     }
 
     #[test]

@@ -34,9 +34,7 @@ pub(crate) fn exit_on_stdout_error(error: &io::Error) -> ! {
     if error.kind() == io::ErrorKind::BrokenPipe {
         process::exit(SIGPIPE_EXIT_CODE);
     }
-    print_error(format_args!(
-        "tidelog-sim: could not write to stdout ({error}): repair that and run the command again\n"
-    ));
+    print_error(format_args!("tidelog-sim: cannot write to stdout: {error}\n"));
     process::exit(super::USAGE.into());
 }
 
@@ -45,7 +43,9 @@ pub(crate) fn read(file: &Path) -> io::Result<String> {
     let mut limited = fs::File::open(file)?.take(FILE_MIB_MAX << 20);
     let text = io::read_to_string(&mut limited)?;
     if limited.limit() == 0 {
-        return Err(io::Error::other(format!("it has {FILE_MIB_MAX} MiB or more, which no file of the simulator has")));
+        return Err(io::Error::other(format!(
+            "the file has {FILE_MIB_MAX} MiB or more, too much for a simulator file"
+        )));
     }
     Ok(text)
 }
@@ -68,12 +68,12 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
 pub(crate) fn lock(file: &Path) -> Result<fs::File, String> {
     let in_file = |reason: &dyn fmt::Display| format!("{}: {reason}", file.display());
     if file.exists() && !file.is_file() {
-        return Err(in_file(&"this is no regular file, so it could not be read back: name one"));
+        return Err(in_file(&"not a regular file, so it could not be read back; choose another path"));
     }
     let lock = fs::File::create(with_suffix(file, ".lock")).map_err(|error| in_file(&error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(fs::TryLockError::WouldBlock) => Err(in_file(&"another process is writing it: name another file")),
+        Err(fs::TryLockError::WouldBlock) => Err(in_file(&"another process is writing it; choose another file")),
         Err(fs::TryLockError::Error(error)) => Err(in_file(&error)),
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn capture_panics() {
         let message = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
             (Some(message), _) => (*message).to_owned(),
             (None, Some(message)) => message.clone(),
-            (None, None) => "a panic without words".to_owned(),
+            (None, None) => "panic without a message".to_owned(),
         };
         let location = info.location().map_or(String::new(), |at| format!(" ({}:{})", at.file(), at.line()));
         PANIC.with(|panic| *panic.borrow_mut() = Some(message + &location));
@@ -45,7 +45,7 @@ pub(crate) fn finish(world: &mut World) -> Outcome {
         Ok(outcome) => outcome,
         Err(_) => {
             let message = PANIC.with(|panic| panic.borrow_mut().take());
-            world.panicked(&message.unwrap_or_else(|| "a panic without words".to_owned()))
+            world.panicked(&message.unwrap_or_else(|| "panic without a message".to_owned()))
         }
     }
 }

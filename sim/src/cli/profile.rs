@@ -50,10 +50,10 @@ pub(crate) fn profile(args: &Profile) -> Result<u8, String> {
     row("leader changes", median_outcome(&|run| run.tally.leader_changes), "", Some(3));
     row("power losses with unsynced data", median_outcome(&|run| run.tally.dirty_crashes), "", Some(2));
     row("seeds with a power loss of all brokers", share(&|run| run.tally.blackouts > 0), "%", Some(30));
-    row("seeds with a partition", share(&|run| run.tally.partitions > 0), "%", Some(60));
-    row("seeds with a doubled or late message", share(&|run| run.tally.stray_messages > 0), "%", Some(60));
+    row("seeds with a network partition", share(&|run| run.tally.partitions > 0), "%", Some(60));
+    row("seeds with a duplicated or delayed message", share(&|run| run.tally.stray_messages > 0), "%", Some(60));
     row("seeds that passed", share(&|run| run.verdict == Verdict::Pass), "%", None);
-    row("seeds that tested too little", share(&|run| run.verdict == Verdict::Vacuous), "%", None);
+    row("vacuous seeds", share(&|run| run.verdict == Verdict::Vacuous), "%", None);
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     row("time per seed and thread", millis * threads / all, "ms", None);
     Ok(if enough { 0 } else { Verdict::Vacuous.code() })

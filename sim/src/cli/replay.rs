@@ -27,7 +27,8 @@ pub(super) fn load(source: &str) -> Result<(Scenario, Plan, Option<SavedFile>), 
             Ok((scenario, plan, None))
         }
         Err(not_a_seed) => {
-            let text = out::read(Path::new(source)).map_err(|error| format!("{not_a_seed}, nor a file: {error}"))?;
+            let text = out::read(Path::new(source))
+                .map_err(|error| format!("{not_a_seed}; cannot read it as a file either: {error}"))?;
             let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{source}: {error}"))?;
             Ok((scenario, plan, Some(SavedFile { name: source.to_owned(), saved_failure: SavedFailure::read(&text) })))
         }
@@ -88,7 +89,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     if let Some(name) =
         saved_failure.and_then(|saved_failure| saved_failure.mutant.as_ref()).filter(|_| plant.mutant.is_none())
     {
-        println!("it was saved with the planted bug {name}, which only a build with `--features mutants` has");
+        println!("this run was saved with the planted bug {name}; build with `--features mutants` to reproduce it");
     }
     if let Some((file, history)) = history
         && let Err(error) = std::fs::write(file, history)
@@ -103,14 +104,16 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
 fn difference(saved_failure: &SavedFailure, outcome: &Outcome, world: &World) -> Option<String> {
     let now = Fingerprint::of(outcome).map(|now| now.to_string());
     let from = match (saved_failure.deviation(world.course()), saved_failure.last_step()) {
-        (Some(step), _) => format!("first deviation at event {step}"),
-        (None, Some(last)) => format!("no deviation before event {last}, the last that was saved"),
-        (None, None) => "its course was not saved".to_owned(),
+        (Some(step), _) => format!("the trace diverges from the saved one at step {step}"),
+        (None, Some(last)) => format!("the trace matches the saved one up to step {last}, the last that was saved"),
+        (None, None) => "no trace was saved".to_owned(),
     };
     match now {
         Some(now) if now == saved_failure.what => None,
-        Some(_) => Some(format!("it failed by {} when it was saved: {from}", saved_failure.what)),
-        None => Some(format!("it no longer fails, {from} (it failed by {} when it was saved)", saved_failure.what)),
+        Some(_) => Some(format!("the run failed with {} when it was saved; {from}", saved_failure.what)),
+        None => {
+            Some(format!("the run no longer fails (it failed with {} when it was saved); {from}", saved_failure.what))
+        }
     }
 }
 
@@ -139,8 +142,8 @@ fn print_verdict(outcome: &Outcome, cut_short: bool, replay_command: &str) -> u8
     match outcome.verdict {
         Verdict::Pass if cut_short => {
             println!(
-                "CUT SHORT  seed {seed:#x}  trace {hash:016x}  after {steps} steps, as asked: nothing of it was judged that \
-                 is judged at the end of a run ({acked} records acknowledged, {polled} read)"
+                "CUT SHORT  seed {seed:#x}  trace {hash:016x}  stopped by --until after {steps} steps; the \
+                     end-of-run checks did not run ({acked} records acknowledged, {polled} read)"
             );
             Verdict::Vacuous.code()
         }

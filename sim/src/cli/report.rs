@@ -40,7 +40,7 @@ pub(crate) fn oracle(outcome: &Outcome) -> &str {
 pub(crate) fn sentence(outcome: &Outcome) -> &str {
     match (outcome.findings.first(), outcome.verdict) {
         (Some(finding), _) => &finding.sentence,
-        (None, Verdict::Nondeterminism) => "the same seed took another course the second time",
+        (None, Verdict::Nondeterminism) => "the same seed produced a different trace when it ran again",
         (None, _) => "",
     }
 }
@@ -64,7 +64,10 @@ pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
             finding.evidence.iter().take(3).for_each(|line| text += &format!("  {line}\n"));
         }
         (None, Verdict::Vacuous) => {
-            text += &format!("only {} records were acknowledged, or no fault touched anything\n", outcome.tally.acked);
+            text += &format!(
+                "the run tested too little: too few records were acknowledged ({}), or no fault had any effect\n",
+                outcome.tally.acked
+            );
         }
         (None, _) => text += &format!("{}\n", sentence(outcome)),
     }
@@ -197,9 +200,9 @@ impl Summary {
         let (passed, vacuous) = self.before(shown);
         match (passed + vacuous, vacuous) {
             (0, _) => text,
-            (_, 0) => format!("{text}before it {passed} seeds from {:#x} passed\n", self.first),
+            (_, 0) => format!("{text}earlier seeds from {:#x}: {passed} passed\n", self.first),
             (_, _) => {
-                format!("{text}before it {passed} seeds from {:#x} passed, and {vacuous} proved nothing\n", self.first)
+                format!("{text}earlier seeds from {:#x}: {passed} passed, {vacuous} vacuous\n", self.first)
             }
         }
     }
@@ -212,7 +215,7 @@ impl Summary {
         }
         let failed: usize = reasons.values().map(Vec::len).sum();
         let mut text = format!(
-            "{} seeds from {:#x}: {} passed, {failed} failed, {} proved nothing; {} records acknowledged\n",
+            "{} seeds from {:#x}: {} passed, {failed} failed, {} vacuous; {} records acknowledged\n",
             self.outcomes.len(),
             self.first,
             self.count(Verdict::Pass),
@@ -232,15 +235,15 @@ impl Summary {
         if missed.is_empty() || self.outcomes.len() < COVERAGE_SEEDS_MIN {
             return String::new();
         }
-        format!("never met: {}\n", missed.join(", "))
+        format!("situations that never occurred: {}\n", missed.join(", "))
     }
 
     /// The report when no seed failed.
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults().iter().map(|(kind, count)| format!("{kind} {count}")).collect();
         format!(
-            "{}  {} seeds from {:#x}, trace {:016x}\n{} s simulated in {}.{} s, {} steps, {} records acknowledged, {} read, \
-             {} leader changes, {} dirty power losses\nfaults: {}\n",
+            "{}  {} seeds from {:#x}, trace {:016x}\n{} s simulated in {}.{} s, {} steps, {} records \
+                 acknowledged, {} read, {} leader changes, {} power losses with unsynced data\nfaults: {}\n",
             self.verdict().name().to_uppercase(),
             self.outcomes.len(),
             self.first,
@@ -267,7 +270,7 @@ mod tests {
     fn outcome(seed: u64, verdict: Verdict) -> Outcome {
         let finding = |property: &str| Finding {
             property: property.to_owned(),
-            sentence: format!("what {property} says"),
+            sentence: format!("{property} is violated"),
             evidence: Vec::new(),
             about: Vec::new(),
             around: None,
@@ -292,10 +295,10 @@ mod tests {
         let shown = passed.shown().expect("one failed");
         assert_eq!(shown.seed, 10);
         let text = passed.failure(shown);
-        assert!(text.ends_with("before it 2 seeds from 0x7 passed, and 1 proved nothing\n"), "{text}");
+        assert!(text.ends_with("earlier seeds from 0x7: 2 passed, 1 vacuous\n"), "{text}");
         assert_eq!(passed.json()["passed_before"], 2);
         let first = summary(&[Verdict::Liveness, Verdict::Pass]);
-        assert!(!first.failure(first.shown().expect("one failed")).contains("before it"));
+        assert!(!first.failure(first.shown().expect("one failed")).contains("earlier seeds"));
     }
 
     #[test]
@@ -304,7 +307,7 @@ mod tests {
         let all = summary(&[Pass, Invariant, Vacuous, Liveness, Invariant, Nondeterminism]);
         assert_eq!(
             all.totals(),
-            "6 seeds from 0x7: 1 passed, 4 failed, 1 proved nothing; 60 records acknowledged\n     \
+            "6 seeds from 0x7: 1 passed, 4 failed, 1 vacuous; 60 records acknowledged\n     \
              2  invariant/durable-early, first at seed 0x8\n     1  liveness/stuck, first at seed 0xa\n     \
              1  nondeterminism/nondeterminism, first at seed 0xc\n"
         );
@@ -318,7 +321,11 @@ mod tests {
     #[test]
     fn missing_situations_are_listed_only_after_enough_seeds() {
         let many = summary(&[Verdict::Pass; COVERAGE_SEEDS_MIN]);
-        assert!(many.missing_situations().starts_with("never met: "), "{}", many.missing_situations());
+        assert!(
+            many.missing_situations().starts_with("situations that never occurred: "),
+            "{}",
+            many.missing_situations()
+        );
         assert_eq!(summary(&[Verdict::Pass]).missing_situations(), "");
     }
 

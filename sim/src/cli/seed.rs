@@ -23,7 +23,7 @@ impl FromStr for SeedArg {
             Some(hex) => u64::from_str_radix(hex, 16),
             None => text.parse(),
         };
-        parsed.map(Self::Number).map_err(|_| format!("`{text}` is not a seed: decimal, 0x hex, or `last`"))
+        parsed.map(Self::Number).map_err(|_| format!("`{text}` is not a seed (expected decimal, 0x hex, or `last`)"))
     }
 }
 
@@ -34,11 +34,14 @@ impl SeedArg {
             Self::Number(number) => Ok(number),
             Self::Last => {
                 let file = last_seed_file();
-                let text = std::fs::read_to_string(&file)
-                    .map_err(|error| format!("no run is remembered in {}: {error}", file.display()))?;
+                let text = std::fs::read_to_string(&file).map_err(|error| {
+                    format!("cannot read the last seed from {}: {error}; give a seed instead", file.display())
+                })?;
                 match text.trim().parse() {
                     Ok(Self::Number(number)) => Ok(number),
-                    Ok(Self::Last) | Err(_) => Err(format!("{} does not hold a seed", file.display())),
+                    Ok(Self::Last) | Err(_) => {
+                        Err(format!("{} does not contain a seed; give a seed instead of `last`", file.display()))
+                    }
                 }
             }
         }
@@ -59,7 +62,7 @@ impl FromStr for Shard {
         let parts = text.split_once('/').and_then(|(nth, of)| Some((nth.parse().ok()?, of.parse().ok()?)));
         match parts {
             Some((nth, of)) if nth < of => Ok(Self { nth, of }),
-            _ => Err(format!("`{text}` is no shard: 0/4, 1/4, 2/4 and 3/4 are the four of four")),
+            _ => Err(format!("invalid shard `{text}`: expected I/N with I less than N, for example 0/4")),
         }
     }
 }

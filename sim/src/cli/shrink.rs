@@ -28,7 +28,7 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
         std::fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
     }
     let Some(small) = shrink_case(&original, &plant, args.limit)? else {
-        return Err(format!("{} does not fail: there is nothing to make small", args.source));
+        return Err(format!("{} does not fail, so there is nothing to shrink", args.source));
     };
     eprintln!("{}", small.summary);
     let text = if args.test { small.test() } else { text(&small.case, Some(&small.saved_failure)) };
@@ -45,7 +45,7 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
 }
 
 /// A shrunk run.
-#[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "only the table of planted bugs counts"))]
+#[cfg_attr(not(feature = "mutants"), allow(dead_code, reason = "only `mutants --shrink` reads some of the fields"))]
 pub(super) struct Shrunk {
     pub(super) case: Case,
     pub(super) entries: usize,
@@ -58,7 +58,7 @@ pub(super) struct Shrunk {
 
 /// The CPU time of this thread. Limits use it so that the load on the machine does not affect how far a run shrinks.
 pub(super) fn cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("no thread has run for less than no time")
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("CPU time is not negative")
 }
 
 /// Shrinks a run, or returns `None` if it does not fail. After `limit` of CPU time, returns the smallest run so far.
@@ -87,17 +87,18 @@ pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration
     });
     let (outcome, world) = run(&small.case, mutants, None);
     if Fingerprint::of(&outcome).as_ref() != Some(&fingerprint) {
-        return Err("the small run does not fail a second time: the simulator is not deterministic".to_owned());
+        return Err("the shrunk run did not fail when it ran again: the simulator is not deterministic".to_owned());
     }
     let entries = small.entries();
     let minimality = match minimal {
         true if undecided > 0 => {
             format!(
-                "1-minimal, but for {undecided} smaller runs that did not end, or fail without the planted bug, too"
+                "1-minimal, except for {undecided} smaller runs that did not finish or also fail without the \
+                     planted bug"
             )
         }
-        true => format!("1-minimal: it was run without each of its {entries} entries, and did not fail so"),
-        false => "time was up, and more may be left out".to_owned(),
+        true => format!("1-minimal: removing any one of its {entries} entries makes this failure disappear"),
+        false => "reached the time limit; the run may shrink further".to_owned(),
     };
     let (after, sentence, oracle) = (size(&small), report::sentence(&outcome), report::oracle(&outcome));
     let summary = format!("after {runs} runs: {before} -> {after}\n{minimality}\n{sentence} [{oracle}]");
@@ -108,7 +109,10 @@ pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration
 
 fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String {
     let (faults, acts, turns) = (plan.faults.len(), scenario.ending.len(), attempt.turns.len());
-    format!("{} brokers, {faults} faults, {acts} acts, {turns} turns, {} steps", scenario.brokers, attempt.steps)
+    format!(
+        "{} brokers, {faults} faults, {acts} liveness checks, {turns} client turns, {} steps",
+        scenario.brokers, attempt.steps
+    )
 }
 
 impl Shrunk {

@@ -28,114 +28,145 @@ pub(crate) fn kind_of(about: &[String]) -> &'static str {
 const EXPLANATIONS: &[(&[&str], &str)] = &[
     (
         &["two-leaders"],
-        "Two brokers lead one partition at the same time: both may acknowledge different records at one offset.",
+        "Two brokers lead the same partition at once, and may acknowledge different records at the same offset.",
     ),
-    (&["vote-twice"], "A broker voted twice in one election: two brokers may come to lead one partition."),
+    (&["vote-twice"], "A broker voted twice in one election, so a partition may get two leaders."),
     (
         &["elected-without-votes"],
-        "A broker leads a partition although not enough brokers durably voted for it: after a crash another may be elected as well.",
+        "A broker became leader without a quorum of durable votes, so a second leader may be elected after a \
+             crash.",
     ),
-    (&["leader-incomplete"], "A broker became leader without all acknowledged records: consumers will miss them."),
+    (
+        &["leader-incomplete"],
+        "A broker became leader without having all acknowledged records, so consumers will miss them.",
+    ),
     (
         &["spoke-early"],
-        "A broker voted, or said what it has, before that was on its disk: after a power loss it says something else.",
+        "A broker sent a vote or acknowledged entries before they were on disk, so it may contradict itself \
+             after a power loss.",
     ),
     (
         &["too-few-copies"],
-        "A record was acknowledged by fewer replicas than its topic asks for: it may be lost with one disk.",
+        "A record was acknowledged with fewer replicas than its topic requires, so one disk failure may lose it.",
     ),
-    (&["shown-otherwise"], "A consumer was shown a record at an offset where the partition holds another."),
-    (&["served-early"], "A new leader answered clients before it knew everything that was acknowledged before it."),
     (
-        &["term-went-back"],
-        "A broker forgot in which leader epoch it was: it may follow or vote for a leader that is long gone.",
+        &["shown-otherwise"],
+        "A consumer received a record that differs from the one that the partition stores at that offset.",
     ),
+    (&["served-early"], "A new leader served clients before it had applied all previously acknowledged records."),
+    (&["term-went-back"], "A broker's leader epoch went backwards, so it may follow or vote for a stale leader."),
     (
         &["log-mismatch", "divergence"],
-        "Two replicas of one partition hold different records: what a consumer reads depends on who leads.",
+        "Two replicas of a partition store different records, so consumers get different data depending on \
+             the leader.",
     ),
-    (&["log-gap"], "A replica of a partition has a hole: records are missing between others."),
+    (&["log-gap"], "A replica's log has a gap: records are missing in the middle."),
     (
         &["needless-truncation"],
-        "A replica threw away records that nobody contradicted: what was acknowledged because of them may be lost.",
+        "A replica truncated records that did not conflict with the leader's log, so acknowledged records may \
+             be lost.",
     ),
-    (&["committed-dropped"], "A replica threw away records that were acknowledged."),
-    (&["persisted-unknown"], "A broker called records durable that it never wrote."),
+    (&["committed-dropped"], "A replica discarded acknowledged records."),
+    (&["persisted-unknown"], "A broker reported records as durable that it never wrote."),
     (
         &["durable-lost"],
-        "After a restart a broker lacks records that it had called durable: what was acknowledged because of them may be lost.",
+        "After a restart, a broker is missing records that it had reported as durable, so acknowledged \
+             records may be lost.",
     ),
     (
         &["commit-without-quorum"],
-        "Records were acknowledged or shown to consumers before enough brokers had them on disk: a power loss may take them back.",
+        "Records were acknowledged or served to consumers before a quorum had them on disk, so a power loss \
+             may lose them.",
     ),
     (
         &["applied-out-of-order", "applied-other-entry"],
-        "A replica put records into a partition that are not the next ones in its agreed order.",
+        "A replica applied records in a different order than they were committed.",
     ),
-    (&["offset-went-back"], "The end or the start of a partition went back: offsets that were given are given again."),
+    (
+        &["offset-went-back"],
+        "A partition's log start or log end offset went backwards, so offsets may be assigned twice.",
+    ),
     (
         &["checkpoint-ahead", "checkpoint-lost"],
-        "A broker came back with another idea of a partition than it had saved: records may be missing or doubled there.",
+        "A broker recovered a partition in a different state than its checkpoint recorded, so records may be \
+             missing or duplicated.",
     ),
-    (&["snapshot-regress"], "A replica replaced its records by older ones."),
+    (&["snapshot-regress"], "A replica replaced its log with an older snapshot."),
     (
         &["configuration-split", "configuration-jump", "configuration-forgotten"],
-        "Brokers disagree about who holds a partition: both sides may acknowledge records without the other.",
+        "Brokers disagree about a partition's replica set, so two quorums may acknowledge records independently.",
     ),
     (
         &["identity-reused", "charters-overlap"],
-        "A broker takes part with an identity that belongs to another disk: what was acknowledged on the other disk may be lost.",
+        "A broker uses a replica identity that belongs to another disk, so records acknowledged from that \
+             disk may be lost.",
     ),
     (
         &["state-differs"],
-        "Two replicas of one partition remember different things of its producers: a record that is sent again is refused, or written twice, when the other leads.",
+        "Two replicas of a partition have different producer state, so a retried record may be rejected or \
+             duplicated after a leader change.",
     ),
     (
         &["epochs-wrong"],
-        "A broker gives another offset for the end of a leader epoch than the partition had: a consumer that asks throws records away, or keeps what never was.",
+        "A broker returned a wrong end offset for a leader epoch, so a consumer may discard valid records or \
+             keep truncated ones.",
     ),
     (
         &["files-damaged"],
-        "The files of a replica do not hold what it acknowledged: consumers will miss it once the broker leads.",
+        "A replica's files do not contain the records that it acknowledged, so consumers will miss them when \
+             it becomes leader.",
     ),
-    (&["file-orphaned"], "A file stays on a disk for ever that nothing needs: in the end the disk is full."),
-    (&["journal-kept"], "A journal grows and grows: in the end the broker takes no more records."),
+    (&["file-orphaned"], "An unused file is never deleted, so the disk will eventually fill up."),
+    (
+        &["journal-kept"],
+        "A broker's journal grows without bound, so the broker will eventually stop accepting records.",
+    ),
     (
         &["lease-overdue"],
-        "Files that nobody needs are kept for a follower that has them, or is gone: the disk fills, and memory with it.",
+        "Files stay pinned for a snapshot transfer that has finished or whose follower is gone, which leaks \
+             disk space and memory.",
     ),
     (
         &["journal-unsealed"],
-        "If the last a broker wrote is damaged on its disk, it will take that for a power loss, and forget what it acknowledged.",
+        "An idle broker did not seal its journal, so it would mistake damage to its last write for a torn \
+             write and lose acknowledged records.",
     ),
     (
         &["answered-twice", "answered-out-of-order", "answered-after-close"],
-        "A client got an answer that belongs to another of its requests.",
+        "A client received a response that belongs to another of its requests.",
     ),
     (
         &["called-out-of-order"],
-        "A producer was told that its sequence has a gap, although it only has to send again what was refused: it may write other records twice.",
+        "A producer received an out-of-order sequence error although it only needed to retry a rejected \
+             batch, so it may write duplicates.",
     ),
     (
         &["sequence-gap"],
-        "A partition holds a record of an idempotent producer and lacks those before it: they are lost, or will come after it.",
+        "A partition stores a record of an idempotent producer without the preceding ones, so those are lost \
+             or reordered.",
     ),
-    (&["misdated"], "A partition holds a record whose time its topic refuses: it is kept too long, or goes too early."),
-    (&["unlike-model"], "A cluster at rest answers a request otherwise than the model of Kafka's answers does."),
+    (
+        &["misdated"],
+        "A partition stores a record whose timestamp is outside the topic's limits, so it may be deleted too \
+         early or too late.",
+    ),
+    (&["unlike-model"], "An idle cluster's response differs from that of the reference model of Kafka."),
     (
         &["wrong-field"],
-        "A client is told something wrong in an answer that is not an error: it goes on from a wrong offset, or asks the wrong broker.",
+        "A successful response contains a wrong field, so the client may use a wrong offset or contact the \
+             wrong broker.",
     ),
     (
         &["producer-misjudged"],
-        "A batch of an idempotent producer is taken twice, or one that is right is refused: records are doubled or lost.",
+        "A broker accepted an idempotent producer's batch twice or rejected a valid one, so records are \
+             duplicated or lost.",
     ),
     (
         &["ready-early"],
-        "A broker says that it is ready and lacks what was acknowledged: who restarts the next one then takes partitions away.",
+        "A broker reported ready while it lacked acknowledged records, so a rolling restart may make \
+             partitions unavailable.",
     ),
-    (&["never-answered"], "A client never got an answer to a request on a connection that stayed open."),
+    (&["never-answered"], "A client never received a response to a request, although its connection stayed open."),
 ];
 
 /// The explanation of a property, or `None` if its checker's message needs none.
@@ -207,10 +238,10 @@ pub(crate) fn partitions_in(text: &str, topic: &str) -> Vec<i32> {
 /// Lists the brokers of a cluster of `count` brokers, for error messages.
 pub(crate) fn brokers(count: u32) -> String {
     match count {
-        1 => "there is only broker 1".to_owned(),
+        1 => "the only broker is 1".to_owned(),
         count => {
             let but_last: Vec<String> = (1..count).map(|node| node.to_string()).collect();
-            format!("there are {} and {count}", but_last.join(", "))
+            format!("the brokers are {} and {count}", but_last.join(", "))
         }
     }
 }

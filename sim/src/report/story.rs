@@ -112,10 +112,10 @@ mod tests {
         story.that_lasts();
         story.tell(2, 2, Some(12), "fault: on broker 12, a bit flips in byte 7 of segment-1-3".to_owned());
         story.that_lasts();
-        story.tell(3, 3, Some(2), "fault: broker 2 stands still for 90 ms (broker 2)".to_owned());
+        story.tell(3, 3, Some(2), "fault: broker 2 is paused for 90 ms (broker 2)".to_owned());
         for step in 4..300 {
             let text = match step {
-                298 => "fault: broker 3 stands still for 50 ms (broker 3)".to_owned(),
+                298 => "fault: broker 3 is paused for 50 ms (broker 3)".to_owned(),
                 _ if step % 3 == 0 => format!("broker 1 is elected leader of group 7 in term {step}"),
                 _ => format!("noise {step}"),
             };

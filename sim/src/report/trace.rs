@@ -135,13 +135,13 @@ pub(crate) fn show_input(input: &Input) -> String {
                     .zip(&request.batches)
                     .map(|((topic, partition), batch)| match batch {
                         Ok(batch) => format!(
-                            "{topic}/{partition} {:?} epoch {} sequences {}..={}",
+                            "{topic}-{partition} {:?} epoch {} sequences {}..={}",
                             batch.producer_id(),
                             batch.producer_epoch(),
                             batch.base_sequence(),
                             batch.last_sequence()
                         ),
-                        Err(error) => format!("{topic}/{partition} {error}"),
+                        Err(error) => format!("{topic}-{partition} {error}"),
                     })
                     .collect();
                 format!("Produce {conn:?} {id:?} acks {}: {}", produce.acks, parts.join("; "))
@@ -164,11 +164,11 @@ pub(crate) fn clipped(mut text: String, max_chars: usize) -> String {
 /// Describes why a broker stopped.
 pub(crate) fn show_halt(halt: &Halt) -> String {
     match halt {
-        Halt::Stopped => "stopped when asked".to_owned(),
+        Halt::Stopped => "shut down on request".to_owned(),
         Halt::DiskFailed(why) => format!("stopped because its disk failed: {why}"),
         Halt::Corrupt(why) => format!("stopped because its data is corrupt: {why}"),
-        Halt::Foreign(why) => format!("stopped because its data is foreign: {why}"),
-        Halt::Newer(why) => format!("stopped because it is too old: {why}"),
+        Halt::Foreign(why) => format!("stopped because its data belongs to another broker or cluster: {why}"),
+        Halt::Newer(why) => format!("stopped because its version is too old: {why}"),
     }
 }
 

@@ -76,7 +76,8 @@ impl Without {
             let Some(expanded) = rules.or_else(|| single.find(|known| *known == name)) else {
                 let known = Self::names().collect::<Vec<_>>().join(", ");
                 return Err(format!(
-                    "`{name}` can not be left out; name a rule that a failure shows, or one of {known}"
+                    "cannot disable `{name}`: expected a rule as shown in brackets in a failure report, or \
+                         one of {known}"
                 ));
             };
             without.extend(expanded.split(' '));
@@ -152,7 +153,7 @@ mod tests {
         let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();
         let mut left = kinds(&plan);
         let gone = left.pop_first().expect("seed 1 has faults");
-        let without = Without::new(&[gone, "stuck", "tables"]).expect("there are such");
+        let without = Without::new(&[gone, "stuck", "tables"]).expect("the names are valid");
         without.thin(&mut scenario, &mut plan);
         assert_eq!(kinds(&plan), left);
         assert!(!without.judges("stuck") && !without.judges("lost-key") && without.judges("lost-write"));

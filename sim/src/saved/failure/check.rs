@@ -45,7 +45,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
         let location = Location::Item("topics", nth);
         check_topic(scenario, topic).map_err(|reason| (location, reason))?;
         if scenario.topics[..nth].iter().any(|other| other.name == topic.name) {
-            return Err((location, format!("there are two topics `{}`", topic.name)));
+            return Err((location, format!("duplicate topic `{}`", topic.name)));
         }
     }
     let each = |list, nth, checked: Result<(), String>| checked.map_err(|reason| (Location::Item(list, nth), reason));
@@ -67,7 +67,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     for (nth, timed) in plan.faults.iter().enumerate() {
         let location = Location::Fault(nth);
         if timed.at >= scenario.chaos {
-            let reason = format!("it would strike at {}, and faults end at {} (`chaos`)", timed.at, scenario.chaos);
+            let reason = format!("the fault is at {}, but faults end at {} (`chaos`)", timed.at, scenario.chaos);
             return Err((location, reason));
         }
         check_fault(scenario, &timed.fault).map_err(|reason| (location, reason))?;
@@ -79,7 +79,7 @@ fn within(label: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), Str
     if range.contains(&value) {
         return Ok(());
     }
-    Err(format!("{label} is {value}; from {} to {} can be simulated", range.start(), range.end()))
+    Err(format!("{label} is {value}; it must be between {} and {}", range.start(), range.end()))
 }
 
 fn fields(scenario: &Scenario) -> Result<(), Invalid> {
@@ -93,12 +93,12 @@ fn fields(scenario: &Scenario) -> Result<(), Invalid> {
         ("settle", "settle (microseconds)", scenario.settle, SECOND..=DURATION_MAX),
         ("topics", "the number of partitions", partitions(scenario), 0..=1_000),
         ("producers", "the number of producers and consumers", u64::from(scenario.clients()), 0..=40),
-        ("ending", "the number of acts", scenario.ending.len() as u64, 0..=40),
+        ("ending", "the number of liveness checks", scenario.ending.len() as u64, 0..=40),
         ("trials", "trials", scenario.trials, 0..=100),
         ("held", "held", scenario.held, 0..=10_000),
         ("bad_pieces", "bad_pieces", scenario.bad_pieces, 0..=10_000),
         ("patience", "poll (microseconds)", scenario.patience.poll, 0..=60 * SECOND),
-        ("patience", "slow_deletions (in a thousand)", scenario.patience.slow_deletions, PER_MILLE),
+        ("patience", "slow_deletions (per thousand)", scenario.patience.slow_deletions, PER_MILLE),
     ];
     for (field, label, value, range) in all {
         within(label, value, range).map_err(|reason| (Location::Field(field), reason))?;
@@ -137,21 +137,21 @@ fn check_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {
     let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let name = topic.name.as_str();
     if !(1..=200).contains(&name.len()) || !name.chars().all(letter) || matches!(name, "." | "..") {
-        return Err(format!("`{name}` is no name for a topic: 1 to 200 letters, digits, `.`, `_` and `-`"));
+        return Err(format!("invalid topic name `{name}`: use 1 to 200 letters, digits, `.`, `_` and `-`"));
     }
     if name.starts_with("act-") && scenario.ending.contains(&Act::Manage) {
-        return Err(format!("`{name}`: topics `act-...` are made by the act `manage`"));
+        return Err(format!("invalid topic name `{name}`: the liveness check `manage` reserves the prefix `act-`"));
     }
     within("partitions", topic.partitions.into(), 1..=1_000)?;
     if topic.replication < 1 || topic.replication > scenario.brokers {
         let (replication, brokers) = (topic.replication, scenario.brokers);
-        return Err(format!("replication is {replication}; with {brokers} brokers, 1 to {brokers} can be simulated"));
+        return Err(format!("replication is {replication}; with {brokers} brokers it must be between 1 and {brokers}"));
     }
-    within("min_insync (with that replication)", topic.min_insync.into(), 1..=topic.replication.into())?;
+    within("min_insync (limited by replication)", topic.min_insync.into(), 1..=topic.replication.into())?;
     within("deletions", topic.deletions.into(), 0..=100)?;
     within("late (microseconds)", topic.late, 0..=scenario.chaos)?;
     match topic.ahead_max_ms < 0 || topic.behind_max_ms < 0 {
-        true => Err("a bound of times is negative".to_owned()),
+        true => Err("ahead_max_ms and behind_max_ms must not be negative".to_owned()),
         false => Ok(()),
     }
 }
@@ -167,26 +167,26 @@ fn check_group(group: &GroupSpec) -> Result<(), String> {
     within("kept", group.kept, 0..=DURATION_MAX)?;
     within("glitch", group.glitch, 0..=DURATION_MAX)?;
     let shares = [("commits", group.commits), ("leaves", group.leaves), ("sleeps", group.sleeps)];
-    shares.into_iter().try_for_each(|(label, share)| within(&format!("{label} (in a thousand)"), share, PER_MILLE))
+    shares.into_iter().try_for_each(|(label, share)| within(&format!("{label} (per thousand)"), share, PER_MILLE))
 }
 
 fn check_raw(raw: &RawSpec) -> Result<(), String> {
     within("pause (microseconds)", raw.pause, 1_000..=DURATION_MAX)?;
     within("writers", raw.writers.into(), 1..=100)?;
-    within("leader_acks (in a thousand)", raw.leader_acks, PER_MILLE)
+    within("leader_acks (per thousand)", raw.leader_acks, PER_MILLE)
 }
 
 fn check_producer(producer: &ProducerSpec) -> Result<(), String> {
     if !matches!(producer.acks, -1..=1) {
-        return Err(format!("acks is {}; there are 0, 1 and -1 (all)", producer.acks));
+        return Err(format!("acks is {}; it must be 0, 1 or -1 (all)", producer.acks));
     }
     if producer.idempotent && producer.acks != -1 {
-        return Err(format!("acks is {}; who is idempotent has -1 (all)", producer.acks));
+        return Err(format!("acks is {}; an idempotent producer requires -1 (all)", producer.acks));
     }
     if producer.skips > 0 && !producer.idempotent {
-        return Err("skips leave out sequences, and only who is idempotent has some".to_owned());
+        return Err("skips must be 0 unless the producer is idempotent".to_owned());
     }
-    within("skips (in a thousand)", producer.skips, PER_MILLE)?;
+    within("skips (per thousand)", producer.skips, PER_MILLE)?;
     within("pause (microseconds)", producer.pause, 1..=DURATION_MAX)?;
     within("linger (microseconds)", producer.linger, 0..=5 * SECOND)?;
     within("padding (bytes)", producer.padding.into(), 0..=64 * KIB)
@@ -194,8 +194,8 @@ fn check_producer(producer: &ProducerSpec) -> Result<(), String> {
 
 fn check_consumer(consumer: &ConsumerSpec) -> Result<(), String> {
     within("pause (microseconds)", consumer.pause, 1..=DURATION_MAX)?;
-    within("seeks (in a thousand)", consumer.seeks, PER_MILLE)?;
-    within("asks (in a thousand)", consumer.asks, PER_MILLE)
+    within("seeks (per thousand)", consumer.seeks, PER_MILLE)?;
+    within("asks (per thousand)", consumer.asks, PER_MILLE)
 }
 
 fn check_act(scenario: &Scenario, act: &Act) -> Result<(), String> {
@@ -226,7 +226,7 @@ fn check_target(scenario: &Scenario, target: Target) -> Result<(), String> {
 fn weather(weather: &Weather) -> Result<(), String> {
     let Weather { loss, duplicate, late, slow } = *weather;
     let all = [("loss", loss), ("duplicate", duplicate), ("late", late), ("slow", slow)];
-    all.into_iter().try_for_each(|(label, value)| within(&format!("{label} (in a million)"), value, PPM))
+    all.into_iter().try_for_each(|(label, value)| within(&format!("{label} (per million)"), value, PPM))
 }
 
 fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
@@ -258,7 +258,7 @@ fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
             if side == 0 || side >= all {
                 let most = all.saturating_sub(1);
                 return Err(format!(
-                    "side is {side}; the bits of some of {} brokers are 1 to {most}",
+                    "side is {side}; as a bit mask of some of {} brokers it must be between 1 and {most}",
                     scenario.brokers
                 ));
             }
@@ -275,14 +275,14 @@ fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
             target(victim)?;
             match (-JUMP_MAX_MS..=JUMP_MAX_MS).contains(&millis) {
                 true => Ok(()),
-                false => Err(format!("millis is {millis}; clocks jump by no more than {JUMP_MAX_MS}")),
+                false => Err(format!("millis is {millis}; a clock can jump by at most {JUMP_MAX_MS}")),
             }
         }
         Fault::Version { target: victim, down: time, newest } if newest <= FeatureLevel::NEWEST.0 => {
             target(victim).and_then(|()| down(time))
         }
         Fault::Version { newest, .. } => {
-            Err(format!("newest is {newest}; feature levels are 0 to {}", FeatureLevel::NEWEST))
+            Err(format!("newest is {newest}; it must be a feature level between 0 and {}", FeatureLevel::NEWEST))
         }
         Fault::Rolling { down: time, gap } => {
             down(time).and_then(|()| within("gap (microseconds)", gap, 0..=DURATION_MAX))

@@ -63,7 +63,7 @@ pub fn write_with(scenario: &Scenario, plan: &Plan, saved_failure: Option<&Saved
         }
     }
     for timed in &plan.faults {
-        let fault = serde_json::to_string(&timed.fault).expect("a fault is plain data");
+        let fault = serde_json::to_string(&timed.fault).expect("a fault is serializable");
         text += &format!("# {}.{:03} s: {}\n", timed.at / 1_000_000, timed.at / 1_000 % 1_000, timed.fault);
         text += &format!("fault {} {fault}\n", timed.at);
     }
@@ -92,7 +92,7 @@ impl SavedFailure {
             .course
             .as_bytes()
             .chunks(TRACE_DIGITS_PER_LINE)
-            .map(|part| format!("failed course {}\n", std::str::from_utf8(part).expect("digits are text")));
+            .map(|part| format!("failed course {}\n", std::str::from_utf8(part).expect("hex digits are ASCII")));
         format!("failed by {}\n", self.what) + &mutant.chain(course).collect::<String>()
     }
 
@@ -139,7 +139,7 @@ pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
     let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
     match lines.next() {
         Some((HEADER, _)) if !text.lines().any(|line| line == END) => {
-            return Err(format!("no line says `{END}`: the file was cut; save the run again"));
+            return Err(format!("the file is truncated: it has no `{END}` line; save the run again"));
         }
         Some((HEADER | HEADER_WITHOUT_END, _)) => {}
         Some((other, number)) => return Err(format!("line {number}: expected `{HEADER}`, found `{other}`")),
@@ -179,12 +179,12 @@ impl Parser {
     fn line(&mut self, number: usize, line: &str) -> Result<(), String> {
         let mut words = line.splitn(3, ' ');
         let (Some(kind), Some(name), Some(value)) = (words.next(), words.next(), words.next()) else {
-            return Err(": expected three words".to_owned());
+            return Err(": expected a keyword, a name and a value".to_owned());
         };
         if kind == "failed" {
             return match name {
                 "course" if !value.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
-                    Err(": a course is made of hexadecimal digits".to_owned())
+                    Err(": `failed course` must consist of hexadecimal digits".to_owned())
                 }
                 "by" | "mutant" | "course" => Ok(()),
                 _ => Err(format!(": expected `by`, `mutant` or `course`, found `{name}`")),
@@ -209,11 +209,11 @@ impl Parser {
         let field = list.unwrap_or(name);
         if list.is_some() != LISTS.contains(&field) {
             return Err(match list {
-                Some(_) => format!(": `{field}` is no list"),
+                Some(_) => format!(": `{field}` is not a list; remove the `+`"),
                 None if LISTS.contains(&field) => {
-                    format!(": `{field}` is a list: `scenario {field}+ ...` for each item")
+                    format!(": `{field}` is a list; write `scenario {field}+ ...` for each item")
                 }
-                None => unreachable!("both are false"),
+                None => unreachable!("exactly one of the two conditions holds"),
             });
         }
         // Deserialize the example with this field replaced and placed last, so that any error is due to this field.
@@ -230,7 +230,7 @@ impl Parser {
         match self.fields.get_mut(field) {
             Some(Value::Array(items)) if list.is_some() => items.push(parsed),
             Some(_) => {
-                return Err(format!(": `{field}` stands in line {} already", lines.first().copied().unwrap_or(0)));
+                return Err(format!(": `{field}` is already set in line {}", lines.first().copied().unwrap_or(0)));
             }
             None => drop(self.fields.insert(field.to_owned(), parsed)),
         }
@@ -240,7 +240,7 @@ impl Parser {
 
     fn finish(self) -> Result<(Scenario, Plan), String> {
         let scenario: Scenario = serde_json::from_value(Value::Object(self.fields))
-            .map_err(|error| format!("something is left out: {error}"))?;
+            .map_err(|error| format!("the scenario is incomplete: {error}"))?;
         let mut plan = Plan { faults: self.faults.iter().map(|(_, timed)| timed.clone()).collect() };
         if let Err((location, reason)) = check::check(&scenario, &plan) {
             let line = match location {

@@ -47,7 +47,7 @@ fn file_truncated_at_a_line_boundary_is_rejected() {
     let saved_failure = SavedFailure { what: "stuck".to_owned(), mutant: None, course: "0123".to_owned() };
     let text = write_with(&scenario, &Plan::draw(&scenario), Some(&saved_failure));
     for (at, _) in text.trim_end().match_indices('\n') {
-        assert!(parse(&text[..=at]).unwrap_err().contains("was cut"), "after {at} bytes");
+        assert!(parse(&text[..=at]).unwrap_err().contains("is truncated"), "after {at} bytes");
     }
 }
 
@@ -75,14 +75,14 @@ fn example() -> String {
     let mut plan = Plan::default();
     plan.faults.push(Timed { at: 5 * SECOND, fault: Fault::Kill { target: crate::Target::Node(3), down: SECOND } });
     let text = write(&scenario, &plan);
-    parse(&text).expect("as it is it can be simulated");
+    parse(&text).expect("the example is valid");
     text
 }
 
 /// The number and text of the first line that starts with `prefix`.
 fn line(text: &str, prefix: &str) -> (usize, String) {
     let found = text.lines().enumerate().find(|(_, line)| line.starts_with(prefix));
-    found.map(|(at, line)| (at + 1, line.to_owned())).expect("there is such a line")
+    found.map(|(at, line)| (at + 1, line.to_owned())).expect("the line exists")
 }
 
 /// Replaces `from` with `to` in the example's line that starts with `prefix`, and returns the parse error. A trailing
@@ -113,7 +113,7 @@ fn unknown_keys_are_rejected() {
     }
     assert!(parse_error("fault", "{\"kind\"", "{\"colour\":3,\"kind\"").contains("unknown field `colour`"));
     assert!(parse_error("fault", "\"kill\"", "\"kiss\"").contains("unknown variant `kiss`"));
-    assert!(parse_error("scenario seed", "scenario seed", "scenario seed+").contains("is no list"));
+    assert!(parse_error("scenario seed", "scenario seed", "scenario seed+").contains("is not a list"));
     assert!(parse_error("scenario topics+", "topics+", "topics").contains("is a list"));
 }
 
@@ -121,7 +121,7 @@ fn unknown_keys_are_rejected() {
 fn duplicate_and_missing_fields_are_rejected() {
     let text = example();
     let error = parse(&(text.clone() + "scenario brokers 4\n")).unwrap_err();
-    assert!(error.contains("`brokers` stands in line"), "{error}");
+    assert!(error.contains("`brokers` is already set in line"), "{error}");
     let without: String =
         text.lines().filter(|line| !line.starts_with("scenario chaos")).map(|line| format!("{line}\n")).collect();
     assert!(parse(&without).unwrap_err().contains("missing field `chaos`"));
@@ -146,26 +146,26 @@ fn invalid_values_are_rejected_with_their_line() {
         ("scenario voters", "voters {}", "4", "voters is 4"),
         ("scenario chaos", "chaos {}", "0", "chaos (microseconds) is 0"),
         ("scenario late", "late {}", "30000000", "late (microseconds) is 30000000"),
-        ("scenario weather", "\"loss\":{}", "1000001", "loss (in a million) is 1000001"),
+        ("scenario weather", "\"loss\":{}", "1000001", "loss (per million) is 1000001"),
         ("scenario sizes", "\"tick\":{}", "0", "tick (microseconds) is 0"),
         ("scenario sizes", "\"journal_files\":{}", "0", "journal_files is 0"),
         ("scenario sizes", "\"piece\":{}", "0", "piece (bytes) is 0"),
-        ("scenario topics+", "\"name\":{}", "\"\"", "is no name"),
+        ("scenario topics+", "\"name\":{}", "\"\"", "invalid topic name"),
         ("scenario topics+", "\"partitions\":{}", "0", "partitions is 0"),
         ("scenario topics+", "\"replication\":{}", "4", "replication is 4; with 3 brokers"),
         ("scenario topics+", "\"replication\":{}", "0", "replication is 0"),
-        ("scenario topics+", "\"min_insync\":{}", "4", "min_insync (with that replication) is 4"),
+        ("scenario topics+", "\"min_insync\":{}", "4", "min_insync (limited by replication) is 4"),
         ("scenario topics+", "\"late\":{}", "20000001", "late (microseconds) is 20000001"),
         ("scenario topics+", "\"ahead_max_ms\":{}", "-1", "negative"),
         ("scenario producers+", "\"acks\":{}", "2", "acks is 2"),
-        ("scenario producers+", "\"acks\":{}", "1", "who is idempotent"),
+        ("scenario producers+", "\"acks\":{}", "1", "an idempotent producer requires -1"),
         ("scenario producers+", "\"pause\":{}", "0", "pause (microseconds) is 0"),
         ("scenario consumers+", "\"pause\":{}", "0", "pause (microseconds) is 0"),
-        ("scenario ending+", "\"node\":{}", "4", "there is no broker 4: there are 1, 2 and 3"),
-        ("fault", "\"node\":{}", "9", "there is no broker 9: there are 1, 2 and 3"),
+        ("scenario ending+", "\"node\":{}", "4", "there is no broker 4: the brokers are 1, 2 and 3"),
+        ("fault", "\"node\":{}", "9", "there is no broker 9: the brokers are 1, 2 and 3"),
         ("fault", "\"node\":{}", "0", "there is no broker 0"),
         ("fault", "\"down\":{}", "99999999999", "down (microseconds) is 99999999999"),
-        ("fault", "fault 5000000", "fault 20000000", "it would strike at 20000000, and faults end at 20000000"),
+        ("fault", "fault 5000000", "fault 20000000", "the fault is at 20000000, but faults end at 20000000"),
     ];
     for (prefix, from, to, expected) in cases {
         let error = parse_error(prefix, from, to);
@@ -175,5 +175,5 @@ fn invalid_values_are_rejected_with_their_line() {
     let text = example() + &format!("fault 1 {split}\n");
     assert!(parse(&text).unwrap_err().contains("side is 7"));
     let doubled = example() + &(line(&example(), "scenario topics+").1 + "\n");
-    assert!(parse(&doubled).unwrap_err().contains("there are two topics"));
+    assert!(parse(&doubled).unwrap_err().contains("duplicate topic"));
 }

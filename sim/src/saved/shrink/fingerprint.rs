@@ -58,9 +58,9 @@ mod tests {
 
     #[test]
     fn panic_signature_ignores_line_numbers_and_values() {
-        let one = panic_signature("broker 1 broke one: group 7 is out of range (/a/src/b/raft-0.7/src/log.rs:10)");
+        let one = panic_signature("broker 1 panicked: group 7 is out of range (/a/src/b/raft-0.7/src/log.rs:10)");
         assert_eq!(one, "log.rs (group is out of range)");
-        assert_eq!(one, panic_signature("broker 2 broke one: group 9 is out of range (/c/raft-0.7/src/log.rs:12)"));
-        assert_ne!(one, panic_signature("broker 2 broke one: group 9 is gone (/c/raft-0.7/src/log.rs:12)"));
+        assert_eq!(one, panic_signature("broker 2 panicked: group 9 is out of range (/c/raft-0.7/src/log.rs:12)"));
+        assert_ne!(one, panic_signature("broker 2 panicked: group 9 is gone (/c/raft-0.7/src/log.rs:12)"));
     }
 }

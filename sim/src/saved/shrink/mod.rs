@@ -148,7 +148,7 @@ impl Shrinker<'_, '_> {
         let mut lengths: Vec<(u64, u64)> = halves.map(|chaos| (chaos / 1_000, chaos)).collect();
         let until = self.spent + (self.best.weight() / 8).min(SKETCH_STEPS_MAX);
         while self.spent < until && !self.timed_out {
-            let (spent, chaos) = lengths.iter_mut().min().expect("there is its own length");
+            let (spent, chaos) = lengths.iter_mut().min().expect("the original length is always listed");
             let (sketch, before) = (model.sketch(*chaos, &mut self.rng), self.spent);
             if let Some(lighter) = self.attempt(sketch).filter(|it| it.weight() < self.best.weight() * 4 / 5) {
                 self.best = lighter;
@@ -257,7 +257,7 @@ mod tests {
             let fails = has_faults && needed.iter().all(|turn| turns.contains(turn));
             Some(Attempt { fails, steps: 1_000, micros: case.scenario.chaos, turns })
         };
-        let attempt = run(&case, 0).expect("there is time for one");
+        let attempt = run(&case, 0).expect("`runs` is at least 1");
         shrink(Failing { case, attempt }, &mut run)
     }
 
