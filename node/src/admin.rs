@@ -190,7 +190,7 @@ async fn readiness(inbox: &Inbox, port: &watch::Receiver<Port>) -> Result<(), St
     }
     match *port.borrow() {
         Port::Open => Ok(()),
-        Port::Shut => Err("waiting for the port to open".to_owned()),
+        Port::NotYetOpen => Err("waiting for the port to open".to_owned()),
         Port::Closed => Err("the node is shutting down".to_owned()),
     }
 }

@@ -1,22 +1,20 @@
-//! The clocks of the machine, in the core's units.
+//! Reads the system's monotonic and wall clocks in the core's time units.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use tidelog_core::time::{self, Now, Timestamp};
 
-/// The clocks, from the moment this was made.
+/// The system clocks. Monotonic time is measured from the creation of this value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    /// Monotonic time starts here.
     pub(crate) fn start() -> Self {
         Self { start: Instant::now() }
     }
 
-    /// Both clocks now.
     pub(crate) fn now(&self) -> Now {
         let mono = u64::try_from(self.start.elapsed().as_micros()).expect("half a million years");
         let wall = match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
@@ -26,8 +24,8 @@ impl Clock {
         Now { mono: time::Instant(mono), wall: Timestamp(wall) }
     }
 
-    /// How long it is from now until a moment of the core's.
-    pub(crate) fn until(&self, moment: time::Instant) -> Duration {
-        Duration::from_micros(moment.since(self.now().mono).as_micros())
+    /// Returns the time left until `deadline`, or zero if it has passed.
+    pub(crate) fn until(&self, deadline: time::Instant) -> Duration {
+        Duration::from_micros(deadline.since(self.now().mono).as_micros())
     }
 }

@@ -1,4 +1,4 @@
-//! Threads for the core's pure but long computations.
+//! A thread pool for the core's pure, CPU-heavy jobs, which would otherwise block the driver.
 
 use std::io;
 use std::sync::{Arc, Mutex, mpsc};
@@ -13,7 +13,7 @@ use crate::limits::COMPUTE_THREADS;
 
 const THREAD: &str = "compute";
 
-/// The threads. They end when this is dropped, after what they were given.
+/// The thread pool. When it is dropped, the threads finish the queued jobs and exit.
 #[derive(Debug)]
 pub(crate) struct Compute {
     jobs: mpsc::Sender<(JobId, Job)>,
@@ -21,7 +21,7 @@ pub(crate) struct Compute {
 }
 
 impl Compute {
-    /// Starts the threads; they answer to `inbox`.
+    /// Starts the threads. Job results are sent to `inbox`.
     pub(crate) fn start(inbox: &Inbox) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel();
         let queue = Arc::new(Mutex::new(queue));
@@ -29,7 +29,7 @@ impl Compute {
             .map(|_| {
                 let (queue, inbox) = (Arc::clone(&queue), inbox.clone());
                 let work = move || {
-                    let _watch = inbox.watch(THREAD);
+                    let _panic_guard = inbox.report_panics(THREAD);
                     while let Some((job, input)) = next(&queue) {
                         let output = input.run();
                         inbox.send(Message::Input(Input::Computed { job, output }));
@@ -41,17 +41,17 @@ impl Compute {
         Ok(Self { jobs, threads })
     }
 
-    /// Begins a computation.
+    /// Queues a job.
     pub(crate) fn submit(&self, job: JobId, input: Job) {
-        // Fails only if every thread panicked, which was reported.
+        // Fails only if every thread has panicked, which the driver already knows.
         let _ = self.jobs.send((job, input));
     }
 
-    /// Ends the threads.
+    /// Waits for the queued jobs to finish and the threads to exit.
     pub(crate) fn finish(self) {
         drop(self.jobs);
         for thread in self.threads {
-            // A panic was reported by the thread itself.
+            // A thread that panicked has already notified the driver.
             let _ = thread.join();
         }
     }

@@ -1,14 +1,14 @@
-//! The data directory: which node it belongs to, and that only one process uses it.
+//! Formats and locks a node's data directory.
 //!
-//! A directory is formatted once: it gets a directory id and the number of its node, which never change after. `meta.json` holds
-//! them and counts the starts; the count is durable before the first step of the broker, which builds names from it that must
-//! never come twice. `lock` is locked for as long as the process lives.
+//! Formatting assigns a directory id and a node id, which never change. `meta.json` stores them with a boot counter.
+//! The counter is incremented durably before the broker's first step, because the broker derives unique file names from
+//! it. An advisory lock on the file `lock` keeps other processes out.
 //!
-//! A start needs no new space: the next count is written over `meta.json.new`, which was made with the directory and is as long,
-//! and then the two files change names.
+//! Restarting needs no free disk space. The new counter overwrites `meta.json.new`, which was preallocated during
+//! formatting, and then the two files are swapped.
 //!
-//! Not known here: what the other files of the directory are ([`crate::disk`]), and what is in them (the core): of which
-//! cluster the directory is, for one.
+//! [`crate::disk`] manages all other files in the directory. Their contents, including the cluster id, belong to the
+//! core.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -31,18 +31,18 @@ pub const FORMAT: u64 = 2;
 const META: &str = "meta.json";
 const META_NEW: &str = "meta.json.new";
 const LOCK: &str = "lock";
-/// What a directory may hold and still be formatted: what we may have left ourselves, and what `mkfs` leaves.
+/// Entries that do not prevent formatting: leftovers of an interrupted format, and of `mkfs`.
 const IGNORED: [&str; 3] = [META_NEW, LOCK, "lost+found"];
-/// More starts than this cannot be told apart in the names of files: [`FileId`](tidelog_core::id::FileId) has 28 bits for them.
+/// The largest boot counter. [`FileId`](tidelog_core::id::FileId) has 28 bits for it.
 const BOOTS_MAX: u64 = (1 << 28) - 1;
-/// No identity file is as long; what is, is not one.
+/// The most bytes read from `meta.json`. A valid file is far smaller.
 const META_BYTES_MAX: u64 = 64 * 1024;
-/// How long it is made, with blanks at its end: what replaces it is as long.
+/// `meta.json` is padded with spaces to this size, so that rewriting it needs no new space.
 const META_BYTES: usize = 512;
-/// What a directory that is formatted needs of the disk: itself, its first files, and a bit for the file system's own.
+/// Disk space needed for formatting: the directory, its first files, and file system overhead.
 const FORMAT_BYTES: u64 = 4 * 4096;
 
-/// What `meta.json` says.
+/// The contents of `meta.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Meta {
     format: u64,
@@ -51,42 +51,45 @@ struct Meta {
     boots: u64,
 }
 
-/// Only as much of `meta.json` as every version has.
+/// The part of `meta.json` that all format versions share.
 #[derive(Deserialize)]
 struct MetaFormat {
     format: u64,
 }
 
-/// A disk that has no room for the first files of a data directory.
+/// The disk is too full to create a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NoRoom {
-    /// The directory.
+pub struct DiskFull {
+    /// The data directory.
     pub directory: PathBuf,
-    /// How many bytes it needs, at most.
+    /// An upper bound on the bytes needed.
     pub needed: u64,
-    /// How many are free, if the system tells.
+    /// The bytes available, if the operating system reports them.
     pub free: Option<u64>,
 }
 
-impl fmt::Display for NoRoom {
+#[doc(hidden)]
+pub use DiskFull as NoRoom;
+
+impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&disk_full_message(Some(&self.directory), self.needed, self.free, true))
     }
 }
 
-/// A data directory that is ours, until this value is dropped.
+/// A formatted data directory. It stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     directory: DirectoryId,
     boot: Boot,
     formatted: bool,
-    /// Holds the lock by being open.
+    /// Closing this file releases the lock.
     _lock: File,
 }
 
 impl DataDir {
-    /// Takes the directory for `node`: creates and formats it if it is missing or empty, locks it, and counts the start.
+    /// Opens and locks the directory for `node`, and increments its boot counter. Formats it if it is missing or empty.
     pub fn open(path: &Path, node: NodeId) -> Result<Self, StartError> {
         create(path)?;
         let lock = lock(path)?;
@@ -94,7 +97,7 @@ impl DataDir {
         let formatted = existing.is_none();
         let mut meta = match existing {
             Some(meta) => meta,
-            None => fresh(path, node)?,
+            None => new_meta(path, node)?,
         };
         if meta.node != node.0 {
             return Err(StartError::OtherNode { directory: path.to_owned(), found: NodeId(meta.node), asked: node });
@@ -111,44 +114,55 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), directory, boot, formatted, _lock: lock })
     }
 
-    /// As [`Self::open`], but waits while the disk is full: `wait` is told why, once for each attempt, and takes its time.
+    /// Like [`Self::open`], but retries while the disk is full. `wait` is called after each failed attempt, and should
+    /// sleep.
     ///
     /// # Errors
     ///
-    /// As [`Self::open`], but for a full disk.
-    pub fn open_when_there_is_room(
+    /// The errors of [`Self::open`], except for a full disk.
+    pub fn open_waiting_for_space(
         path: &Path,
         node: NodeId,
-        mut wait: impl FnMut(&NoRoom),
+        mut wait: impl FnMut(&DiskFull),
     ) -> Result<Self, StartError> {
         loop {
             match Self::open(path, node) {
                 Err(StartError::System { error, .. }) if is_full(&error) => {
-                    // What is missing of the directory is of no file system yet.
-                    let there = path.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-                    wait(&NoRoom { directory: path.to_owned(), needed: FORMAT_BYTES, free: free_bytes(there) });
+                    // The directory may not exist yet, so query the file system of its closest existing ancestor.
+                    let existing_ancestor = path.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+                    wait(&DiskFull {
+                        directory: path.to_owned(),
+                        needed: FORMAT_BYTES,
+                        free: free_bytes(existing_ancestor),
+                    });
                 }
                 opened => return opened,
             }
         }
     }
 
-    /// Where it is.
+    #[doc(hidden)]
+    #[deprecated(note = "use `open_waiting_for_space`")]
+    pub fn open_when_there_is_room(path: &Path, node: NodeId, wait: impl FnMut(&DiskFull)) -> Result<Self, StartError> {
+        Self::open_waiting_for_space(path, node, wait)
+    }
+
+    /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Its own id, minted when it was formatted.
+    /// The directory id, generated during formatting.
     pub fn directory(&self) -> DirectoryId {
         self.directory
     }
 
-    /// What is new at this start.
+    /// The boot counter and random seed of this start.
     pub fn boot(&self) -> Boot {
         self.boot
     }
 
-    /// Whether this start formatted it.
+    /// Whether the directory was formatted during this start.
     pub fn formatted(&self) -> bool {
         self.formatted
     }
@@ -165,7 +179,7 @@ fn create(path: &Path) -> Result<(), StartError> {
     sync_directory(parent).map_err(|error| StartError::file("sync", parent, error))
 }
 
-/// Takes the lock of the directory, or says why it cannot.
+/// Locks the directory. Fails without blocking if another process holds the lock.
 fn lock(path: &Path) -> Result<File, StartError> {
     let file = path.join(LOCK);
     let lock = OpenOptions::new()
@@ -181,7 +195,7 @@ fn lock(path: &Path) -> Result<File, StartError> {
     }
 }
 
-/// Reads `meta.json`; `None` if there is none.
+/// Reads `meta.json`. Returns `None` if it does not exist.
 fn read(path: &Path) -> Result<Option<Meta>, StartError> {
     let file = path.join(META);
     let mut bytes = Vec::new();
@@ -198,8 +212,8 @@ fn read(path: &Path) -> Result<Option<Meta>, StartError> {
     serde_json::from_slice(&bytes).map(Some).map_err(bad)
 }
 
-/// The identity of a directory that has none yet, if no foreign files are in it.
-fn fresh(path: &Path, node: NodeId) -> Result<Meta, StartError> {
+/// Generates the metadata of an unformatted directory. Fails if the directory contains unrelated files.
+fn new_meta(path: &Path, node: NodeId) -> Result<Meta, StartError> {
     let entries = fs::read_dir(path).map_err(|error| StartError::file("read", path, error))?;
     for entry in entries {
         let entry = entry.map_err(|error| StartError::file("read", path, error))?;
@@ -211,32 +225,32 @@ fn fresh(path: &Path, node: NodeId) -> Result<Meta, StartError> {
     Ok(Meta { format: FORMAT, node: node.0, directory: DirectoryId(random()).to_string(), boots: 0 })
 }
 
-/// Replaces `meta.json`, so that a crash at any moment leaves the old one or the new one.
+/// Replaces `meta.json` atomically: a crash leaves either the old or the new contents.
 fn write(path: &Path, meta: &Meta) -> Result<(), StartError> {
     let (new, file) = (path.join(META_NEW), path.join(META));
     let mut text = serde_json::to_vec_pretty(meta).expect("numbers and strings are JSON");
     text.resize(text.len().max(META_BYTES - 1), b' ');
     text.push(b'\n');
-    put(&new, &text).map_err(|error| StartError::file("write", &new, error))?;
+    overwrite(&new, &text).map_err(|error| StartError::file("write", &new, error))?;
     if !file.exists() {
-        // The first of two.
+        // On the first write, also create the spare file that later writes swap with.
         fs::rename(&new, &file).map_err(|error| StartError::file("write", &file, error))?;
-        put(&new, &text).map_err(|error| StartError::file("write", &new, error))?;
+        overwrite(&new, &text).map_err(|error| StartError::file("write", &new, error))?;
     } else {
         exchange(&new, &file).map_err(|error| StartError::file("write", &file, error))?;
     }
     sync_directory(path).map_err(|error| StartError::file("sync", path, error))
 }
 
-/// Writes a file over, durably; makes it if it is missing.
-fn put(path: &Path, text: &[u8]) -> io::Result<()> {
+/// Overwrites a file in place and syncs it. Creates the file if it is missing.
+fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
     file.write_all(text)?;
     file.set_len(text.len() as u64)?;
     file.sync_all()
 }
 
-/// Makes two files change names; where the file system cannot, the first one takes the name of the second, which is gone.
+/// Swaps two files atomically. If the file system does not support that, renames `one` over `other`.
 fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     match rustix::fs::renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE) {
         Ok(()) => Ok(()),

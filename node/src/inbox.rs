@@ -1,4 +1,4 @@
-//! The messages to the driver, and the queue they are put in.
+//! The driver's message queue.
 
 use bytes::Bytes;
 use tidelog_core::broker::Status;
@@ -13,33 +13,33 @@ use crate::disk::Report;
 use crate::host::{Receiver, Sender, channel};
 use crate::link::Link;
 
-/// What can be said to the driver.
+/// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// An input with which nothing else comes.
+    /// An input that is passed to the broker as it is.
     Input(Input),
-    /// A client connected; answers go to the link.
+    /// A client connected. Its responses go to `link`.
     Opened { conn: ConnId, peer: String, link: Link },
-    /// A client asked. The room it takes in the inbox is given back once the broker has it.
-    /// The frame comes along if it is to be recorded.
-    Request { conn: ConnId, id: RequestId, request: Box<Request>, frame: Option<Bytes>, room: OwnedSemaphorePermit },
-    /// Another broker sent something. The room it takes in the inbox is given back once the broker has it.
-    Peer { from: NodeId, envelope: Envelope, room: OwnedSemaphorePermit },
-    /// A connection is gone. The last word about it.
+    /// A client request. `permit` accounts for its memory until the broker has taken it. `frame` is set only while
+    /// recording.
+    Request { conn: ConnId, id: RequestId, request: Box<Request>, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
+    /// An envelope from another broker. `permit` accounts for its memory until the broker has taken it.
+    Peer { from: NodeId, envelope: Envelope, permit: OwnedSemaphorePermit },
+    /// A client connection closed. This is the last message about it.
     Closed { conn: ConnId },
-    /// A request for the status of the broker.
+    /// A query for the broker's status.
     Status(oneshot::Sender<Status>),
-    /// A request to be told when the broker is ready.
+    /// A request for a notification when the broker is ready.
     WhenReady(oneshot::Sender<()>),
-    /// End at once, as if killed.
+    /// Stops the driver immediately, as `kill -9` would.
     Kill,
-    /// Another thread panicked; the broker would wait for it for ever.
+    /// The named thread panicked. The driver must stop, or the broker would wait for that thread forever.
     Panicked(&'static str),
-    /// Clients cannot be let in, for this reason.
+    /// The node cannot listen on the client port. Holds the error message.
     PortLost(String),
 }
 
-/// Where messages to the driver are put.
+/// The sending side of the driver's message queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     sender: Sender<Message>,
@@ -47,31 +47,31 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// An inbox, and the end of it that the driver reads. Says whether requests are to come with their frames.
+    /// Creates the queue and returns both sides.
     pub(crate) fn new(keeps_frames: bool) -> (Self, Receiver<Message>) {
         let (sender, receiver) = channel();
         (Self { sender, keeps_frames }, receiver)
     }
 
-    /// Whether requests are to come with their frames.
+    /// Whether requests must include their raw frames, for recording.
     pub(crate) fn keeps_frames(&self) -> bool {
         self.keeps_frames
     }
 
-    /// Sends a message to the driver. Gives whether the driver still runs; if it has ended, the message is not needed.
+    /// Sends a message to the driver. Returns false if the driver has stopped.
     pub(crate) fn send(&self, message: Message) -> bool {
         self.sender.send(message).is_ok()
     }
 
-    /// Tells the driver if the thread that holds the result panics.
-    pub(crate) fn watch(&self, thread: &'static str) -> impl Drop + use<> {
-        Watch(self.clone(), thread)
+    /// Returns a guard that notifies the driver if the thread or task that holds it panics.
+    pub(crate) fn report_panics(&self, thread: &'static str) -> impl Drop + use<> {
+        PanicGuard(self.clone(), thread)
     }
 }
 
-struct Watch(Inbox, &'static str);
+struct PanicGuard(Inbox, &'static str);
 
-impl Drop for Watch {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.send(Message::Panicked(self.1));

@@ -1,23 +1,54 @@
-//! The node of tidelog: a thin host around [`tidelog_core`], on tokio and a few threads.
+//! The tidelog node: a Kafka-compatible broker that runs [`tidelog_core`] on real sockets, disks and clocks.
 //!
-//! It accepts, frames, decodes, steps, writes and syncs. The core decides what any of it means: an `if` about the state of the
-//! protocol in this crate is a bug.
+//! This crate provides the `tidelog` command, and can also embed a broker in another program or in a test. It only does
+//! I/O. Every decision about topics, offsets and leaders belongs to the state machine in [`tidelog_core`].
 //!
-//! | module | is |
+//! # Example
+//!
+//! Start a single-node cluster on a free port, then shut it down gracefully:
+//!
+//! ```no_run
+//! use tidelog::options::Options;
+//! use tidelog::server;
+//!
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let options = Options {
+//!         listen: "127.0.0.1:0".to_owned(),
+//!         data_dir: "./tidelog-data".into(),
+//!         ..Options::default()
+//!     };
+//!     let server = server::start(&options)?;
+//!     if server.wait_ready() {
+//!         // Any Kafka client can connect now.
+//!         println!("bootstrap.servers={}", server.advertised());
+//!     }
+//!
+//!     server.stop();
+//!     match server.wait().failure() {
+//!         None => Ok(()),
+//!         Some(message) => Err(message.into()),
+//!     }
+//! }
+//! ```
+//!
+//! # Modules
+//!
+//! | Module | Purpose |
 //! |---|---|
-//! | `cli` | the commands |
-//! | [`options`], [`cluster`], [`error`] | what a node is told, and why it does not start |
-//! | `server` | a running node |
-//! | [`driver`] | owns the broker |
-//! | [`record`] | what a broker was told, written down and run again |
-//! | [`data_dir`], [`disk`], `shares` | whose data this is; the files; how many of them there may be |
-//! | `shell`: `net`, [`peer`], `admin` | connections with clients, with other brokers; health checks |
-//! | `host`, `clock` | sockets, randomness and threads of the machine; time |
-//! | [`client`] | the core's client over TCP |
-//! | `connect` | runs the core's connectors: their tasks, files and positions |
+//! | [`server`] | Starts and stops a node. |
+//! | [`options`], [`cluster`], [`advertise`], [`kafka_settings`] | Node configuration. |
+//! | [`error`] | Startup errors. |
+//! | [`limits`] | Size limits and timeouts. |
+//! | [`driver`] | Feeds inputs to the broker and executes its effects. |
+//! | [`data_dir`], [`disk`] | Formats and locks the data directory, and performs file I/O. |
+//! | [`peer`] | Connections between brokers. |
+//! | [`record`] | Records a broker's inputs and replays them. |
+//! | [`client`] | Runs the core's Kafka client over TCP. |
+//! | [`connect`] | Runs a Kafka Connect worker. |
+//! | [`cli`] | The command line. |
 //!
-//! Built with `--cfg madsim`, this crate runs on simulated machines: `simulated` takes the place of `host` and `server`, and
-//! there are no commands. Everything else is the same code.
+//! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
+//! operating system interface, and `cli` and `connect` are left out. All other code is the same.
 
 pub mod advertise;
 pub mod client;
@@ -34,12 +65,12 @@ pub mod record;
 
 mod admin;
 mod clock;
+#[cfg(not(madsim))]
+mod fd_budget;
 mod inbox;
 mod link;
 mod net;
-#[cfg(not(madsim))]
-mod shares;
-mod shell;
+mod tasks;
 
 #[cfg(not(madsim))]
 pub mod cli;
@@ -48,9 +79,9 @@ mod compute;
 #[cfg(not(madsim))]
 pub mod connect;
 #[cfg(not(madsim))]
-mod host;
+mod disk_full;
 #[cfg(not(madsim))]
-mod porch;
+mod host;
 #[cfg(all(test, not(madsim)))]
 mod reference;
 #[cfg(not(madsim))]

@@ -1,4 +1,4 @@
-//! What a connection's reader, its writer and the driver share.
+//! The state shared by the driver and by the reader and writer of a client connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -9,14 +9,14 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::limits::RESPONSES_UNSENT_MAX;
 
-/// What the writer is asked to do.
+/// An item in the writer's queue.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// Send an answer.
+    /// Sends a response.
     Response { id: RequestId, response: Response },
-    /// Tell the broker when everything before has been sent.
+    /// Notifies the broker once all earlier responses have been sent.
     Flush,
-    /// Send nothing more.
+    /// Closes the connection.
     Close,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// A link, and what the connection keeps of it. The queue ends when the link is dropped.
+    /// Returns a link, the reader's gate and the writer's queue. Dropping the link closes the queue.
     pub(crate) fn new() -> (Self, Arc<Gate>, mpsc::UnboundedReceiver<Outgoing>) {
         let (queue, outgoing) = mpsc::unbounded_channel();
         let gate = Arc::new(Gate::default());
@@ -36,27 +36,27 @@ impl Link {
         (link, gate, outgoing)
     }
 
-    /// A way to end the queue that does not keep it alive.
+    /// Returns a sender that does not keep the queue open.
     pub(crate) fn downgrade(&self) -> mpsc::WeakUnboundedSender<Outgoing> {
         self.queue.downgrade()
     }
 
-    /// Answers a request.
+    /// Queues a response.
     pub(crate) fn respond(&self, id: RequestId, response: Response) {
         self.gate.unsent.fetch_add(1, Ordering::AcqRel);
-        // Fails if the connection is on its way out; `Closed` is about to tell.
+        // Fails if the connection is closing. The driver then receives `Closed`.
         let _ = self.queue.send(Outgoing::Response { id, response });
     }
 
-    /// Has the broker told when what was answered has been sent.
+    /// Requests an `Input::Flushed` for when all queued responses have been sent.
     pub(crate) fn flush(&self) {
-        // Fails if the connection is on its way out; `Closed` is about to tell.
+        // Fails if the connection is closing. The driver then receives `Closed`.
         let _ = self.queue.send(Outgoing::Flush);
     }
 
-    /// Closes the connection once what was answered has been sent.
+    /// Closes the connection after sending the queued responses.
     pub(crate) fn close(&self) {
-        // Fails if it is closing already.
+        // Fails if the connection is already closing.
         let _ = self.queue.send(Outgoing::Close);
     }
 
@@ -67,37 +67,38 @@ impl Link {
     }
 }
 
-/// Whether the reader of a connection may go on.
+/// Applies backpressure to the reader of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
-    /// The broker said so.
+    /// Whether the broker has muted the connection.
     muted: AtomicBool,
-    /// Answers that wait for the client to take them.
+    /// The number of responses not yet written to the socket.
     unsent: AtomicUsize,
-    /// The last request whose answer was sent.
-    answered: AtomicU64,
+    /// The id of the last request whose response was sent.
+    last_sent: AtomicU64,
     /// Wakes the reader, the only task that waits.
     changed: Notify,
 }
 
 impl Gate {
-    /// Waits until the connection may be read from.
+    /// Waits until the connection is unmuted and has few enough unsent responses.
     pub(crate) async fn open(&self) {
         while self.muted.load(Ordering::Acquire) || self.unsent.load(Ordering::Acquire) >= RESPONSES_UNSENT_MAX {
             self.changed.notified().await;
         }
     }
 
-    /// Answers, `count` of them up to that to `last`, were sent.
+    /// Records that `count` responses were sent, ending with the response to `last`.
     pub(crate) fn sent(&self, last: RequestId, count: usize) {
-        self.answered.store(last.0, Ordering::Release);
+        self.last_sent.store(last.0, Ordering::Release);
         self.unsent.fetch_sub(count, Ordering::AcqRel);
         self.changed.notify_one();
     }
 
-    /// Whether every request up to this one is answered and sent. A request that gets no answer is passed by the next that does.
-    pub(crate) fn is_quiet(&self, last: RequestId) -> bool {
-        self.answered.load(Ordering::Acquire) >= last.0
+    /// Whether all responses up to request `last` have been sent. A request without a response (`acks=0`) counts as
+    /// pending until a later response is sent.
+    pub(crate) fn is_idle(&self, last: RequestId) -> bool {
+        self.last_sent.load(Ordering::Acquire) >= last.0
     }
 }
 
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_takes_no_answers_is_not_read_from() {
+    fn gate_closes_while_too_many_responses_are_unsent() {
         let (link, gate, _queue) = Link::new();
         for id in 1..RESPONSES_UNSENT_MAX as u64 {
             link.respond(RequestId(id), response());
@@ -133,13 +134,13 @@ mod tests {
         assert!(!is_open(&gate));
         gate.sent(RequestId(1), 1);
         assert!(is_open(&gate));
-        assert!(!gate.is_quiet(RequestId(last)));
+        assert!(!gate.is_idle(RequestId(last)));
         gate.sent(RequestId(last), RESPONSES_UNSENT_MAX - 1);
-        assert!(gate.is_quiet(RequestId(last)));
+        assert!(gate.is_idle(RequestId(last)));
     }
 
     #[test]
-    fn a_mute_holds_until_it_is_taken_back() {
+    fn gate_stays_closed_until_unmuted() {
         let (link, gate, _queue) = Link::new();
         link.mute(true);
         let mut open = pin!(gate.open());
@@ -153,12 +154,12 @@ mod tests {
     }
 
     #[test]
-    fn a_link_let_go_ends_the_queue_after_what_is_in_it() {
+    fn dropping_the_link_closes_the_queue_after_its_pending_items() {
         let (link, _gate, mut queue) = Link::new();
         link.respond(RequestId(1), response());
-        let farewell = link.downgrade();
+        let weak_queue = link.downgrade();
         drop(link);
-        assert!(farewell.upgrade().is_none());
+        assert!(weak_queue.upgrade().is_none());
         assert!(matches!(queue.try_recv(), Ok(Outgoing::Response { .. })));
         assert_eq!(queue.try_recv().err(), Some(mpsc::error::TryRecvError::Disconnected));
     }

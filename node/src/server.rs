@@ -1,11 +1,11 @@
-//! A running node: the broker, its disk, its connections, in this process.
+//! Runs a node in this process: the broker, its disk threads and its connections.
 //!
-//! [`start`] takes the ports and the data directory, or says in one sentence why it cannot. The port for clients is ours from then
-//! on, but connections are refused until the broker can answer them. A [`Server`] then runs until the broker ends it: after
-//! [`Server::stop`], or for a reason of its own. Dropping it ends everything where it stands, which is as near to `kill -9` as one
-//! gets within a process.
+//! [`start`] binds the ports and opens the data directory. The client port is reserved from then on, but refuses
+//! connections until the broker can serve them. The [`Server`] runs until the broker halts, either after
+//! [`Server::stop`] or because of a fatal error. Dropping a `Server` stops it abruptly, which is the closest in-process
+//! equivalent of `kill -9`.
 //!
-//! These functions block, and own a runtime: they are not for use inside another one.
+//! These functions block and own a tokio runtime. Do not call them from async code.
 
 use std::fmt;
 use std::io;
@@ -27,17 +27,17 @@ use crate::admin::{self, Counters};
 use crate::advertise::Advertise;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
+use crate::disk_full::DiskFullWaiter;
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
+use crate::fd_budget::FdBudget;
 use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;
-use crate::porch::Porch;
-use crate::shares::Shares;
-use crate::shell::{Bounds, Doors, Shell};
+use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;
 
 pub use crate::driver::Ended;
@@ -49,37 +49,38 @@ pub struct Server {
     peer: Option<SocketAddr>,
     advertised: Advertise,
     inbox: Inbox,
-    /// What runs, until it has ended.
+    /// `None` once the node has stopped.
     running: Option<Running>,
-    /// Locked until everything else has ended.
+    /// Declared last, so that the directory stays locked until everything else has been dropped.
     directory: DataDir,
 }
 
 struct Running {
     driver: JoinHandle<Ended>,
-    shell: Shell,
+    tasks: NetworkTasks,
     runtime: Runtime,
 }
 
-/// Starts a node: a broker that is one of the voters of its cluster, the only one if no others are named.
+/// Starts a node. Without [`Options::cluster`], it forms a single-node cluster.
 ///
 /// # Errors
 ///
-/// [`StartError`], with cause and cure. The data directory is not touched before the port is ours.
+/// Returns a [`StartError`] that describes the problem and how to fix it. The data directory is not touched until the
+/// ports are bound.
 pub fn start(options: &Options) -> Result<Server, StartError> {
     start_with(options, |config, directory| Broker::new(config, directory.boot()))
 }
 
-/// As [`start`], with something else in the broker's place.
+/// Like [`start`], but runs the state machine that `machine` returns instead of a [`Broker`].
 ///
 /// # Errors
 ///
-/// As [`start`].
+/// The same as [`start`].
 pub fn start_with<M: Machine>(
     options: &Options,
     machine: impl FnOnce(Config, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let shares = Shares::of(files_allowed())?;
+    let fd_budget = FdBudget::of(raise_fd_limit())?;
     let clients = reserve("--listen", &options.listen)?;
     let address = clients.local_addr().expect("a bound socket has an address");
     let advertised = options.advertised(address)?;
@@ -87,128 +88,134 @@ pub fn start_with<M: Machine>(
     let admin_address = admin.as_ref().map(local_address);
     let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
     let peer_address = peer_socket.as_ref().map(local_address);
-    let mut porch = Porch::default();
+    let mut waiter = DiskFullWaiter::default();
     let directory =
-        DataDir::open_when_there_is_room(&options.data_dir, options.node, |why| porch.wait(admin.as_ref(), why))?;
+        DataDir::open_waiting_for_space(&options.data_dir, options.node, |why| waiter.wait(admin.as_ref(), why))?;
 
-    let threads = |error| StartError::file("start threads for", directory.path(), error);
+    let thread_error = |error| StartError::file("start threads for", directory.path(), error);
     let (inbox, messages) = Inbox::new(options.record.is_some());
-    let disk = Disk::start(directory.path(), shares.data, inbox.clone()).map_err(threads)?;
+    let disk = Disk::start(directory.path(), fd_budget.data, inbox.clone()).map_err(thread_error)?;
     let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
-    let compute = Compute::start(&inbox).map_err(threads)?;
+    let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &advertised);
     let recorder = options.recorder(&config, &directory.boot())?;
     let machine = machine(config, &directory);
-    let (peers, links) = peer::ways(options.node, directory.directory(), options.cluster.as_ref());
-    let (opener, opening) = oneshot::channel();
-    let mut driver = Driver::new(machine, peers, disk, compute, opener);
-    driver.keeps(directory.path());
+    let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
+    let (port_signal, open_port) = oneshot::channel();
+    let mut driver = Driver::new(machine, peers, disk, compute, port_signal);
+    driver.set_data_dir(directory.path());
     if let Some(recorder) = recorder {
         driver.record(recorder);
     }
     let driver = std::thread::Builder::new().name("driver".to_owned()).spawn(move || drive(driver, &messages));
-    let driver = driver.map_err(threads)?;
-    let runtime = runtime::Builder::new_multi_thread().enable_all().build().map_err(threads)?;
+    let driver = driver.map_err(thread_error)?;
+    let runtime = runtime::Builder::new_multi_thread().enable_all().build().map_err(thread_error)?;
 
     let entered = runtime.enter();
-    let door = |socket| TcpListener::from_std(socket).map_err(threads);
-    let doors =
-        Doors { clients, address, peers: peer_socket.map(door).transpose()?, admin: admin.map(door).transpose()? };
-    let shell = Shell::open(doors, opening, links, &inbox, counters, bounds(&shares));
+    let register = |socket| TcpListener::from_std(socket).map_err(thread_error);
+    let sockets = Sockets {
+        clients,
+        address,
+        peers: peer_socket.map(register).transpose()?,
+        admin: admin.map(register).transpose()?,
+    };
+    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
     drop(entered);
-    info!("{shares}");
+    info!("{fd_budget}");
     Ok(Server {
         address,
         admin: admin_address,
         peer: peer_address,
         advertised,
         inbox,
-        running: Some(Running { driver, shell, runtime }),
+        running: Some(Running { driver, tasks, runtime }),
         directory,
     })
 }
 
 impl Server {
-    /// Where it listens for clients.
+    /// The address of the client port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where it listens for health checks.
+    /// The address of the port for health checks and metrics, if one is configured.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin
     }
 
-    /// Where it listens for other brokers.
+    /// The address of the inter-broker port, if the node has one.
     pub fn peer_address(&self) -> Option<SocketAddr> {
         self.peer
     }
 
-    /// Where clients are told to connect to.
+    /// The address that the broker advertises to clients.
     pub fn advertised(&self) -> &Advertise {
         &self.advertised
     }
 
-    /// Its data directory.
+    /// The node's data directory.
     pub fn directory(&self) -> &DataDir {
         &self.directory
     }
 
-    /// How the broker is, or `None` if it has ended.
+    /// Returns the broker's status, or `None` if the broker has stopped or does not respond in time.
     pub fn status(&self) -> Option<Status> {
         self.runtime().block_on(admin::status(&self.inbox))
     }
 
-    /// Waits until the broker is ready, and clients are let in; gives false if it ends before.
+    /// Waits until the broker is ready and the client port is open. Returns false if the broker stops first.
     pub fn wait_ready(&self) -> bool {
         self.runtime().block_on(self.ready())
     }
 
-    /// As [`Self::wait_ready`], but gives up after `patience`: `None` if the broker is neither ready nor at its end by then.
-    pub fn wait_ready_for(&self, patience: Duration) -> Option<bool> {
-        self.runtime().block_on(async { timeout(patience, self.ready()).await.ok() })
+    /// Like [`Self::wait_ready`], but returns `None` if the broker is neither ready nor stopped after `limit`.
+    pub fn wait_ready_for(&self, limit: Duration) -> Option<bool> {
+        self.runtime().block_on(async { timeout(limit, self.ready()).await.ok() })
     }
 
-    /// Waits until clients are let in, which is when they can be answered; gives false if the broker ends before.
+    /// Waits until the client port accepts connections. Returns false if the broker stops first.
     pub fn wait_open(&self) -> bool {
         self.runtime().block_on(self.opened())
     }
 
-    /// Whether clients are let in.
+    /// Whether the client port accepts connections.
     pub fn is_open(&self) -> bool {
-        *self.shell().port().borrow() == Port::Open
+        *self.tasks().port().borrow() == Port::Open
     }
 
     async fn ready(&self) -> bool {
-        let (asker, ready) = oneshot::channel();
-        self.inbox.send(Message::WhenReady(asker));
+        let (reply, ready) = oneshot::channel();
+        self.inbox.send(Message::WhenReady(reply));
         ready.await.is_ok() && self.opened().await
     }
 
     async fn opened(&self) -> bool {
-        let mut port = self.shell().port();
-        port.wait_for(|port| *port != Port::Shut).await.is_ok_and(|port| *port == Port::Open)
+        let mut port = self.tasks().port();
+        port.wait_for(|port| *port != Port::NotYetOpen).await.is_ok_and(|port| *port == Port::Open)
     }
 
-    /// Asks the broker to end: no client is let in any more. [`Server::wait`] tells when it has.
+    /// Starts a graceful shutdown, which closes the client port first. Call [`Server::wait`] to wait for it to finish.
     pub fn stop(&self) {
-        self.shell().stop().ask();
+        self.tasks().stop().trigger();
     }
 
-    /// From now on SIGINT, SIGTERM and SIGHUP stop the broker, after `first` is done, and a second one ends the process at once. If the
-    /// process was started with SIGHUP ignored (nohup), it stays ignored.
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP.
+    ///
+    /// The first signal runs `before_stop` and then starts a graceful shutdown. A second signal exits the process
+    /// immediately. SIGHUP stays ignored if it was ignored at startup, as under `nohup`.
     ///
     /// # Errors
     ///
-    /// The system's, if it takes no handler.
-    pub fn stop_on_signals(&self, first: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+    /// Fails if a signal handler cannot be installed.
+    pub fn stop_on_signals(&self, before_stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
         let _entered = self.runtime().enter();
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = if is_hangup_ignored() { None } else { Some(signal(SignalKind::hangup())?) };
-        let stop = self.shell().stop();
+        let stop = self.tasks().stop();
         self.runtime().spawn(async move {
-            let mut first = Some(first);
+            let mut before_stop = Some(before_stop);
             loop {
                 let hung_up = async {
                     match &mut hangup {
@@ -222,23 +229,23 @@ impl Server {
                     _ = terminate.recv() => {}
                     _ = hung_up => {}
                 }
-                let Some(first) = first.take() else { std::process::exit(130) };
+                let Some(before_stop) = before_stop.take() else { std::process::exit(130) };
                 let stop = stop.clone();
                 tokio::spawn(async move {
-                    first.await;
-                    stop.ask();
+                    before_stop.await;
+                    stop.trigger();
                 });
             }
         });
         Ok(())
     }
 
-    /// Waits for the broker to end, and tells why it did. Answers already given are sent.
+    /// Waits for the broker to stop and for queued responses to be sent. Returns the reason why it stopped.
     pub fn wait(mut self) -> Ended {
         self.end().expect("it ends once")
     }
 
-    /// Ends everything where it stands: what the disk has not begun is never done, connections are cut.
+    /// Stops the node abruptly. Queued disk operations are discarded and connections are dropped.
     pub fn kill(self) {
         drop(self);
     }
@@ -251,15 +258,15 @@ impl Server {
         &self.running().runtime
     }
 
-    fn shell(&self) -> &Shell {
-        &self.running().shell
+    fn tasks(&self) -> &NetworkTasks {
+        &self.running().tasks
     }
 
     fn end(&mut self) -> Option<Ended> {
-        let Running { driver, shell, runtime } = self.running.take()?;
+        let Running { driver, tasks, runtime } = self.running.take()?;
         let ended = driver.join().unwrap_or_else(|_| Ended::Panicked("driver".to_owned()));
         if matches!(ended, Ended::Halted(_)) {
-            runtime.block_on(shell.close());
+            runtime.block_on(tasks.close());
         }
         runtime.shutdown_timeout(DRAIN_TIMEOUT);
         Some(ended)
@@ -282,7 +289,7 @@ impl fmt::Debug for Server {
 }
 
 impl Ended {
-    /// One sentence with cause and cure if the node ended for another reason than being asked to.
+    /// Returns an error message for the operator, or `None` if the node was stopped or killed on request.
     pub fn failure(&self) -> Option<String> {
         match self {
             Self::Halted(Halt::Stopped) | Self::Killed => None,
@@ -301,7 +308,7 @@ impl Ended {
             Self::Halted(Halt::Newer(why)) => Some(format!(
                 "{why}: start that version, or a newer one, with this data directory; the data in it is whole"
             )),
-            Self::PortLost(sentence) => Some(sentence.clone()),
+            Self::PortLost(message) => Some(message.clone()),
             Self::Panicked(thread) => Some(format!(
                 "a bug in tidelog ended its {thread} thread (told above): please report it; what was acknowledged is safe, \
                  start again"
@@ -310,13 +317,13 @@ impl Ended {
     }
 }
 
-/// Takes the port for clients, without accepting any yet.
+/// Binds the client port without listening on it.
 fn reserve(flag: &'static str, listen: &str) -> Result<Reserved, StartError> {
     let address = resolve(flag, listen)?;
     Reserved::bind(address).map_err(|error| StartError::listen(flag, address, error))
 }
 
-/// Listens at a port, ready for the runtime.
+/// Creates a non-blocking listener that can be registered with the runtime.
 fn bind(flag: &'static str, listen: &str) -> Result<net::TcpListener, StartError> {
     let address = resolve(flag, listen)?;
     let bound = net::TcpListener::bind(address).and_then(|socket| {
@@ -330,32 +337,32 @@ fn local_address(socket: &net::TcpListener) -> SocketAddr {
     socket.local_addr().expect("a bound socket has an address")
 }
 
-/// How much this machine takes.
-fn bounds(shares: &Shares) -> Bounds {
+/// Returns the connection and memory limits of this node.
+fn bounds(fd_budget: &FdBudget) -> Bounds {
     Bounds {
-        connections: u32::try_from(shares.clients).expect("no more than CONNECTIONS_MAX"),
-        peers: shares.peers,
-        health: shares.health,
+        connections: u32::try_from(fd_budget.clients).expect("no more than CONNECTIONS_MAX"),
+        peers: fd_budget.peers,
+        health: fd_budget.health,
         frames_bytes: FRAMES_BYTES_MAX,
         inbox_bytes: INBOX_BYTES_MAX,
         peer_inbox_bytes: PEER_INBOX_BYTES_MAX,
     }
 }
 
-/// How many files we may have open: asks the system for as many as we use, and tells what it gives.
-fn files_allowed() -> u64 {
-    let wanted = Shares::WANTED as u64;
+/// Raises the soft limit on open files as far as the node needs and the hard limit allows. Returns the resulting limit.
+fn raise_fd_limit() -> u64 {
+    let wanted = FdBudget::WANTED as u64;
     let mut limit = rustix::process::getrlimit(Resource::Nofile);
     let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
     if limit.current.is_some_and(|current| current < reachable) {
         limit.current = Some(reachable);
-        // Refused or not, the system tells below what holds.
+        // The limit is read back below, so a failure needs no handling.
         let _ = rustix::process::setrlimit(Resource::Nofile, limit);
     }
     rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(wanted)
 }
 
-/// Whether SIGHUP was ignored before we came, as far as the system tells.
+/// Whether this process ignores SIGHUP. Returns false if `/proc` is unavailable.
 pub(crate) fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

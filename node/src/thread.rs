@@ -1,4 +1,4 @@
-//! The thread of a driver: waits for messages and the alarm.
+//! The event loop of the driver's thread.
 
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
@@ -7,22 +7,22 @@ use crate::driver::{Driver, Ended, Machine};
 use crate::host::Receiver;
 use crate::inbox::Message;
 
-/// Drives a broker until it ends, on this thread.
+/// Runs the driver on the current thread until the broker stops.
 pub(crate) fn drive<M: Machine>(mut driver: Driver<M>, inbox: &Receiver<Message>) -> Ended {
-    let mut ended = driver.begin();
+    let mut ended = driver.start();
     let mut messages_until = Instant::now();
     let ended = loop {
         if let Some(ended) = ended {
             break ended;
         }
-        let message = next(inbox, driver.wait(), messages_until);
-        let (alarm, began) = (message.is_none(), Instant::now());
-        ended = driver.hear(message);
+        let message = next(inbox, driver.time_until_alarm(), messages_until);
+        let (alarm, started) = (message.is_none(), Instant::now());
+        ended = driver.handle(message);
         if alarm {
-            messages_until = Instant::now() + began.elapsed();
+            messages_until = Instant::now() + started.elapsed();
         }
     };
-    let (disk, compute) = driver.end();
+    let (disk, compute) = driver.finish();
     if ended.is_orderly() {
         disk.finish();
     } else {
@@ -32,18 +32,20 @@ pub(crate) fn drive<M: Machine>(mut driver: Driver<M>, inbox: &Receiver<Message>
     ended
 }
 
-/// The next message, or `None` when the alarm goes first. A full inbox does not hold the alarm up, nor do alarms that are always due
-/// hold messages up: until this moment those that wait go first.
+/// Returns the next message, or `None` if the alarm fires first.
+///
+/// A due alarm normally takes priority, so that a busy inbox cannot delay it. Until `messages_until`, queued messages
+/// take priority instead, so that an alarm that is always due cannot starve them.
 fn next(inbox: &Receiver<Message>, wait: Option<Duration>, messages_until: Instant) -> Option<Message> {
-    let gone = "the node holds an inbox as long as it has a driver";
+    let inbox_open = "the node holds an inbox as long as it has a driver";
     match wait {
-        None => Some(inbox.recv().expect(gone)),
+        None => Some(inbox.recv().expect(inbox_open)),
         Some(Duration::ZERO) if Instant::now() < messages_until => inbox.try_recv().ok(),
         Some(Duration::ZERO) => None,
         Some(wait) => match inbox.recv_timeout(wait) {
             Ok(message) => Some(message),
             Err(RecvTimeoutError::Timeout) => None,
-            Err(RecvTimeoutError::Disconnected) => panic!("{gone}"),
+            Err(RecvTimeoutError::Disconnected) => panic!("{inbox_open}"),
         },
     }
 }
@@ -54,7 +56,7 @@ mod tests {
     use crate::host::channel;
 
     #[test]
-    fn alarms_that_are_always_due_let_messages_through() {
+    fn overdue_alarm_does_not_starve_messages() {
         let (sender, inbox) = channel();
         sender.send(Message::Kill).expect("the inbox is there");
         let now = Instant::now();

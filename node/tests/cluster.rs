@@ -95,7 +95,7 @@ impl Nodes {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(Client::try_connect(address).ok()?),
         };
-        let answer: io::Result<ResponseBody> = client.try_ask(version, body);
+        let answer: io::Result<ResponseBody> = client.try_call(version, body);
         if answer.is_err() {
             self.clients.remove(&node);
         }

@@ -13,10 +13,10 @@ use tidelog_core::kafka::messages::{FetchRequest, FetchResponse, FetchableTopicR
 use tidelog_core::kafka::{ApiKey, Records, Request, Response};
 use tidelog_core::limits::REQUEST_BYTES_MAX;
 
-use crate::common::{Client, Scratch, api_versions, api_versions_answer, options, scripted};
+use crate::common::{Client, Scratch, api_versions, api_versions_response, options, scripted};
 
 fn answer(conn: ConnId, id: RequestId, request: &Request) -> Effect {
-    Effect::Respond { conn, id, response: api_versions_answer(&request.header) }
+    Effect::Respond { conn, id, response: api_versions_response(&request.header) }
 }
 
 /// Answers every request, ends when asked to.
@@ -56,7 +56,7 @@ fn the_life_of_a_connection() {
     let (server, inputs) = recorded(&scratch);
     let mut client = Client::connect(server.address());
     for _ in 0..3 {
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
     }
     let local = client.stream.local_addr().expect("a socket");
     drop(client);
@@ -92,12 +92,12 @@ fn garbage_closes_the_connection_after_what_was_answered() {
     ];
     for bytes in garbage {
         let mut client = Client::connect(server.address());
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
         client.stream.write_all(bytes).expect("the node reads");
         client.expect_end();
     }
     // Others do not notice.
-    Client::connect(server.address()).ask(3, &api_versions());
+    Client::connect(server.address()).call(3, &api_versions());
     // The broker hears of each, a little after the client did.
     let mut closed = 0;
     while closed < garbage.len() {
@@ -171,7 +171,7 @@ fn a_flush_is_told_when_the_client_has_taken_what_was_answered() {
     let header = slow.send(11, &FetchRequest::default().into());
     assert!(inputs.iter().any(|input| matches!(input, Input::Request { .. })));
     for _ in 0..20 {
-        Client::connect(server.address()).ask(3, &api_versions());
+        Client::connect(server.address()).call(3, &api_versions());
     }
     slow.receive(&header);
     stop(server);
@@ -199,11 +199,11 @@ fn a_muted_connection_is_not_read_from() {
         obliging(input, out);
     });
     let mut first = Client::connect(server.address());
-    first.ask(3, &api_versions());
+    first.call(3, &api_versions());
     let header = first.send(3, &api_versions());
     let mut second = Client::connect(server.address());
     for _ in 0..20 {
-        second.ask(3, &api_versions());
+        second.call(3, &api_versions());
     }
     first.receive(&header);
     stop(server);
@@ -224,7 +224,7 @@ fn a_stop_sends_what_was_answered() {
         }
     });
     let mut client = Client::connect(server.address());
-    client.ask(3, &api_versions());
+    client.call(3, &api_versions());
     client.expect_end();
     assert_eq!(server.wait(), Ended::Halted(Halt::Stopped));
 }
@@ -267,7 +267,7 @@ fn a_killed_node_leaves_its_directory_to_the_next() {
         let server = scripted(&options(scratch.path()), obliging);
         assert_eq!(server.directory().boot().counter, counter);
         let mut client = Client::connect(server.address());
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
         drop(server);
         client.expect_end();
     }

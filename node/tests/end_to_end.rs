@@ -56,7 +56,7 @@ fn create(client: &mut Client, name: &str, partitions: i32) {
         ..CreateTopicsRequest::default()
     });
     loop {
-        let ResponseBody::CreateTopics(answer) = client.ask(CREATE_TOPICS, &request) else {
+        let ResponseBody::CreateTopics(answer) = client.call(CREATE_TOPICS, &request) else {
             panic!("another answer");
         };
         match error_code(answer.topics[0].error_code) {
@@ -76,7 +76,7 @@ fn await_leaders(client: &mut Client, name: &str, partitions: usize) {
         ..MetadataRequest::default()
     });
     loop {
-        let ResponseBody::Metadata(answer) = client.ask(METADATA, &request) else {
+        let ResponseBody::Metadata(answer) = client.call(METADATA, &request) else {
             panic!("another answer");
         };
         let led = answer.topics[0].partitions.iter().filter(|partition| partition.leader_id == 1);
@@ -134,7 +134,7 @@ fn consume(client: &mut Client, name: &str, partition: i32, count: usize) -> BTr
             }],
             ..FetchRequest::default()
         });
-        let ResponseBody::Fetch(answer) = client.ask(FETCH, &request) else {
+        let ResponseBody::Fetch(answer) = client.call(FETCH, &request) else {
             panic!("another answer");
         };
         let data = &answer.responses[0].partitions[0];
@@ -165,7 +165,7 @@ fn what_is_produced_is_fetched_and_outlives_a_restart() {
     let scratch = Scratch::new();
     let server = run(&scratch);
     let mut producer = client(&server);
-    producer.ask(3, &api_versions());
+    producer.call(3, &api_versions());
     create(&mut producer, "tides", 2);
     await_leaders(&mut producer, "tides", 2);
     for partition in 0..2 {
@@ -253,7 +253,7 @@ fn a_topic_that_is_asked_for_is_made_unless_that_is_off() {
                 }]),
                 ..MetadataRequest::default()
             });
-            let ResponseBody::Metadata(answer) = client.ask(METADATA, &request) else {
+            let ResponseBody::Metadata(answer) = client.call(METADATA, &request) else {
                 panic!("another answer");
             };
             let error = error_code(answer.topics[0].error_code);

@@ -68,7 +68,7 @@ impl Node {
 /// A client that is answered, if there is room for one.
 fn held(address: SocketAddr) -> Option<Client> {
     let mut client = Client::connect(address);
-    client.try_ask(3, &api_versions()).ok().map(|_| client)
+    client.try_call(3, &api_versions()).ok().map(|_| client)
 }
 
 fn count(log: &[String], what: &str) -> usize {
@@ -83,7 +83,7 @@ fn create(client: &mut Client, partitions: i32) {
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..CreateTopicsRequest::default() };
-    let ResponseBody::CreateTopics(answer) = client.ask(5, &RequestBody::CreateTopics(request)) else {
+    let ResponseBody::CreateTopics(answer) = client.call(5, &RequestBody::CreateTopics(request)) else {
         panic!("another answer")
     };
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
@@ -106,7 +106,7 @@ fn produce(client: &mut Client, partitions: i32) {
                 }],
                 ..ProduceRequest::default()
             });
-            let ResponseBody::Produce(answer) = client.ask(9, &request) else { panic!("another answer") };
+            let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
             // It may have no leader yet.
             if answer.responses[0].partition_responses[0].error_code == 0 {
                 break;
@@ -136,7 +136,7 @@ fn half_a_thousand_files_serve_a_hundred_clients_of_many_partitions() {
     create(&mut clients[0], PARTITIONS);
     produce(&mut clients[1], PARTITIONS);
     for client in &mut clients {
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
     }
     drop(clients);
     let log = node.stop();
@@ -173,7 +173,7 @@ fn one_client_too_many_is_told_once_and_costs_nobody_else_anything() {
         assert!(held(node.address).is_none(), "it had no room");
     }
     for client in &mut clients {
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
     }
     // Files are left for what is not a client.
     create(&mut clients[0], 20);
@@ -206,14 +206,14 @@ fn a_system_without_files_is_told_once_and_cuts_nobody_off() {
     // Long enough for some attempts, none of which comes at others' cost: what needs another file takes one that is kept.
     let end = Instant::now() + Duration::from_millis(700);
     while Instant::now() < end {
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
         produce(&mut client, 20);
     }
     rustix::process::prlimit(Some(node.pid()), Resource::Nofile, allowed).expect("it runs");
     for (client, header) in waiting.iter_mut().zip(&headers) {
         client.receive(header);
     }
-    client.ask(3, &api_versions());
+    client.call(3, &api_versions());
     let log = node.stop();
     assert_eq!(count(&log, "the system gives no new connections"), 1, "{log:?}");
     assert_eq!(count(&log, "connections are accepted again"), 1, "{log:?}");

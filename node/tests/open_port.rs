@@ -18,7 +18,7 @@ use tidelog_core::kafka::messages::MetadataRequest;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Now};
 
-use crate::common::{Client, Scratch, api_versions, api_versions_answer, options};
+use crate::common::{Client, Scratch, api_versions, api_versions_response, options};
 
 /// A broker that answers when it is let, and ends when it was asked to and has answered twice, whichever comes first.
 struct Reluctant {
@@ -36,7 +36,7 @@ impl Machine for Reluctant {
             }
             Input::Stop => self.asked_to_end = true,
             Input::Request { conn, id, request } => {
-                out.push(Effect::Respond { conn, id, response: api_versions_answer(&request.header) });
+                out.push(Effect::Respond { conn, id, response: api_versions_response(&request.header) });
                 self.answered += 1;
             }
             Input::Wake
@@ -102,7 +102,7 @@ fn clients_are_refused_until_they_can_be_answered() {
     answers.store(true, Ordering::Release);
     assert!(server.wait_open() && server.wait_ready());
     assert!(health(admin, "/readyz").starts_with("HTTP/1.1 200 "));
-    Client::connect(address).ask(3, &api_versions());
+    Client::connect(address).call(3, &api_versions());
     server.kill();
 }
 
@@ -150,7 +150,7 @@ fn the_next_life_has_the_same_port() {
         assert!(server.wait_open());
         options.listen = server.address().to_string();
         let mut client = Client::connect(server.address());
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
         server.kill();
         client.expect_end();
     }
@@ -164,7 +164,7 @@ fn a_node_that_is_to_end_refuses_who_comes_and_serves_who_is_there() {
     assert!(server.wait_open());
     let address = server.address();
     let mut before = Client::connect(address);
-    before.ask(3, &api_versions());
+    before.call(3, &api_versions());
     // In the queue as the node is asked to end: accepted or not.
     let mut crowd: Vec<Client> = (0..20).map(|_| Client::connect(address)).collect();
     server.stop();
@@ -175,7 +175,7 @@ fn a_node_that_is_to_end_refuses_who_comes_and_serves_who_is_there() {
         drop(client);
     }
     let mut last = crowd.pop().expect("one is left");
-    last.ask(3, &api_versions());
+    last.call(3, &api_versions());
     assert_eq!(server.wait(), Ended::Halted(Halt::Stopped));
     before.expect_end();
 }
@@ -191,7 +191,7 @@ fn who_has_just_come_is_answered_though_the_node_ends() {
     while !is_refused(server.address()) {
         std::thread::yield_now();
     }
-    client.ask(3, &api_versions());
+    client.call(3, &api_versions());
     assert_eq!(server.wait(), Ended::Halted(Halt::Stopped));
     client.expect_end();
 }
@@ -223,8 +223,8 @@ fn the_first_connection_is_answered_in_every_life() {
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused),
             }
         };
-        client.ask(3, &api_versions());
-        let ResponseBody::Metadata(told) = client.ask(9, &RequestBody::Metadata(MetadataRequest::default())) else {
+        client.call(3, &api_versions());
+        let ResponseBody::Metadata(told) = client.call(9, &RequestBody::Metadata(MetadataRequest::default())) else {
             panic!("another answer")
         };
         assert_eq!(told.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>(), [1]);

@@ -19,7 +19,7 @@ use tidelog_core::limits::ENVELOPE_BYTES_MAX;
 use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
 
-use crate::common::{Client, Scratch, api_versions, api_versions_answer, options, scripted};
+use crate::common::{Client, Scratch, api_versions, api_versions_response, options, scripted};
 
 /// Long enough for anything that happens at all.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
             // What a client asks for is that something is sent.
             out.push(Effect::Send { to: NodeId(2), envelope: to_two(id.0) });
             out.push(Effect::Send { to: NodeId(9), envelope: to_two(id.0) });
-            out.push(Effect::Respond { conn, id, response: api_versions_answer(&request.header) });
+            out.push(Effect::Respond { conn, id, response: api_versions_response(&request.header) });
         }
         Input::Stop => {
             for number in 0..1_000 {
@@ -164,7 +164,7 @@ fn serves(node: &Server, hearing: &mpsc::Receiver<(NodeId, Envelope)>) {
         two.write_all(&to_one(text).encode().concat()).expect("it reads");
         hears(hearing, &to_one(text));
     }
-    let answer = Client::connect(node.address()).ask(3, &api_versions());
+    let answer = Client::connect(node.address()).call(3, &api_versions());
     assert!(matches!(answer, ResponseBody::ApiVersions(_)));
 }
 
@@ -381,12 +381,12 @@ fn envelopes_leave_and_a_broken_connection_is_made_anew() {
     drop(refusing);
     for _ in 0..3 {
         let mut stream = other.welcome();
-        client.ask(3, &api_versions());
+        client.call(3, &api_versions());
         next(&mut stream).expect("the version probe");
         next(&mut stream).expect("the envelope behind it");
         // What was sent before may have been lost, not what is sent from now on.
         for _ in 0..3 {
-            client.ask(3, &api_versions());
+            client.call(3, &api_versions());
             let envelope = next(&mut stream).expect("it sends");
             assert_eq!((envelope.from, envelope.to), (NodeId(1), NodeId(2)));
         }
@@ -403,7 +403,7 @@ fn the_last_envelopes_leave_before_a_node_stops() {
     let (node, _hearing) = node(&scratch, &other);
     let mut stream = other.welcome();
     // The node knows that it is welcome once it sends something.
-    Client::connect(node.address()).ask(3, &api_versions());
+    Client::connect(node.address()).call(3, &api_versions());
     next(&mut stream).expect("the version probe");
     next(&mut stream).expect("it sends");
     node.stop();
@@ -450,7 +450,7 @@ fn a_connection_starts_with_an_envelope_that_a_peer_without_feature_levels_rejec
     let (scratch, other) = (Scratch::new(), Other::new());
     let (node, _received) = node(&scratch, &other);
     let mut stream = other.welcome();
-    Client::connect(node.address()).ask(3, &api_versions());
+    Client::connect(node.address()).call(3, &api_versions());
     let probe = next(&mut stream).expect("the version probe");
     assert_eq!(probe, Envelope { from: NodeId(1), to: NodeId(2), level: FeatureLevel(1), ..Envelope::default() });
     let frame = Bytes::from(probe.encode().concat()).slice(4..);

@@ -100,14 +100,14 @@ fn what_was_acknowledged_outlives_a_kill_of_the_process() {
     let scratch = Scratch::new();
     let node = run(scratch.path());
     let mut client = Client::connect(node.address);
-    let ResponseBody::CreateTopics(created) = client.ask(5, &create()) else {
+    let ResponseBody::CreateTopics(created) = client.call(5, &create()) else {
         panic!("another answer");
     };
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
     let mut acknowledged = Vec::new();
     while acknowledged.len() < 50 {
         let value = format!("wave {}", acknowledged.len());
-        let ResponseBody::Produce(answer) = client.ask(9, &produce(&value)) else {
+        let ResponseBody::Produce(answer) = client.call(9, &produce(&value)) else {
             panic!("another answer");
         };
         let partition = &answer.responses[0].partition_responses[0];
@@ -123,7 +123,7 @@ fn what_was_acknowledged_outlives_a_kill_of_the_process() {
     let mut client = Client::connect(node.address);
     let mut read = Vec::new();
     while read.len() < acknowledged.len() {
-        let ResponseBody::Fetch(answer) = client.ask(12, &fetch(read.len() as i64)) else {
+        let ResponseBody::Fetch(answer) = client.call(12, &fetch(read.len() as i64)) else {
             panic!("another answer");
         };
         let records = answer.responses[0].partitions[0].records.clone();
@@ -146,7 +146,7 @@ fn a_log_on_a_full_disk_ends_no_node() {
     let full = std::fs::File::options().write(true).open("/dev/full").expect("it is there");
     let node = run_with_log(scratch.path(), full);
     let mut client = Client::connect(node.address);
-    assert!(matches!(client.ask(5, &create()), ResponseBody::CreateTopics(_)));
-    assert!(matches!(client.ask(9, &produce("logged nowhere")), ResponseBody::Produce(_)));
+    assert!(matches!(client.call(5, &create()), ResponseBody::CreateTopics(_)));
+    assert!(matches!(client.call(9, &produce("logged nowhere")), ResponseBody::Produce(_)));
     node.kill();
 }

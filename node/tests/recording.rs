@@ -43,7 +43,7 @@ fn create(client: &mut Client, replicas: i16) {
     let request = RequestBody::CreateTopics(request);
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let ResponseBody::CreateTopics(answer) = client.ask(5, &request) else { panic!("another answer") };
+        let ResponseBody::CreateTopics(answer) = client.call(5, &request) else { panic!("another answer") };
         if matches!(answer.topics[0].error_code, 0 | 36) {
             return;
         }
@@ -69,7 +69,7 @@ fn produce(clients: &mut [Client], partition: i32, value: &str) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         for client in &mut *clients {
-            let ResponseBody::Produce(answer) = client.ask(9, &request) else { panic!("another answer") };
+            let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
             if answer.responses[0].partition_responses[0].error_code == 0 {
                 return;
             }
@@ -83,13 +83,13 @@ fn look(client: &mut Client) {
     let wanted = FetchPartition { partition: 0, partition_max_bytes: 1 << 20, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "tides".to_owned(), partitions: vec![wanted], ..FetchTopic::default() };
     let fetch = FetchRequest { max_wait_ms: 10, max_bytes: 1 << 20, topics: vec![topic], ..FetchRequest::default() };
-    client.ask(12, &RequestBody::Fetch(fetch));
+    client.call(12, &RequestBody::Fetch(fetch));
     let wanted = ListOffsetsPartition { timestamp: 1, ..ListOffsetsPartition::default() };
     let topic = ListOffsetsTopic { name: "tides".to_owned(), partitions: vec![wanted] };
     let offsets = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
-    client.ask(4, &RequestBody::ListOffsets(offsets));
-    client.ask(9, &RequestBody::Metadata(MetadataRequest::default()));
-    client.ask(3, &api_versions());
+    client.call(4, &RequestBody::ListOffsets(offsets));
+    client.call(9, &RequestBody::Metadata(MetadataRequest::default()));
+    client.call(3, &api_versions());
 }
 
 fn run(options: &Options) -> Server {
@@ -176,7 +176,7 @@ fn a_recording_that_is_changed_or_cut_is_told() {
     let file = scratch.join("recording");
     let server = run(&recorded(&scratch.join("data"), &file));
     let mut client = Client::connect(server.address());
-    client.ask(3, &api_versions());
+    client.call(3, &api_versions());
     drop(client);
     stop(server);
     let whole = fs::read(&file).expect("a recording");

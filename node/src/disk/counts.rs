@@ -1,8 +1,8 @@
-//! What a disk did since it was started, in numbers that only grow.
+//! Disk activity counters for the metrics endpoint.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters. Each is right by itself; two that are read one after the other may be of different moments.
+/// Monotonic counters of disk activity. Each is read atomically, but several reads do not form a snapshot.
 #[derive(Debug, Default)]
 pub struct Counts {
     syncs: AtomicU64,
@@ -11,17 +11,17 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// How often something was made durable: fsync, fdatasync, syncfs, and writes with `O_DSYNC`. Failures count.
+    /// The number of fsync, fdatasync and syncfs calls and `O_DSYNC` writes, including failed ones.
     pub fn syncs(&self) -> u64 {
         self.syncs.load(Ordering::Relaxed)
     }
 
-    /// How many blocks were written to the journal.
+    /// The number of blocks written to the journal.
     pub fn journal_blocks(&self) -> u64 {
         self.journal_blocks.load(Ordering::Relaxed)
     }
 
-    /// How many bytes these were.
+    /// The total size of the blocks written to the journal, in bytes.
     pub fn journal_bytes(&self) -> u64 {
         self.journal_bytes.load(Ordering::Relaxed)
     }

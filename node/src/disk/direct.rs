@@ -1,7 +1,7 @@
-//! Writes past the page cache: one aligned buffer, used again and again.
+//! Direct I/O through a reusable aligned buffer.
 //!
-//! A journal block written with `O_DIRECT | O_DSYNC` over extents that were written before is one command to the device: no
-//! second copy in the page cache, no write-back that stalls the next block, no commit of the file system's own journal.
+//! A journal block written with `O_DIRECT | O_DSYNC` over already written extents takes a single device command. This
+//! avoids a copy in the page cache, writeback that stalls the next block, and a commit of the file system's journal.
 
 use std::fs::File;
 use std::io;
@@ -10,15 +10,15 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 use tidelog_core::limits::JOURNAL_BLOCK_BYTES_MAX;
 
-/// What `O_DIRECT` wants memory, offsets and lengths to be a multiple of: the page size satisfies every device.
+/// The alignment that `O_DIRECT` requires of memory, offsets and lengths. The page size satisfies every device.
 pub(super) const ALIGNMENT: u64 = 4096;
 
 const ALIGNMENT_BYTES: usize = ALIGNMENT as usize;
-/// How many zeros are written at once: a block of the journal does not wait long behind them.
+/// Zeros are written in chunks of this size, so that a journal block does not queue behind them for long.
 const ZEROS_BYTES: u64 = 128 * 1024;
 const BUFFER_BYTES: usize = JOURNAL_BLOCK_BYTES_MAX as usize;
 
-/// A buffer whose first byte is aligned. It takes memory from the first use on.
+/// An aligned buffer, allocated on first use.
 #[derive(Debug, Default)]
 pub(super) struct DirectBuffer {
     memory: Vec<u8>,
@@ -33,7 +33,7 @@ impl DirectBuffer {
         &mut self.memory[skip..skip + BUFFER_BYTES]
     }
 
-    /// Writes the slices one after the other from `at`. Their lengths together, and `at`, must be aligned.
+    /// Writes the slices contiguously at offset `at`. Both `at` and the total length must be aligned.
     pub(super) fn write(&mut self, file: &File, mut at: u64, slices: &[Bytes]) -> io::Result<()> {
         let buffer = self.aligned();
         let mut filled = 0;
@@ -68,7 +68,7 @@ impl DirectBuffer {
     }
 }
 
-/// Whether a range can be written past the page cache.
+/// Whether a range is aligned for direct I/O.
 pub(super) fn is_aligned(at: u64, length: u64) -> bool {
     at.is_multiple_of(ALIGNMENT) && length.is_multiple_of(ALIGNMENT)
 }

@@ -1,7 +1,7 @@
-//! Carries out disk commands on whatever thread it is called: one by one, or several whose syncs are done together.
+//! Executes disk commands on the calling thread, singly or in batches.
 //!
-//! What must still be synced after a command has done its work is its [`Debt`]. For several commands at once, each file, and the
-//! directory, is synced only once.
+//! Each command runs in two phases: the operation itself, then the syncs that make it durable ([`PendingSync`]). A
+//! batch merges the second phases, so that each file and the directory are synced at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -20,25 +20,24 @@ use super::Cold;
 use super::direct::{DirectBuffer, is_aligned};
 use super::files::{Files, refuses_direct};
 
-/// The most slices the system takes in one write (`IOV_MAX`).
-const GATHER_MAX: usize = 1024;
-/// With more files than this to be made durable at once, the whole file system is.
+/// The most slices that one vectored write accepts.
+const IOV_MAX: usize = 1024;
+/// If more files than this need syncing, a single `syncfs` is used instead.
 const SYNC_FILES_MAX: usize = 128;
-/// Of a read that is longer, the system is told before: then it reads all of it at once, not a little ahead.
-const READ_ADVISED_BYTES: u64 = 1024 * 1024;
-/// How many zeros are written at a time where space cannot be asked for otherwise.
+/// Longer reads are announced with `fadvise`, so that the kernel fetches the whole range at once.
+const READAHEAD_THRESHOLD_BYTES: u64 = 1024 * 1024;
+/// The chunk size for zero-filling a file through the page cache.
 const ZEROS_BYTES: usize = 1024 * 1024;
 
-/// What must be synced before a command is done.
+/// The syncs that a command needs before it can be reported as complete.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-struct Debt {
-    /// Content, and what is needed to find it.
+struct PendingSync {
     files: Vec<FileId>,
-    /// Entries of the directory.
+    /// Whether the directory entries need syncing too.
     directory: bool,
 }
 
-/// Carries out disk commands.
+/// Executes disk commands synchronously.
 #[derive(Debug)]
 pub struct Executor {
     files: Arc<Files>,
@@ -46,110 +45,113 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// An executor on these files, with a buffer of its own.
+    /// Creates an executor for `files`, with its own direct I/O buffer.
     pub fn new(files: Arc<Files>) -> Self {
         Self { files, direct: DirectBuffer::default() }
     }
 
-    /// Carries out one command, to its end.
+    /// Executes one command, including the syncs that it needs.
     pub fn run(&mut self, command: DiskCommand) -> DiskResult {
-        let (output, debt) = self.begin(command)?;
-        self.pay(&debt)?;
+        let (output, pending) = self.execute(command)?;
+        self.sync_pending(&pending)?;
         Ok(output)
     }
 
-    /// Carries out commands that are under way at the same time, to their ends: their syncs are done together. The results
-    /// are in the order of the commands.
+    /// Executes a batch of independent commands and merges their syncs. Returns the results in command order.
     pub fn run_all(&mut self, commands: Vec<DiskCommand>) -> Vec<DiskResult> {
-        let begun: Vec<_> = commands.into_iter().map(|command| self.begin(command)).collect();
-        let debts = || begun.iter().flatten().map(|(_, debt)| debt);
-        let files: BTreeSet<FileId> = debts().flat_map(|debt| debt.files.iter().copied()).collect();
-        let together = Debt { files: files.into_iter().collect(), directory: debts().any(|debt| debt.directory) };
-        match self.pay(&together) {
-            Ok(()) => begun.into_iter().map(|begun| begun.map(|(output, _)| output)).collect(),
-            // One of them named a file that is not there, which is not the fault of the others.
-            Err(DiskError::Missing) => begun
+        let executed: Vec<_> = commands.into_iter().map(|command| self.execute(command)).collect();
+        let all_pending = || executed.iter().flatten().map(|(_, pending)| pending);
+        let files: BTreeSet<FileId> = all_pending().flat_map(|pending| pending.files.iter().copied()).collect();
+        let merged = PendingSync {
+            files: files.into_iter().collect(),
+            directory: all_pending().any(|pending| pending.directory),
+        };
+        match self.sync_pending(&merged) {
+            Ok(()) => executed.into_iter().map(|executed| executed.map(|(output, _)| output)).collect(),
+            // One command named a missing file. Sync separately, so that only that command fails.
+            Err(DiskError::Missing) => executed
                 .into_iter()
-                .map(|begun| {
-                    let (output, debt) = begun?;
-                    self.pay(&debt).map(|()| output)
+                .map(|executed| {
+                    let (output, pending) = executed?;
+                    self.sync_pending(&pending).map(|()| output)
                 })
                 .collect(),
-            // The error does not tell whose bytes were lost: every command that had something to sync fails.
-            Err(error) => begun
+            // The error does not identify the lost writes, so every command that needed a sync fails.
+            Err(error) => executed
                 .into_iter()
-                .map(|begun| match begun? {
-                    (output, debt) if debt == Debt::default() => Ok(output),
+                .map(|executed| match executed? {
+                    (output, pending) if pending == PendingSync::default() => Ok(output),
                     (..) => Err(error.clone()),
                 })
                 .collect(),
         }
     }
 
-    /// Syncs files before a command asks for it, and drops those that are cold from the page cache. The system reports a lost
-    /// write only once: the error is kept for later syncs.
+    /// Syncs files ahead of a checkpoint, and evicts the cold ones from the page cache.
+    ///
+    /// The kernel reports a writeback error only once, so the error is saved and fails all later syncs.
     pub(super) fn sync_early(&self, files: &BTreeMap<FileId, Cold>) {
         for (file, cold) in files {
             match self.sync(*file, File::sync_data) {
-                Ok(()) if *cold => self.forget(*file),
+                Ok(()) if *cold => self.evict_from_page_cache(*file),
                 Ok(()) => {}
-                // It was removed since.
+                // The file has been removed in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => self.files.lose(format!("syncing {} early: {error}", file.name())),
+                Err(error) => self.files.set_writeback_error(format!("syncing {} early: {error}", file.name())),
             }
         }
     }
 
-    /// Does what a command asks for, but for making it durable.
-    fn begin(&mut self, command: DiskCommand) -> Result<(DiskOutput, Debt), DiskError> {
-        let nothing = Debt::default();
+    /// Executes a command without syncing, and returns the syncs that it needs.
+    fn execute(&mut self, command: DiskCommand) -> Result<(DiskOutput, PendingSync), DiskError> {
+        let no_sync = PendingSync::default();
         match command {
             DiskCommand::List => {
                 let listed = self.files.list().map_err(|error| io_error("listing", "the directory", &error))?;
-                Ok((DiskOutput::Listed(listed), nothing))
+                Ok((DiskOutput::Listed(listed), no_sync))
             }
             DiskCommand::Read { file, at, len } => {
-                let bytes = self.read(file, at, len).map_err(|error| failure("reading", file, &error))?;
-                Ok((DiskOutput::Read(bytes), nothing))
+                let bytes = self.read(file, at, len).map_err(|error| file_error("reading", file, &error))?;
+                Ok((DiskOutput::Read(bytes), no_sync))
             }
             DiskCommand::Write { file, at, bytes, durable, cold: _ } => {
-                let debt = self.write(file, at, &bytes, durable).map_err(|error| failure("writing", file, &error))?;
-                Ok((DiskOutput::Done, debt))
+                let pending =
+                    self.write(file, at, &bytes, durable).map_err(|error| file_error("writing", file, &error))?;
+                Ok((DiskOutput::Done, pending))
             }
-            DiskCommand::Sync { files } => Ok((DiskOutput::Done, Debt { files, directory: false })),
+            DiskCommand::Sync { files } => Ok((DiskOutput::Done, PendingSync { files, directory: false })),
             DiskCommand::Allocate { file, len } => match self.allocate(file, len) {
-                // The entry too, even if the file was there: it may have been made just before a kill, and not be durable.
-                Ok(()) => Ok((DiskOutput::Done, Debt { files: vec![file], directory: true })),
+                // Sync the directory even if the file existed: it may have been created just before a crash.
+                Ok(()) => Ok((DiskOutput::Done, PendingSync { files: vec![file], directory: true })),
                 Err(error) if is_full(&error) => Err(DiskError::Full),
-                Err(error) => Err(failure("allocating", file, &error)),
+                Err(error) => Err(file_error("allocating", file, &error)),
             },
             DiskCommand::Truncate { file, len } => {
-                self.truncate(file, len).map_err(|error| failure("shortening", file, &error))?;
-                Ok((DiskOutput::Done, nothing))
+                self.truncate(file, len).map_err(|error| file_error("shortening", file, &error))?;
+                Ok((DiskOutput::Done, no_sync))
             }
             DiskCommand::Remove { file } => {
-                self.files.remove(file).map_err(|error| failure("removing", file, &error))?;
-                Ok((DiskOutput::Done, Debt { files: Vec::new(), directory: true }))
+                self.files.remove(file).map_err(|error| file_error("removing", file, &error))?;
+                Ok((DiskOutput::Done, PendingSync { files: Vec::new(), directory: true }))
             }
         }
     }
 
-    /// Makes durable what is owed.
-    fn pay(&self, debt: &Debt) -> Result<(), DiskError> {
-        if let Some(lost) = self.files.lost() {
-            return Err(DiskError::Io(lost));
+    fn sync_pending(&self, pending: &PendingSync) -> Result<(), DiskError> {
+        if let Some(writeback_error) = self.files.writeback_error() {
+            return Err(DiskError::Io(writeback_error));
         }
-        if debt.files.len() > SYNC_FILES_MAX {
-            for file in &debt.files {
-                self.files.get(*file).map_err(|error| failure("syncing", *file, &error))?;
+        if pending.files.len() > SYNC_FILES_MAX {
+            for file in &pending.files {
+                self.files.get(*file).map_err(|error| file_error("syncing", *file, &error))?;
             }
             return self.files.sync_all().map_err(|error| io_error("syncing", "the file system", &error));
         }
-        for file in &debt.files {
-            let sync = if debt.directory { File::sync_all } else { File::sync_data };
-            self.sync(*file, sync).map_err(|error| failure("syncing", *file, &error))?;
+        for file in &pending.files {
+            let sync = if pending.directory { File::sync_all } else { File::sync_data };
+            self.sync(*file, sync).map_err(|error| file_error("syncing", *file, &error))?;
         }
-        if debt.directory {
+        if pending.directory {
             self.files.sync_directory().map_err(|error| io_error("syncing", "the directory", &error))?;
         }
         Ok(())
@@ -161,19 +163,19 @@ impl Executor {
         sync(&open)
     }
 
-    fn forget(&self, file: FileId) {
+    fn evict_from_page_cache(&self, file: FileId) {
         if let Ok(open) = self.files.get(file) {
-            // Only a hint: a file system that takes none keeps what it has.
+            // Only a hint, so errors are ignored.
             let _ = rustix::fs::fadvise(&*open, 0, None, Advice::DontNeed);
         }
     }
 
     fn read(&self, file: FileId, at: u64, len: u64) -> io::Result<Bytes> {
         let open = self.files.get(file)?;
-        let there = open.metadata()?.len().saturating_sub(at);
-        let wanted = usize::try_from(len.min(there)).map_err(io::Error::other)?;
-        if len > READ_ADVISED_BYTES {
-            // Only a hint: a file system that takes none reads as it does.
+        let available = open.metadata()?.len().saturating_sub(at);
+        let wanted = usize::try_from(len.min(available)).map_err(io::Error::other)?;
+        if len > READAHEAD_THRESHOLD_BYTES {
+            // Only a hint, so errors are ignored.
             let _ = rustix::fs::fadvise(&*open, at, NonZeroU64::new(wanted as u64), Advice::WillNeed);
         }
         let mut bytes = vec![0; wanted];
@@ -190,7 +192,7 @@ impl Executor {
         Ok(Bytes::from(bytes))
     }
 
-    fn write(&mut self, file: FileId, at: u64, slices: &[Bytes], durable: bool) -> io::Result<Debt> {
+    fn write(&mut self, file: FileId, at: u64, slices: &[Bytes], durable: bool) -> io::Result<PendingSync> {
         if durable && file.kind() == FileKind::Journal {
             let length = slices.iter().map(|slice| slice.len() as u64).sum();
             self.files.counts().journal_block(length);
@@ -201,7 +203,7 @@ impl Executor {
                     Err(error) if refuses_direct(&error) => self.files.refuse_direct(),
                     result => {
                         self.files.counts().sync();
-                        return result.map(|()| Debt::default());
+                        return result.map(|()| PendingSync::default());
                     }
                 }
             }
@@ -209,7 +211,7 @@ impl Executor {
         let open = self.files.get(file)?;
         write_gathered(&open, at, slices)?;
         let files = if durable { vec![file] } else { Vec::new() };
-        Ok(Debt { files, directory: false })
+        Ok(PendingSync { files, directory: false })
     }
 
     fn allocate(&mut self, file: FileId, len: u64) -> io::Result<()> {
@@ -218,14 +220,14 @@ impl Executor {
         if before < len
             && let Err(error) = self.grow(file, &open, before, len)
         {
-            // Gives back what little there was; the first error is the one to tell.
+            // Release any partial allocation. The original error is the one to report.
             let _ = if new { self.files.remove(file) } else { open.set_len(before) };
             return Err(error);
         }
         Ok(())
     }
 
-    /// Gives the file the bytes from `before` to `len`, all zero.
+    /// Extends the file from `before` to `len` bytes, filled with zeros.
     fn grow(&mut self, file: FileId, open: &File, before: u64, len: u64) -> io::Result<()> {
         let reserved = match rustix::fs::fallocate(open, FallocateFlags::empty(), before, len - before) {
             Ok(()) => true,
@@ -233,7 +235,7 @@ impl Executor {
             Err(error) => return Err(error.into()),
         };
         match file.kind() {
-            // Written once now, so that a block written later changes nothing but the block.
+            // Write the extents now, so that later block writes need no file system metadata update.
             FileKind::Journal => self.write_zeros(file, open, before, len),
             FileKind::Segment | FileKind::SegmentIndex | FileKind::State | FileKind::Formation if reserved => Ok(()),
             FileKind::Segment | FileKind::SegmentIndex | FileKind::State | FileKind::Formation => {
@@ -263,13 +265,13 @@ impl Executor {
     }
 }
 
-/// Writes slices one after the other through the page cache, without copying them together.
+/// Writes the slices contiguously with vectored I/O, through the page cache.
 fn write_gathered(file: &File, mut at: u64, slices: &[Bytes]) -> io::Result<()> {
     let mut vectors: Vec<IoSlice<'_>> =
         slices.iter().filter(|slice| !slice.is_empty()).map(|slice| IoSlice::new(slice)).collect();
     let mut rest = &mut vectors[..];
     while !rest.is_empty() {
-        match rustix::io::pwritev(file, &rest[..rest.len().min(GATHER_MAX)], at) {
+        match rustix::io::pwritev(file, &rest[..rest.len().min(IOV_MAX)], at) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(written) => {
                 at += written as u64;
@@ -293,15 +295,15 @@ fn write_zeros(file: &File, from: u64, to: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether this is how a file system says that it has no room.
+/// Whether `error` means that the disk is full, or that a quota or file size limit was reached.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-fn failure(doing: &str, file: FileId, error: &io::Error) -> DiskError {
-    if error.kind() == io::ErrorKind::NotFound { DiskError::Missing } else { io_error(doing, &file.name(), error) }
+fn file_error(action: &str, file: FileId, error: &io::Error) -> DiskError {
+    if error.kind() == io::ErrorKind::NotFound { DiskError::Missing } else { io_error(action, &file.name(), error) }
 }
 
-fn io_error(doing: &str, what: &str, error: &io::Error) -> DiskError {
-    DiskError::Io(format!("{doing} {what}: {error}"))
+fn io_error(action: &str, target: &str, error: &io::Error) -> DiskError {
+    DiskError::Io(format!("{action} {target}: {error}"))
 }

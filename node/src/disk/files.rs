@@ -1,4 +1,4 @@
-//! The files of the data directory, by id: open handles are kept, a bounded number of them.
+//! Opens the files of the data directory by id, and keeps their handles in a bounded LRU cache.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -13,36 +13,35 @@ use tidelog_core::id::FileId;
 
 use super::counts::Counts;
 
-/// How a file is reached.
+/// The I/O mode of a handle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Access {
-    /// Through the page cache.
+    /// Buffered I/O through the page cache.
     Cached,
-    /// Past it (`O_DIRECT`), each write durable when it is done (`O_DSYNC`).
+    /// `O_DIRECT | O_DSYNC`: each write is durable when it returns.
     Direct,
-    /// Past it, and durable when it is synced.
+    /// `O_DIRECT`: writes are durable after a sync.
     DirectUnsynced,
 }
 
-/// The files of one directory.
+/// The files of one data directory.
 #[derive(Debug)]
 pub struct Files {
     path: PathBuf,
     directory: File,
-    open: Mutex<Open>,
-    /// Whether the file system refused to be written past the page cache.
+    open: Mutex<HandleCache>,
+    /// Set once the file system has rejected direct I/O.
     direct_refused: AtomicBool,
-    /// What failed to become durable in a sync that no command had asked for.
-    lost: OnceLock<String>,
+    /// The first error of a background sync, which had no command to report it to.
+    writeback_error: OnceLock<String>,
     counts: Arc<Counts>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct HandleCache {
     handles: BTreeMap<(FileId, Access), Handle>,
     uses: u64,
-    /// How many handles are kept.
-    most: usize,
+    capacity: usize,
 }
 
 #[derive(Debug)]
@@ -52,34 +51,34 @@ struct Handle {
 }
 
 impl Files {
-    /// The files of the directory at `path`, of which at most `files_max` are kept open.
+    /// Opens the directory at `path`. At most `files_max` file handles are cached.
     pub fn open(path: &Path, files_max: usize) -> io::Result<Self> {
         Ok(Self {
             path: path.to_owned(),
             directory: File::open(path)?,
-            open: Mutex::new(Open { handles: BTreeMap::new(), uses: 0, most: files_max }),
+            open: Mutex::new(HandleCache { handles: BTreeMap::new(), uses: 0, capacity: files_max }),
             direct_refused: AtomicBool::new(false),
-            lost: OnceLock::new(),
+            writeback_error: OnceLock::new(),
             counts: Arc::default(),
         })
     }
 
-    /// What is done with them, counted.
+    /// The activity counters of these files.
     pub fn counts(&self) -> &Arc<Counts> {
         &self.counts
     }
 
-    /// The file, if it is there.
+    /// Opens an existing file for buffered I/O.
     pub(super) fn get(&self, id: FileId) -> io::Result<Arc<File>> {
         self.handle(id, Access::Cached, |options| options)
     }
 
-    /// The file for writing past the page cache, each write durable when it is done; `None` if its file system cannot.
+    /// Opens a file with `O_DIRECT | O_DSYNC`. Returns `None` if the file system does not support direct I/O.
     pub(super) fn get_direct(&self, id: FileId) -> io::Result<Option<Arc<File>>> {
         self.direct(id, Access::Direct, OFlags::DIRECT | OFlags::DSYNC)
     }
 
-    /// The file for writing past the page cache; `None` if its file system cannot.
+    /// Opens a file with `O_DIRECT`. Returns `None` if the file system does not support direct I/O.
     pub(super) fn get_direct_unsynced(&self, id: FileId) -> io::Result<Option<Arc<File>>> {
         self.direct(id, Access::DirectUnsynced, OFlags::DIRECT)
     }
@@ -98,12 +97,12 @@ impl Files {
         }
     }
 
-    /// From now on, everything goes through the page cache.
+    /// Falls back to buffered I/O for all later writes.
     pub(super) fn refuse_direct(&self) {
         self.direct_refused.store(true, Ordering::Relaxed);
     }
 
-    /// The file, and whether it had to be made. Its directory entry is not yet durable.
+    /// Opens or creates a file, and returns whether it was created. The caller must sync the directory.
     pub(super) fn get_or_create(&self, id: FileId) -> io::Result<(Arc<File>, bool)> {
         match self.get(id) {
             Ok(file) => Ok((file, false)),
@@ -115,7 +114,7 @@ impl Files {
         }
     }
 
-    /// Removes the file; not an error if it is not there. The directory is not yet durable.
+    /// Removes a file if it exists. The caller must sync the directory.
     pub(super) fn remove(&self, id: FileId) -> io::Result<()> {
         let mut open = self.lock();
         open.handles.remove(&(id, Access::Cached));
@@ -128,14 +127,13 @@ impl Files {
         }
     }
 
-    /// Remembers that something written is lost: every later sync fails with this error.
-    pub(super) fn lose(&self, what: String) {
-        self.lost.get_or_init(|| what);
+    /// Records that written data may be lost. Every later sync fails with this error.
+    pub(super) fn set_writeback_error(&self, error: String) {
+        self.writeback_error.get_or_init(|| error);
     }
 
-    /// What was lost.
-    pub(super) fn lost(&self) -> Option<String> {
-        self.lost.get().cloned()
+    pub(super) fn writeback_error(&self) -> Option<String> {
+        self.writeback_error.get().cloned()
     }
 
     /// Makes the entries of the directory durable.
@@ -144,13 +142,13 @@ impl Files {
         self.directory.sync_all()
     }
 
-    /// Makes everything of the file system durable: of many files at once, cheaper than one by one.
+    /// Syncs the whole file system, which is cheaper than syncing many files one by one.
     pub(super) fn sync_all(&self) -> io::Result<()> {
         self.counts.sync();
         Ok(rustix::fs::syncfs(&self.directory)?)
     }
 
-    /// Which files are there, and how long they are, ascending. What is not named as one of ours is not one of ours.
+    /// Lists the data files and their lengths, sorted by id. Skips entries whose name is not a canonical file id.
     pub(super) fn list(&self) -> io::Result<Vec<(FileId, u64)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
@@ -165,7 +163,7 @@ impl Files {
         Ok(found)
     }
 
-    /// How many handles are kept open.
+    /// The number of cached file handles.
     pub fn open_handles(&self) -> usize {
         self.lock().handles.len()
     }
@@ -174,30 +172,30 @@ impl Files {
         &self,
         id: FileId,
         access: Access,
-        how: impl FnOnce(&mut OpenOptions) -> &mut OpenOptions,
+        configure: impl FnOnce(&mut OpenOptions) -> &mut OpenOptions,
     ) -> io::Result<Arc<File>> {
         if let Some(file) = self.lock().used(id, access) {
             return Ok(file);
         }
         let mut options = OpenOptions::new();
-        let (options, path) = (how(options.read(true).write(true)), self.path.join(id.name()));
+        let (options, path) = (configure(options.read(true).write(true)), self.path.join(id.name()));
         let mut opened = options.open(&path);
-        // Another part of the process has opened more files than its share. Close the handles unused for longest, one by one,
-        // until this one opens: other parts that wait for a file take every one that is freed.
-        while opened.as_ref().is_err_and(is_out_of_files) && self.lock().let_go() {
+        // Another part of the process has exceeded its file descriptor budget. Evict handles one at a time until the
+        // open succeeds: other threads may grab each descriptor that is freed.
+        while opened.as_ref().is_err_and(is_out_of_files) && self.lock().evict_oldest() {
             opened = options.open(&path);
         }
         let file = Arc::new(opened?);
-        self.lock().keep(id, access, Arc::clone(&file));
+        self.lock().insert(id, access, Arc::clone(&file));
         Ok(file)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, HandleCache> {
         self.open.lock().expect("no panic while files are looked up")
     }
 }
 
-impl Open {
+impl HandleCache {
     fn used(&mut self, id: FileId, access: Access) -> Option<Arc<File>> {
         self.uses += 1;
         let handle = self.handles.get_mut(&(id, access))?;
@@ -205,29 +203,30 @@ impl Open {
         Some(Arc::clone(&handle.file))
     }
 
-    /// Keeps a handle; the one unused for longest makes room. Operations that still use that one hold a reference of their own.
-    fn keep(&mut self, id: FileId, access: Access, file: Arc<File>) {
+    /// Caches a handle, and evicts the least recently used one if the cache is full. An evicted file stays open until
+    /// the operations that use it have finished.
+    fn insert(&mut self, id: FileId, access: Access, file: Arc<File>) {
         let used = self.uses;
         self.handles.insert((id, access), Handle { file, used });
-        if self.handles.len() > self.most {
-            self.let_go();
+        if self.handles.len() > self.capacity {
+            self.evict_oldest();
         }
     }
 
-    /// Lets go of the handle that was unused for longest. False if there is none.
-    fn let_go(&mut self) -> bool {
+    /// Evicts the least recently used handle. Returns false if the cache is empty.
+    fn evict_oldest(&mut self) -> bool {
         let oldest = self.handles.iter().min_by_key(|(_, handle)| handle.used).map(|(key, _)| *key);
         oldest.and_then(|oldest| self.handles.remove(&oldest)).is_some()
     }
 }
 
-/// Whether the process, or the system, has as many open files as it may.
+/// Whether the process or the system has run out of file descriptors.
 fn is_out_of_files(error: &io::Error) -> bool {
     let out_of_files = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE];
     out_of_files.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// Whether this is how a file system says that it knows no `O_DIRECT`.
+/// Whether `error` is the `EINVAL` with which a file system rejects `O_DIRECT`.
 pub(super) fn refuses_direct(error: &io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::INVAL.raw_os_error())
 }

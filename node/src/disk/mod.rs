@@ -1,13 +1,16 @@
-//! The disk of a node: carries out [`DiskCommand`]s on files of one directory. Each kind of work has threads of its own (lanes).
+//! Executes [`DiskCommand`]s on the files of the data directory, with a thread ("lane") for each kind of work.
 //!
-//! Every operation is reported exactly once, from the thread that did it, unless the disk is abandoned. Lanes keep what is waited
-//! for (journal blocks) from standing behind what takes long (syncing segments, making files); there is no order between two
-//! operations under way, in the same lane or not, because the core asks for none. What gathered in a lane while it was busy is
-//! done together, with one sync of each file: ten thousand small checkpoints are not as many syncs. Segments are synced now and
-//! then without being asked, so that a checkpoint finds little left to sync. The page cache then drops those that are not expected
-//! to be read: a follower's copy takes no memory from what clients do read.
+//! - Every operation is reported exactly once, from the thread that executed it, unless the disk is abandoned.
+//! - Separate lanes keep journal writes, which clients wait for, from queueing behind segment syncs and file
+//!   allocation.
+//! - Concurrent operations complete in any order, even within a lane. The core does not rely on their order.
+//! - Operations that queue up in a busy lane run as one batch that syncs each file once, so ten thousand small
+//!   checkpoints need far fewer syncs.
+//! - Segments are also synced in the background, which leaves little for a checkpoint to sync. Segments that are
+//!   unlikely to be read, such as a follower's, are then evicted from the page cache in favour of those that clients
+//!   read.
 //!
-//! Not known here: what is in a file. Its kind only chooses the lane, and how space is given to it.
+//! This module does not interpret file contents. A file's kind only selects its lane and how its space is allocated.
 
 mod counts;
 mod direct;
@@ -31,31 +34,31 @@ pub(crate) use executor::is_full;
 pub use executor::Executor;
 pub use files::Files;
 
-/// What a thread of the disk is for.
+/// The kind of work that a disk thread does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lane {
-    /// Journal blocks: a client waits for each.
+    /// Durable journal writes, which clients wait for.
     Journal,
-    /// Other writes, into the page cache mostly.
+    /// All other writes, mostly into the page cache.
     Write,
-    /// Reads, in turn on several threads.
+    /// Reads, distributed round-robin over several threads.
     Read(usize),
-    /// Making durable what was written.
+    /// File syncs.
     Sync,
-    /// Making, growing, shortening, removing and listing files.
+    /// Allocating, truncating, removing and listing files.
     Space,
 }
 
 const READERS: usize = 3;
 const LANES: [Lane; 7] =
     [Lane::Journal, Lane::Write, Lane::Read(0), Lane::Read(1), Lane::Read(2), Lane::Sync, Lane::Space];
-/// The most operations that are done together.
-const TOGETHER_MAX: usize = 512;
-/// After so many bytes written to segments, those written to are synced.
+/// The most operations in one batch.
+const BATCH_MAX: usize = 512;
+/// A background sync starts whenever this many bytes have been written to segments.
 const EARLY_SYNC_BYTES: u64 = 32 * 1024 * 1024;
 
 impl Lane {
-    /// The lane of the `nth` command.
+    /// Selects the lane for the `nth` submitted command.
     fn of(command: &DiskCommand, nth: usize) -> Self {
         match command {
             DiskCommand::Write { file, durable, .. } => match (file.kind(), durable) {
@@ -88,29 +91,29 @@ impl Lane {
         }
     }
 
-    /// How many operations that wait are done together.
-    fn together_max(self) -> usize {
+    /// The most queued operations that this lane runs as one batch.
+    fn batch_max(self) -> usize {
         match self {
-            Self::Write | Self::Sync | Self::Space => TOGETHER_MAX,
-            // Each is waited for by itself.
+            Self::Write | Self::Sync | Self::Space => BATCH_MAX,
+            // These are latency-sensitive, so each is reported as soon as it completes.
             Self::Journal | Self::Read(_) => 1,
         }
     }
 }
 
-/// Something for a lane to do.
+/// An item in a lane's queue.
 #[derive(Debug)]
 enum Work {
-    /// To be reported.
-    Asked(OpId, DiskCommand),
-    /// To sync files before a command asks for it; the page cache need not keep the cold ones.
-    Early(BTreeMap<FileId, Cold>),
+    /// A command whose result is reported.
+    Command(OpId, DiskCommand),
+    /// A background sync of these files. The cold ones are then evicted from the page cache.
+    EarlySync(BTreeMap<FileId, Cold>),
 }
 
-/// Whether what was written last is not expected to be read.
+/// Whether the data last written to a file is unlikely to be read.
 type Cold = bool;
 
-/// What was written to segments since they were last synced early.
+/// Segment writes since the last background sync.
 #[derive(Debug, Default)]
 struct Unsynced {
     files: BTreeMap<FileId, Cold>,
@@ -132,33 +135,33 @@ impl Unsynced {
     }
 }
 
-/// One thread of a disk.
+/// The thread of one lane.
 struct Worker<R> {
     lane: Lane,
     inbox: mpsc::Receiver<Work>,
     executor: Executor,
     report: R,
     abandoned: Arc<AtomicBool>,
-    /// In the lane that writes segments: the lane that syncs them.
+    /// The queue of the sync lane. Only the write lane has it, to request background syncs.
     syncer: Option<mpsc::Sender<Work>>,
 }
 
 impl<R: Report> Worker<R> {
     fn work(mut self) {
         let report = self.report.clone();
-        let _watch = Watch(&report, self.lane.name());
+        let _panic_guard = PanicGuard(&report, self.lane.name());
         let mut unsynced = Unsynced::default();
         while let Ok(first) = self.inbox.recv() {
             let mut early = BTreeMap::new();
             let (mut ops, mut commands) = (Vec::new(), Vec::new());
-            let more = std::iter::from_fn(|| self.inbox.try_recv().ok()).take(self.lane.together_max() - 1);
+            let more = std::iter::from_fn(|| self.inbox.try_recv().ok()).take(self.lane.batch_max() - 1);
             for work in std::iter::once(first).chain(more) {
                 match work {
-                    Work::Asked(op, command) => {
+                    Work::Command(op, command) => {
                         ops.push(op);
                         commands.push(command);
                     }
-                    Work::Early(files) => early.extend(files),
+                    Work::EarlySync(files) => early.extend(files),
                 }
             }
             if self.abandoned.load(Ordering::Acquire) {
@@ -172,22 +175,22 @@ impl<R: Report> Worker<R> {
             }
             self.executor.sync_early(&early);
             if let (Some(syncer), Some(files)) = (&self.syncer, unsynced.take_if_due()) {
-                // Fails only after a panic of the thread, which was reported.
-                let _ = syncer.send(Work::Early(files));
+                // Fails only if the sync thread has panicked, which is reported separately.
+                let _ = syncer.send(Work::EarlySync(files));
             }
         }
     }
 }
 
-/// Is told by the threads of the disk how each operation ended.
+/// Receives the results of disk operations. Its methods are called on the disk threads.
 pub trait Report: Clone + Send + 'static {
-    /// The operation came to its end.
+    /// Reports that operation `op` has completed.
     fn done(&self, op: OpId, result: DiskResult);
-    /// A thread of this name panicked: its operations are never reported.
+    /// Reports that the named thread has panicked. Its pending operations never complete.
     fn panicked(&self, thread: &'static str);
 }
 
-/// The threads that do what the core asks of the disk.
+/// The threads that execute the core's disk commands.
 #[derive(Debug)]
 pub struct Disk {
     lanes: Vec<(Lane, mpsc::Sender<Work>)>,
@@ -198,7 +201,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Starts the threads on the files of `directory`, of which at most `files_max` are kept open.
+    /// Starts the threads for `directory`. At most `files_max` file handles are cached.
     pub fn start(directory: &Path, files_max: usize, report: impl Report) -> io::Result<Self> {
         let files = Arc::new(Files::open(directory, files_max)?);
         let (lanes, inboxes): (Vec<_>, Vec<_>) = LANES
@@ -223,7 +226,7 @@ impl Disk {
                 executor: Executor::new(Arc::clone(&files)),
                 report: report.clone(),
                 abandoned: Arc::clone(&abandoned),
-                // Its thread ends before that of the syncs: what it sends last is done.
+                // This sender keeps the sync thread alive until the write thread exits, so no request is lost.
                 syncer: (lane == Lane::Write).then(|| disk.sender(Lane::Sync).clone()),
             };
             disk.threads.push(std::thread::Builder::new().name(lane.name().to_owned()).spawn(|| worker.work())?);
@@ -231,7 +234,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// What it did so far, counted.
+    /// The activity counters of this disk.
     pub fn counts(&self) -> &Arc<Counts> {
         &self.counts
     }
@@ -241,19 +244,19 @@ impl Disk {
         &found.expect("every lane has a thread").1
     }
 
-    /// Begins an operation.
+    /// Queues an operation. Its result goes to the [`Report`].
     pub fn submit(&self, op: OpId, command: DiskCommand) {
         let nth = self.submitted.fetch_add(1, Ordering::Relaxed);
-        // Fails only after a panic of the thread, which was reported.
-        let _ = self.sender(Lane::of(&command, nth)).send(Work::Asked(op, command));
+        // Fails only if the lane's thread has panicked, which is reported separately.
+        let _ = self.sender(Lane::of(&command, nth)).send(Work::Command(op, command));
     }
 
-    /// Carries out everything begun, then ends the threads.
+    /// Completes all queued operations, then stops the threads.
     pub fn finish(mut self) {
         self.join();
     }
 
-    /// Ends the threads after what they are doing this moment: what they have not begun is never done, as after a kill.
+    /// Stops the threads after their current batch. Queued operations are discarded, as in a crash.
     pub fn abandon(mut self) {
         self.abandoned.store(true, Ordering::Release);
         self.join();
@@ -262,16 +265,16 @@ impl Disk {
     fn join(&mut self) {
         self.lanes.clear();
         for thread in self.threads.drain(..) {
-            // A panic was reported by the thread itself.
+            // A thread that panicked has already reported it.
             let _ = thread.join();
         }
     }
 }
 
-/// Tells of a panic while it unwinds.
-struct Watch<'a, R: Report>(&'a R, &'static str);
+/// Reports a panic when it is dropped during unwinding.
+struct PanicGuard<'a, R: Report>(&'a R, &'static str);
 
-impl<R: Report> Drop for Watch<'_, R> {
+impl<R: Report> Drop for PanicGuard<'_, R> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.panicked(self.1);

@@ -1,10 +1,13 @@
-//! The driver: owns the broker, which does no I/O itself, gives it inputs one by one, and has its effects carried out.
+//! The driver owns the broker state machine. It feeds the broker one input at a time and executes the resulting
+//! effects.
 //!
-//! It keeps the contract of [`Broker::step`]: the first input is `Wake`; an alarm replaces the one before; no step follows a
-//! `Halt`; nothing reaches a connection after its `Closed`. It decides nothing itself. The host decides what to wait for: it calls
-//! [`Driver::begin`], then [`Driver::hear`] with each message or when the alarm is due, and [`Driver::end`].
+//! It upholds the contract of [`Broker::step`]: the first input is `Wake`, a new alarm replaces the previous one, no
+//! step follows `Halt`, and nothing is sent to a connection after its `Closed`. It makes no protocol decisions.
+//!
+//! The driver does not wait for input itself. Its host calls `Driver::start`, then `Driver::handle` for each message
+//! and whenever the alarm is due, and finally `Driver::finish`.
 
-mod notes;
+mod event_log;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,18 +29,18 @@ use crate::inbox::Message;
 use crate::link::Link;
 use crate::peer::Peers;
 use crate::record::Recorder;
-use notes::{Notes, log};
+use event_log::{EventLog, log};
 
-/// Finding out whether the broker is ready takes at most one part in so many of a driver's time.
-const READY_ASKED_SELDOM: u64 = 20;
+/// Readiness checks are spaced by this multiple of their duration, which limits them to 5% of the driver's time.
+const READY_CHECK_BACKOFF: u64 = 20;
 
-/// What the driver drives: the broker, or a script that stands in for it in a test of the host.
+/// The state machine that a driver runs: a [`Broker`], or a stub in tests of the node.
 pub trait Machine: Send + 'static {
-    /// As [`Broker::step`].
+    /// See [`Broker::step`].
     fn step(&mut self, now: Now, input: Input, out: &mut Effects);
-    /// As [`Broker::status`].
+    /// See [`Broker::status`].
     fn status(&self) -> Status;
-    /// As [`Broker::accepts_clients`].
+    /// See [`Broker::accepts_clients`].
     fn answers(&self) -> bool;
 }
 
@@ -55,21 +58,21 @@ impl Machine for Broker {
     }
 }
 
-/// Why a driver ended.
+/// The reason why a driver stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ended {
-    /// The broker ended it.
+    /// The broker halted, on request or because of a fatal error.
     Halted(Halt),
-    /// It was ended from outside, as by a kill.
+    /// The driver was stopped abruptly, as by `kill -9`.
     Killed,
-    /// A thread panicked: a bug, told on stderr as it happened.
+    /// The named thread panicked. The panic message has been printed to stderr.
     Panicked(String),
-    /// The port for clients was taken from the node before it listened there: one sentence, cause and cure.
+    /// The node could not listen on its reserved client port. Holds an error message for the operator.
     PortLost(String),
 }
 
 impl Ended {
-    /// Whether what the disk has not begun is to be done all the same.
+    /// Whether this is a graceful shutdown, in which queued disk operations are still completed.
     pub(crate) fn is_orderly(&self) -> bool {
         match self {
             Self::Halted(Halt::Stopped) => true,
@@ -81,69 +84,69 @@ impl Ended {
     }
 }
 
-/// The driver, with everything it hands work to.
+/// A state machine, and the resources that execute its effects.
 pub(crate) struct Driver<M> {
     machine: M,
     clock: Clock,
     alarm: Option<Instant>,
-    /// Tells the listener, once, that the broker can answer clients.
-    opening: Option<oneshot::Sender<()>>,
-    /// Callers that wait until the broker is ready.
-    waiting: Vec<oneshot::Sender<()>>,
-    /// When it is worth it to find out again whether it is.
-    look_again: Instant,
+    /// Signals the listener, once, that the broker can serve clients.
+    open_port: Option<oneshot::Sender<()>>,
+    ready_waiters: Vec<oneshot::Sender<()>>,
+    /// The earliest time for the next readiness check.
+    next_ready_check: Instant,
     links: BTreeMap<ConnId, Link>,
     peers: Peers,
     disk: Disk,
     compute: Compute,
     recorder: Option<Recorder>,
-    notes: Notes,
+    event_log: EventLog,
     out: Effects,
 }
 
 impl<M: Machine> Driver<M> {
-    /// A driver that says to `opening`, once, that clients can be answered.
-    pub(crate) fn new(machine: M, peers: Peers, disk: Disk, compute: Compute, opening: oneshot::Sender<()>) -> Self {
+    /// Creates a driver. It signals `open_port` as soon as the broker can serve clients.
+    pub(crate) fn new(machine: M, peers: Peers, disk: Disk, compute: Compute, open_port: oneshot::Sender<()>) -> Self {
         Self {
             machine,
             clock: Clock::start(),
             alarm: None,
-            opening: Some(opening),
-            waiting: Vec::new(),
-            look_again: Instant::default(),
+            open_port: Some(open_port),
+            ready_waiters: Vec::new(),
+            next_ready_check: Instant::default(),
             links: BTreeMap::new(),
             peers,
             disk,
             compute,
             recorder: None,
-            notes: Notes::default(),
+            event_log: EventLog::default(),
             out: Effects::default(),
         }
     }
 
-    /// The data is in this directory: operators are told so when it has no room.
+    /// Sets the directory that disk-full warnings refer to.
     #[cfg_attr(madsim, allow(dead_code, reason = "a simulated disk is in no directory"))]
-    pub(crate) fn keeps(&mut self, directory: &Path) {
-        self.notes.directory = Some(directory.to_owned());
+    pub(crate) fn set_data_dir(&mut self, directory: &Path) {
+        self.event_log.directory = Some(directory.to_owned());
     }
 
-    /// Has everything recorded from the first step on.
+    /// Records every step. Must be called before [`Self::start`].
     pub(crate) fn record(&mut self, recorder: Recorder) {
         self.recorder = Some(recorder);
     }
 
-    /// How long until the alarm goes: nothing if it is due, and due goes before any message; `None` if none is set.
-    pub(crate) fn wait(&self) -> Option<Duration> {
+    /// Returns the time until the alarm: zero if it is due, `None` if no alarm is set.
+    pub(crate) fn time_until_alarm(&self) -> Option<Duration> {
         self.alarm.map(|alarm| self.clock.until(alarm))
     }
 
-    /// The first step of a life. Gives why it ended, if it did.
-    pub(crate) fn begin(&mut self) -> Option<Ended> {
+    /// Runs the broker's first step. Returns `Some` if the broker has stopped.
+    pub(crate) fn start(&mut self) -> Option<Ended> {
         self.step(Input::Wake).map(Ended::Halted)
     }
 
-    /// Takes the next message, or `None` when the alarm goes. Gives why the life ended, if it did: then nothing may follow.
-    pub(crate) fn hear(&mut self, message: Option<Message>) -> Option<Ended> {
+    /// Handles a message, or the alarm if `message` is `None`. Returns `Some` if the broker has stopped, after which
+    /// this must not be called again.
+    pub(crate) fn handle(&mut self, message: Option<Message>) -> Option<Ended> {
         let halt = match message {
             None => {
                 self.alarm = None;
@@ -154,70 +157,71 @@ impl<M: Machine> Driver<M> {
                 self.links.insert(conn, link);
                 self.step(Input::Opened { conn, peer })
             }
-            Some(Message::Request { conn, id, request, frame, room }) => {
+            Some(Message::Request { conn, id, request, frame, permit }) => {
                 let request = *request;
                 let halt = self.step_framed(Input::Request { conn, id, request }, frame.as_ref());
-                drop(room);
+                drop(permit);
                 halt
             }
-            Some(Message::Peer { from, envelope, room }) => {
+            Some(Message::Peer { from, envelope, permit }) => {
                 let halt = self.step(Input::Peer { from, envelope });
-                drop(room);
+                drop(permit);
                 halt
             }
             Some(Message::Closed { conn }) => {
                 self.links.remove(&conn);
                 self.step(Input::Closed { conn })
             }
-            Some(Message::Status(asker)) => {
+            Some(Message::Status(reply)) => {
                 // The caller may have stopped waiting.
-                let _ = asker.send(self.machine.status());
+                let _ = reply.send(self.machine.status());
                 None
             }
-            Some(Message::WhenReady(asker)) => {
-                self.waiting.push(asker);
+            Some(Message::WhenReady(reply)) => {
+                self.ready_waiters.push(reply);
                 None
             }
             Some(Message::Kill) => return Some(Ended::Killed),
             Some(Message::Panicked(thread)) => return Some(Ended::Panicked(thread.to_owned())),
-            Some(Message::PortLost(sentence)) => return Some(Ended::PortLost(sentence)),
+            Some(Message::PortLost(error)) => return Some(Ended::PortLost(error)),
         };
         if let Some(halt) = halt {
             return Some(Ended::Halted(halt));
         }
-        self.tell_when_ready();
+        self.notify_ready_waiters();
         None
     }
 
-    /// Tells those who wait for it that the broker is ready. Finding out takes time where there are many partitions: a small part of all.
-    fn tell_when_ready(&mut self) {
-        let began = self.clock.now().mono;
-        self.waiting.retain(|asker| !asker.is_closed());
-        if self.waiting.is_empty() || began < self.look_again {
+    /// Notifies the waiters if the broker is ready. The check is rate-limited because its cost grows with the number of
+    /// partitions.
+    fn notify_ready_waiters(&mut self) {
+        let started = self.clock.now().mono;
+        self.ready_waiters.retain(|reply| !reply.is_closed());
+        if self.ready_waiters.is_empty() || started < self.next_ready_check {
             return;
         }
         if self.machine.status().ready {
-            for asker in self.waiting.drain(..) {
+            for reply in self.ready_waiters.drain(..) {
                 // The caller may have stopped waiting.
-                let _ = asker.send(());
+                let _ = reply.send(());
             }
         }
-        let took = self.clock.now().mono.since(began);
-        self.look_again = began + time::Duration::from_micros(took.as_micros() * READY_ASKED_SELDOM);
+        let elapsed = self.clock.now().mono.since(started);
+        self.next_ready_check = started + time::Duration::from_micros(elapsed.as_micros() * READY_CHECK_BACKOFF);
     }
 
-    /// Lets go of the connections: they end once what was answered, and said to other brokers, has been sent. What still
-    /// works for the broker is the host's to end.
-    pub(crate) fn end(self) -> (Disk, Compute) {
+    /// Releases all connections, which close after sending their queued responses and envelopes. The caller must shut
+    /// down the returned disk and compute threads.
+    pub(crate) fn finish(self) -> (Disk, Compute) {
         (self.disk, self.compute)
     }
 
-    /// One step and what it wants done. Gives why the broker ends, if it does.
+    /// Steps the broker and executes the effects. Returns `Some` if the broker has halted.
     fn step(&mut self, input: Input) -> Option<Halt> {
         self.step_framed(input, None)
     }
 
-    /// As [`Self::step`], with the frame of a request.
+    /// Like [`Self::step`], with the raw frame of a request for the recorder.
     fn step_framed(&mut self, input: Input, frame: Option<&Bytes>) -> Option<Halt> {
         let now = self.clock.now();
         if let Some(recorder) = &mut self.recorder {
@@ -228,7 +232,7 @@ impl<M: Machine> Driver<M> {
             recorder.outcome(&self.out);
         }
         for event in self.out.events.drain(..) {
-            log(event, now.mono, &mut self.notes);
+            log(event, now.mono, &mut self.event_log);
         }
         let mut halt = None;
         for effect in self.out.effects.drain(..) {
@@ -262,16 +266,16 @@ impl<M: Machine> Driver<M> {
                 Effect::Send { to, envelope } => self.peers.send(to, envelope),
                 Effect::Disk { op, command } => self.disk.submit(op, command),
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
-                Effect::WakeAt(moment) => self.alarm = Some(moment),
+                Effect::WakeAt(deadline) => self.alarm = Some(deadline),
                 Effect::Halt(reason) => halt = Some(reason),
             }
         }
-        if self.opening.is_some()
+        if self.open_port.is_some()
             && self.machine.answers()
-            && let Some(opening) = self.opening.take()
+            && let Some(open_port) = self.open_port.take()
         {
-            // The listener may have been told to accept no more clients.
-            let _ = opening.send(());
+            // The listener may already have shut down.
+            let _ = open_port.send(());
         }
         halt
     }

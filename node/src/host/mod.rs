@@ -1,7 +1,7 @@
-//! What a node takes from the machine it runs on: sockets, randomness, a disk.
+//! The node's interface to the operating system: sockets, randomness and the disk.
 //!
-//! Everything that is not here is the same code on a machine and in the simulation of one: built with `--cfg madsim`, the
-//! crate has another module of this name (`simulated`), with the same things in it, on simulated machines.
+//! With `--cfg madsim`, the `simulated` module replaces this one and provides the same items. The code that uses them
+//! is identical in both builds.
 
 mod reserved;
 
@@ -15,13 +15,13 @@ pub(crate) use tokio::net::{TcpListener, TcpStream};
 pub(crate) use crate::disk::Disk;
 pub(crate) use reserved::{Reserved, close};
 
-/// How many bytes are free where this file or directory is, if the system tells.
+/// Returns the bytes available on the file system that holds `path`, or `None` if the query fails.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     let found = rustix::fs::statvfs(path).ok()?;
     found.f_bavail.checked_mul(found.f_frsize)
 }
 
-/// Bytes that cannot be predicted.
+/// Returns random bytes from the operating system.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     let mut filled = 0;

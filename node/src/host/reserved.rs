@@ -1,4 +1,4 @@
-//! A port that is taken before any client is accepted, and closed after the last client in its queue was accepted.
+//! Reserves the client port before the node accepts connections, and drains its backlog at shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,23 +7,23 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::limits::BACKLOG;
 
-/// A port that is ours, but not listened at yet: connections are refused.
+/// A socket that is bound but not yet listening. Connections to it are refused.
 #[derive(Debug)]
 pub(crate) struct Reserved(TcpSocket);
 
 impl Reserved {
-    /// Takes a port. Port 0 is any free one.
+    /// Binds to `address`. Port 0 selects a free port.
     ///
     /// # Errors
     ///
-    /// The system's. Where connections of an earlier life still fade, another process that takes the port in the same way is told
-    /// only when it listens, or we are.
+    /// Fails if the address cannot be bound. While connections of a previous process are in `TIME_WAIT`, the
+    /// reservation is not exclusive, and a conflict with another process only surfaces when the second one listens.
     pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
-        // Two sockets that share addresses (SO_REUSEADDR) may both take a port until one listens; one that does not share has it
-        // alone at once.
-        let alone = socket(address)?;
-        match alone.bind(address) {
-            Ok(()) => Ok(Self(alone)),
+        // Two sockets with SO_REUSEADDR can bind the same port until one of them listens. Try without it first, to get
+        // an exclusive reservation.
+        let exclusive = socket(address)?;
+        match exclusive.bind(address) {
+            Ok(()) => Ok(Self(exclusive)),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 let shared = socket(address)?;
                 shared.set_reuseaddr(true)?;
@@ -34,43 +34,39 @@ impl Reserved {
         }
     }
 
-    /// Where it is.
-    ///
-    /// # Errors
-    ///
-    /// None of a socket that is bound.
+    /// Returns the bound address.
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    /// Lets clients in from now on.
+    /// Starts listening.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails if another process has started listening on the port in the meantime.
     pub(crate) async fn listen(self) -> io::Result<TcpListener> {
-        // Accepted sockets inherit it: what remains of them after our end does not keep the next life from the port.
+        // Accepted sockets inherit SO_REUSEADDR, so their `TIME_WAIT` state does not block a restart.
         self.0.set_reuseaddr(true)?;
         self.0.listen(BACKLOG)
     }
 }
 
-/// Closes a listening socket, and gives the connections in its queue. The system is asked for them, not what tokio last heard of
-/// it: a connection that is left in the queue is cut off.
+/// Closes a listening socket and returns the connections in its backlog, which would otherwise be reset. Calls `accept`
+/// directly, because tokio's cached readiness may be stale.
 pub(crate) fn close(socket: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
-    let mut waiting = Vec::new();
-    let Ok(socket) = socket.into_std() else { return waiting };
-    while waiting.len() < BACKLOG as usize {
+    let mut accepted = Vec::new();
+    let Ok(socket) = socket.into_std() else { return accepted };
+    while accepted.len() < BACKLOG as usize {
         match socket.accept() {
             Ok((stream, peer)) => {
                 let stream = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
-                waiting.extend(stream.map(|stream| (stream, peer)));
+                accepted.extend(stream.map(|stream| (stream, peer)));
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::Interrupted | io::ErrorKind::ConnectionAborted) => {}
             Err(_) => break,
         }
     }
-    waiting
+    accepted
 }
 
 fn socket(address: SocketAddr) -> io::Result<TcpSocket> {

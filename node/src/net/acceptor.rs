@@ -1,4 +1,4 @@
-//! Accepts connections as long as the system gives any.
+//! Accepts connections, and retries when the system is out of resources.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,40 +9,39 @@ use tracing::{debug, info, warn};
 
 use crate::host::{TcpListener, TcpStream, close};
 
-/// How long to wait when the system is out of files or memory for a socket.
+/// The delay before retrying when the system has no file descriptor or memory for a socket.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// How long after it was told the same shortage is told again: files come and go while the system is out of them.
-const SHORTAGE_TOLD_EVERY: Duration = Duration::from_secs(60);
+/// The shortest interval between warnings. During a shortage, failures and successes alternate rapidly.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A listening socket. When it cannot accept, it logs that, and once more when it can again; connections made meanwhile wait in the
-/// system's queue.
+/// A listening socket that logs when accepting starts to fail and when it recovers. In between, new connections wait in
+/// the kernel's backlog.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     socket: TcpListener,
-    /// Which kind of connection it accepts, for the log.
-    whose: &'static str,
-    /// When the log was last told that it failed.
-    told: Option<Instant>,
-    /// Whether it accepted none since.
-    short: bool,
-    /// How often it failed since the log was told of anything.
+    /// The name of this listener in the log.
+    listener: &'static str,
+    last_warning: Option<Instant>,
+    /// Whether no connection has been accepted since the last warning.
+    failing: bool,
+    /// The number of failures since the last log line.
     failures: u64,
 }
 
 impl Acceptor {
-    pub(crate) fn new(socket: TcpListener, whose: &'static str) -> Self {
-        Self { socket, whose, told: None, short: false, failures: 0 }
+    pub(crate) fn new(socket: TcpListener, listener: &'static str) -> Self {
+        Self { socket, listener, last_warning: None, failing: false, failures: 0 }
     }
 
-    /// The next connection, and its remote address. May be dropped and called again.
+    /// Returns the next connection and its remote address. Cancel-safe.
     pub(crate) async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             match self.socket.accept().await {
                 Ok(accepted) => {
-                    if std::mem::take(&mut self.short) {
+                    if std::mem::take(&mut self.failing) {
                         info!(
-                            whose = self.whose,
+                            listener = self.listener,
                             failures = std::mem::take(&mut self.failures),
                             "connections are accepted again"
                         );
@@ -51,32 +50,32 @@ impl Acceptor {
                 }
                 // The other side closed the connection before it was accepted (accept(2)).
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
-                    debug!(whose = self.whose, %error, "not accepted")
+                    debug!(listener = self.listener, %error, "not accepted")
                 }
                 Err(error) => {
                     self.failures += 1;
-                    self.tell(&error);
+                    self.log_failure(&error);
                     sleep(ACCEPT_RETRY).await;
                 }
             }
         }
     }
 
-    fn tell(&mut self, error: &io::Error) {
-        if self.told.is_none_or(|at| at.elapsed() >= SHORTAGE_TOLD_EVERY) {
+    fn log_failure(&mut self, error: &io::Error) {
+        if self.last_warning.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
             warn!(
-                whose = self.whose,
+                listener = self.listener,
                 failures = std::mem::take(&mut self.failures),
                 %error,
                 "the system gives no new connections, and they wait; those that are open go on. Of files it gives more with `ulimit \
                  -n` or `LimitNOFILE`"
             );
-            self.told = Some(Instant::now());
-            self.short = true;
+            self.last_warning = Some(Instant::now());
+            self.failing = true;
         }
     }
 
-    /// Accepts no further connections, and gives those that wait already.
+    /// Stops listening and returns the connections in the backlog.
     pub(crate) fn close(self) -> Vec<(TcpStream, SocketAddr)> {
         close(self.socket)
     }

@@ -1,4 +1,4 @@
-//! One connection from its first byte to its last.
+//! Runs the reader and writer of one client connection, and closes it cleanly.
 
 use tidelog_core::effect::Input;
 use tidelog_core::id::ConnId;
@@ -6,8 +6,8 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
+use super::memory::RequestMemory;
 use super::reader::Reader;
-use super::rooms::Rooms;
 use super::session::Session;
 use super::writer;
 use crate::host::{OwnedReadHalf, TcpStream};
@@ -15,18 +15,18 @@ use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, READ_BYTES_MIN};
 use crate::link::{Link, Outgoing};
 
-/// Serves one connection until it is gone.
-pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: Inbox, rooms: Rooms) {
+/// Serves a connection until it closes.
+pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: Inbox, memory: RequestMemory) {
     let (mut read, write) = stream.into_split();
     let (link, gate, queue) = Link::new();
-    let farewell = link.downgrade();
+    let weak_queue = link.downgrade();
     debug!(%conn, peer, "opened");
     let session = Session::open(conn, peer.clone(), link, inbox.clone());
     let flushed = move || {
         inbox.send(Message::Input(Input::Flushed { conn }));
     };
     let mut writer = tokio::spawn(writer::run(write, queue, gate.clone(), flushed));
-    let reader = Reader { socket: &mut read, session: &session, gate, rooms };
+    let reader = Reader { socket: &mut read, session: &session, gate, memory };
     tokio::select! {
         biased;
         end = &mut writer => {
@@ -35,19 +35,19 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
                 linger(&mut read).await;
             }
         }
-        parting = reader.run() => {
-            if parting.is_fault() {
-                info!(%conn, peer, reason = %parting, "closing a connection");
+        reason = reader.run() => {
+            if reason.is_fault() {
+                info!(%conn, peer, reason = %reason, "closing a connection");
             } else {
-                debug!(%conn, reason = %parting, "closing");
+                debug!(%conn, reason = %reason, "closing");
             }
-            if let Some(queue) = farewell.upgrade() {
-                // Fails if the writer has gone, which is what this is for.
+            if let Some(queue) = weak_queue.upgrade() {
+                // Fails if the writer has already exited, which is the goal anyway.
                 let _ = queue.send(Outgoing::Close);
             }
             if timeout(DRAIN_TIMEOUT, &mut writer).await.is_err() {
                 writer.abort();
-            } else if parting.is_fault() {
+            } else if reason.is_fault() {
                 linger(&mut read).await;
             }
         }
@@ -55,7 +55,8 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
     drop(session);
 }
 
-/// Lets the client take the last answers: a socket closed with bytes unread would take them back (RFC 1122, 4.2.2.13).
+/// Discards incoming bytes until the client closes the connection. Closing a socket with unread data resets it, and the
+/// client could lose its last responses (RFC 1122, 4.2.2.13).
 async fn linger(read: &mut OwnedReadHalf) {
     let mut scratch = vec![0; READ_BYTES_MIN];
     let drain = async { while matches!(read.read(&mut scratch).await, Ok(more) if more > 0) {} };

@@ -1,4 +1,4 @@
-//! Accepts clients once the broker can answer them, a bounded number of them, until the node is told to end.
+//! Accepts a bounded number of client connections, from when the broker can serve them until shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,58 +13,58 @@ use tracing::{info, warn};
 
 use super::acceptor::Acceptor;
 use super::connection::serve;
-use super::rooms::Rooms;
+use super::memory::RequestMemory;
 use crate::error::StartError;
 use crate::host::{Reserved, TcpStream, sockopt};
 use crate::inbox::{Inbox, Message};
 use crate::limits::KEEPALIVE_AFTER;
 
-/// How often the log is told of connections that were turned away.
-const TURNED_AWAY_TOLD_EVERY: Duration = Duration::from_secs(10);
+/// The shortest interval between warnings about rejected connections.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long after it was let in a client is heard that has asked nothing yet, when the node is to end.
-const FIRST_REQUEST_MAX: Duration = Duration::from_millis(200);
+/// At shutdown, the time that a newly accepted client gets to send its first request.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(200);
 
-/// Whether clients are let in.
+/// The state of the client port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Port {
-    /// Not yet: they could not be answered.
-    Shut,
-    /// They are.
+    /// Not listening yet, because the broker cannot serve clients.
+    NotYetOpen,
+    /// Accepting connections.
     Open,
-    /// No longer: the node is to end.
+    /// No longer listening, because the node is shutting down.
     Closed,
 }
 
-/// Accepts connections and serves each in a task of its own.
+/// Accepts client connections and spawns a task for each.
 pub(crate) struct Listener {
     pub(crate) socket: Reserved,
-    /// Where that is.
+    /// The address of `socket`.
     pub(crate) address: SocketAddr,
     pub(crate) inbox: Inbox,
-    pub(crate) rooms: Rooms,
-    /// One for each connection that may be open.
+    pub(crate) memory: RequestMemory,
+    /// One permit per open connection.
     pub(crate) slots: Arc<Semaphore>,
-    /// The broker can answer.
-    pub(crate) opening: oneshot::Receiver<()>,
-    /// The node is told to end: no more clients are accepted, then the broker is told to stop.
-    pub(crate) closing: Arc<Notify>,
-    /// Tells whether clients are accepted.
+    /// Fires when the broker can serve clients.
+    pub(crate) open_port: oneshot::Receiver<()>,
+    /// Starts a graceful shutdown: the listener closes the port, then stops the broker.
+    pub(crate) shutdown: Arc<Notify>,
+    /// Publishes the state of the port.
     pub(crate) port: watch::Sender<Port>,
 }
 
 impl Listener {
-    /// Accepts clients, from when they can be answered until the node is told to end. If it cannot listen at the port, it tells
-    /// the driver why; `flag` is the command-line option that names the port.
+    /// Runs the listener until shutdown. If listening fails, sends the driver an error that names `flag`, the
+    /// command-line option for the port.
     pub(crate) async fn run(self, flag: &'static str) {
-        let Self { socket, address, inbox, rooms, slots, opening, closing, port } = self;
-        let _watch = inbox.watch("listener");
+        let Self { socket, address, inbox, memory, slots, open_port, shutdown, port } = self;
+        let _panic_guard = inbox.report_panics("listener");
         let opened = tokio::select! {
             biased;
-            () = closing.notified() => false,
-            opened = opening => match opened {
+            () = shutdown.notified() => false,
+            opened = open_port => match opened {
                 Ok(()) => true,
-                // The driver has ended by itself.
+                // The driver has already stopped.
                 Err(_) => return,
             },
         };
@@ -79,92 +79,99 @@ impl Listener {
             info!(%address, "clients are let in");
             port.send_replace(Port::Open);
             let mut acceptor = Acceptor::new(socket, "clients");
-            let mut entrance = Entrance::new(inbox.clone(), rooms, slots);
+            let mut admission = Admission::new(inbox.clone(), memory, slots);
             loop {
                 let (stream, peer) = tokio::select! {
                     biased;
-                    () = closing.notified() => break,
+                    () = shutdown.notified() => break,
                     accepted = acceptor.accept() => accepted,
                 };
-                entrance.admit(stream, peer);
+                admission.admit(stream, peer);
             }
-            // Connections that wait in the queue already are served.
+            // Serve the connections that are already in the backlog.
             for (stream, peer) in acceptor.close() {
-                entrance.admit(stream, peer);
+                admission.admit(stream, peer);
             }
-            // A client that has just connected is about to send a request, and still gets an answer.
-            entrance.hear_out().await;
+            // A client that has just connected is about to send a request, and should get a response.
+            admission.wait_for_first_request().await;
         }
         port.send_replace(Port::Closed);
         inbox.send(Message::Input(Input::Stop));
     }
 }
 
-/// Where connections become served ones, or are turned away.
-struct Entrance {
+/// Enforces the connection limit, and spawns a task for each connection within it.
+struct Admission {
     inbox: Inbox,
-    rooms: Rooms,
+    memory: RequestMemory,
     slots: Arc<Semaphore>,
-    /// How many connections there may be.
-    most: usize,
+    connections_max: usize,
     next: ConnId,
-    /// When a client was accepted last.
-    admitted: Option<Instant>,
-    /// When the log was last told of refused connections, and how many were refused since.
-    told: Option<Instant>,
-    untold: u64,
+    last_admitted: Option<Instant>,
+    /// When rejections were last logged. `rejected` counts those since.
+    last_warning: Option<Instant>,
+    rejected: u64,
 }
 
-impl Entrance {
-    fn new(inbox: Inbox, rooms: Rooms, slots: Arc<Semaphore>) -> Self {
-        let most = slots.available_permits();
-        Self { inbox, rooms, slots, most, next: ConnId(1), admitted: None, told: None, untold: 0 }
+impl Admission {
+    fn new(inbox: Inbox, memory: RequestMemory, slots: Arc<Semaphore>) -> Self {
+        let connections_max = slots.available_permits();
+        Self {
+            inbox,
+            memory,
+            slots,
+            connections_max,
+            next: ConnId(1),
+            last_admitted: None,
+            last_warning: None,
+            rejected: 0,
+        }
     }
 
-    /// Serves a connection, unless there are as many as there may be: then it is closed, as Apache Kafka does.
+    /// Serves a connection, or closes it if the connection limit is reached, as Apache Kafka does.
     fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
             drop(stream);
-            return self.turned_away(peer);
+            return self.log_rejection(peer);
         };
         let conn = self.next;
         self.next = ConnId(conn.0 + 1);
-        self.admitted = Some(Instant::now());
-        let (inbox, rooms) = (self.inbox.clone(), self.rooms.clone());
+        self.last_admitted = Some(Instant::now());
+        let (inbox, memory) = (self.inbox.clone(), self.memory.clone());
         tokio::spawn(async move {
             match prepare(&stream) {
-                Ok(()) => serve(stream, peer.to_string(), conn, inbox, rooms).await,
+                Ok(()) => serve(stream, peer.to_string(), conn, inbox, memory).await,
                 Err(error) => warn!(%peer, %error, "could not set up a connection"),
             }
             drop(slot);
         });
     }
 
-    /// Waits until the last accepted client had time for a first request.
-    async fn hear_out(&self) {
-        if let Some(admitted) = self.admitted {
-            sleep_until(admitted + FIRST_REQUEST_MAX).await;
+    /// Waits until the most recently accepted client has had time to send a request.
+    async fn wait_for_first_request(&self) {
+        if let Some(last_admitted) = self.last_admitted {
+            sleep_until(last_admitted + FIRST_REQUEST_GRACE).await;
         }
     }
 
-    fn turned_away(&mut self, peer: SocketAddr) {
-        self.untold += 1;
-        if self.told.is_none_or(|at| at.elapsed() >= TURNED_AWAY_TOLD_EVERY) {
-            let (most, count) = (self.most, self.untold);
-            warn!(%peer, count, "closed a connection: there are {most}, as many as there may be, until one of them ends");
-            self.told = Some(Instant::now());
-            self.untold = 0;
+    fn log_rejection(&mut self, peer: SocketAddr) {
+        self.rejected += 1;
+        if self.last_warning.is_none_or(|at| at.elapsed() >= REJECTION_LOG_INTERVAL) {
+            let (connections_max, count) = (self.connections_max, self.rejected);
+            warn!(%peer, count, "closed a connection: there are {connections_max}, as many as there may be, until one of them ends");
+            self.last_warning = Some(Instant::now());
+            self.rejected = 0;
         }
     }
 }
 
-/// Waits until every connection is closed, but no longer than `patience`.
-pub(crate) async fn all_closed(slots: &Semaphore, all: u32, patience: Duration) {
-    // Those that are not are cut off with the runtime.
-    let _ = timeout(patience, slots.acquire_many(all)).await;
+/// Waits until all connections have closed, for at most `limit`.
+pub(crate) async fn all_closed(slots: &Semaphore, all: u32, limit: Duration) {
+    // Shutting down the runtime closes any that remain.
+    let _ = timeout(limit, slots.acquire_many(all)).await;
 }
 
-/// Small answers leave at once; clients that vanish are noticed.
+/// Disables Nagle's algorithm to send small responses at once, and enables keepalives to detect dead clients.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;

@@ -1,21 +1,22 @@
-//! Client connections: accepts them once the broker can answer, and carries requests to the driver and answers back.
+//! Client connections: passes requests to the driver and responses back to the clients.
 //!
-//! A connection is two tasks. The reader cuts the stream into frames and decodes them, so that checksums and validation are
-//! done before the driver sees a request; the writer encodes answers and sends them in the order in which they were given.
+//! Each connection has two tasks. The reader splits the stream into frames and decodes them, which keeps checksums and
+//! validation off the driver's thread. The writer encodes responses and sends them in order.
 //!
-//! - What was read and waits for the driver, and what is being read, takes room from a bounded whole ([`Rooms`]).
-//! - A connection whose answers are not taken, or that the broker muted, is not read from ([`Gate`](crate::link::Gate)).
-//! - The driver hears `Opened` first, `Closed` last and once, whatever happens, a panic of a task included.
+//! - Partly read requests, and requests queued for the driver, count against a shared budget ([`RequestMemory`]).
+//! - Reading pauses while the broker has muted the connection or the client is not reading its responses
+//!   ([`Gate`](crate::link::Gate)).
+//! - For each connection, the driver receives `Opened` first and exactly one `Closed` last, even if a task panics.
 
 mod acceptor;
 mod connection;
 mod listener;
+mod memory;
 mod reader;
-mod rooms;
 mod session;
 mod writer;
 
 pub(crate) use acceptor::Acceptor;
 pub(crate) use listener::{Listener, Port, all_closed};
-pub(crate) use rooms::{Rooms, room, take_room};
+pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
 pub(crate) use writer::Pending;

@@ -1,4 +1,5 @@
-//! The reading half of a connection: cuts the stream into frames, decodes them into requests, and gives these to the driver.
+//! The reading half of a client connection: splits the stream into frames, decodes them and passes the requests to the
+//! driver.
 
 use std::fmt;
 use std::io;
@@ -11,51 +12,50 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
-use super::rooms::{Rooms, take_room};
+use super::memory::{RequestMemory, reserve_memory};
 use super::session::Session;
 use crate::host::OwnedReadHalf;
 use crate::limits::{CONNECTION_IDLE_MAX, FRAME_BYTES_FREE, FRAME_STALLED_MAX, READ_BYTES, READ_BYTES_MIN};
 use crate::link::Gate;
 
-/// Why a connection is no longer read from.
+/// The reason why the reader stopped.
 #[derive(Debug)]
-pub(super) enum Parting {
-    /// The client ended it.
-    Ended,
-    /// The socket failed.
+pub(super) enum CloseReason {
+    /// The client closed the connection.
+    ClientClosed,
+    /// Reading from the socket failed.
     Failed(io::Error),
-    /// What came is no frame.
+    /// A frame exceeds the size limit.
     Frame(FrameTooLarge),
-    /// What came is no request.
+    /// A frame is not a valid request.
     Request(Malformed),
-    /// Nothing came for long, and nothing was asked for.
+    /// The idle timeout expired with no request in flight.
     Idle,
-    /// A large request stopped half-way.
+    /// The client stopped sending in the middle of a large request.
     Stalled,
-    /// The driver has ended.
-    Stopped,
+    DriverStopped,
 }
 
-impl fmt::Display for Parting {
+impl fmt::Display for CloseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ended => f.write_str("the client closed it"),
+            Self::ClientClosed => f.write_str("the client closed it"),
             Self::Failed(error) => error.fmt(f),
             Self::Frame(error) => error.fmt(f),
             Self::Request(error) => error.fmt(f),
             Self::Idle => f.write_str("idle"),
             Self::Stalled => f.write_str("a large request stopped half-way"),
-            Self::Stopped => f.write_str("the node ends"),
+            Self::DriverStopped => f.write_str("the node ends"),
         }
     }
 }
 
-impl Parting {
-    /// Whether the client broke the protocol: worth a line in the log.
+impl CloseReason {
+    /// Whether the client violated the protocol, which is logged at info level.
     pub(super) fn is_fault(&self) -> bool {
         match self {
             Self::Frame(_) | Self::Request(_) | Self::Stalled => true,
-            Self::Ended | Self::Failed(_) | Self::Idle | Self::Stopped => false,
+            Self::ClientClosed | Self::Failed(_) | Self::Idle | Self::DriverStopped => false,
         }
     }
 }
@@ -65,60 +65,60 @@ pub(super) struct Reader<'a> {
     pub(super) socket: &'a mut OwnedReadHalf,
     pub(super) session: &'a Session,
     pub(super) gate: Arc<Gate>,
-    pub(super) rooms: Rooms,
+    pub(super) memory: RequestMemory,
 }
 
 impl Reader<'_> {
-    /// Reads requests until there can be no more.
-    pub(super) async fn run(self) -> Parting {
+    /// Reads requests until the connection must close.
+    pub(super) async fn run(self) -> CloseReason {
         match self.read().await {
             Ok(never) => match never {},
-            Err(parting) => parting,
+            Err(reason) => reason,
         }
     }
 
-    async fn read(self) -> Result<std::convert::Infallible, Parting> {
+    async fn read(self) -> Result<std::convert::Infallible, CloseReason> {
         let mut frames = FrameReader::new();
         let mut last = RequestId(0);
-        // Room for the frame that is being read, if it is a large one.
-        let mut claim: Option<OwnedSemaphorePermit> = None;
+        // Memory reserved for the current frame, if it is a large one.
+        let mut frame_permit: Option<OwnedSemaphorePermit> = None;
         loop {
-            while let Some(frame) = frames.next_frame().map_err(Parting::Frame)? {
+            while let Some(frame) = frames.next_frame().map_err(CloseReason::Frame)? {
                 self.gate.open().await;
-                let room = take_room(&self.rooms.inbox, frame.len()).await;
-                claim = None;
-                let kept = self.session.keeps_frames().then(|| frame.clone());
-                let request = decode_request(frame).map_err(Parting::Request)?;
+                let permit = reserve_memory(&self.memory.inbox, frame.len()).await;
+                frame_permit = None;
+                let raw_frame = self.session.keeps_frames().then(|| frame.clone());
+                let request = decode_request(frame).map_err(CloseReason::Request)?;
                 last = RequestId(last.0 + 1);
-                if !self.session.request(last, request, kept, room) {
-                    return Err(Parting::Stopped);
+                if !self.session.request(last, request, raw_frame, permit) {
+                    return Err(CloseReason::DriverStopped);
                 }
             }
             self.gate.open().await;
             let missing = bytes_missing(frames.buffer());
-            if missing > FRAME_BYTES_FREE && claim.is_none() {
-                claim = Some(take_room(&self.rooms.frames, missing).await);
+            if missing > FRAME_BYTES_FREE && frame_permit.is_none() {
+                frame_permit = Some(reserve_memory(&self.memory.frames, missing).await);
             }
             let buffer = frames.buffer();
             let spare = buffer.capacity() - buffer.len();
             if spare < missing.max(READ_BYTES_MIN) {
                 buffer.reserve(missing + READ_BYTES);
             }
-            let patience = if claim.is_some() { FRAME_STALLED_MAX } else { CONNECTION_IDLE_MAX };
-            match timeout(patience, self.socket.read_buf(buffer)).await {
-                Ok(Ok(0)) => return Err(Parting::Ended),
+            let read_timeout = if frame_permit.is_some() { FRAME_STALLED_MAX } else { CONNECTION_IDLE_MAX };
+            match timeout(read_timeout, self.socket.read_buf(buffer)).await {
+                Ok(Ok(0)) => return Err(CloseReason::ClientClosed),
                 Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(Parting::Failed(error)),
-                Err(_) if claim.is_some() => return Err(Parting::Stalled),
-                Err(_) if self.gate.is_quiet(last) => return Err(Parting::Idle),
+                Ok(Err(error)) => return Err(CloseReason::Failed(error)),
+                Err(_) if frame_permit.is_some() => return Err(CloseReason::Stalled),
+                Err(_) if self.gate.is_idle(last) => return Err(CloseReason::Idle),
                 Err(_) => {}
             }
         }
     }
 }
 
-/// How many bytes of the frame at the front of the buffer are still to come, as far as one can tell. Never more than a frame
-/// may have: what claims more is refused by the frame reader.
+/// Returns how many bytes of the first frame in `buffer` are missing, or zero if its length prefix is incomplete. The
+/// length is capped at the request size limit, because the frame reader rejects larger frames.
 fn bytes_missing(buffer: &[u8]) -> usize {
     let Some(prefix) = buffer.first_chunk::<4>() else {
         return 0;

@@ -1,4 +1,4 @@
-//! Tells the driver that a connection is open, what it requests, and that it is closed.
+//! Reports the lifecycle and the requests of a client connection to the driver.
 
 use bytes::Bytes;
 use tidelog_core::id::{ConnId, RequestId};
@@ -8,7 +8,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::inbox::{Inbox, Message};
 use crate::link::Link;
 
-/// A connection as the driver knows it: opened by making this, closed by dropping it.
+/// A guard that sends `Opened` to the driver when it is created, and `Closed` when it is dropped.
 #[derive(Debug)]
 pub(super) struct Session {
     conn: ConnId,
@@ -21,19 +21,19 @@ impl Session {
         Self { conn, inbox }
     }
 
-    /// Hands a request to the driver. False if there is none any more.
+    /// Sends a request to the driver. Returns false if the driver has stopped.
     pub(super) fn request(
         &self,
         id: RequestId,
         request: Request,
         frame: Option<Bytes>,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> bool {
         let (conn, request) = (self.conn, Box::new(request));
-        self.inbox.send(Message::Request { conn, id, request, frame, room })
+        self.inbox.send(Message::Request { conn, id, request, frame, permit })
     }
 
-    /// Whether requests are handed on with their frames.
+    /// Whether requests must include their raw frames, for recording.
     pub(super) fn keeps_frames(&self) -> bool {
         self.inbox.keeps_frames()
     }

@@ -1,4 +1,4 @@
-//! The writing half of a connection: encodes answers and writes them to the socket, without copying them together.
+//! The writing half of a client connection: encodes responses and sends them with vectored writes.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,8 +13,8 @@ use crate::host::OwnedWriteHalf;
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
 use crate::link::{Gate, Outgoing};
 
-/// Sends what is asked until told to close, or until the driver lets go of the connection; then ends the stream. Gives whether
-/// it was told. Calls `flushed` when what was to be sent before a flush has been sent.
+/// Sends queued responses until [`Outgoing::Close`] arrives or the driver drops the link, then shuts down the socket.
+/// Returns true in the first case. Calls `flushed` once the responses before an [`Outgoing::Flush`] have been sent.
 pub(super) async fn run(
     mut socket: OwnedWriteHalf,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
@@ -58,7 +58,7 @@ pub(super) async fn run(
     Ok(closing)
 }
 
-/// Bytes to be sent, in the pieces in which they came.
+/// A queue of byte buffers that can be written without concatenating them.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     pieces: VecDeque<Bytes>,
@@ -66,7 +66,7 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Adds pieces at the end.
+    /// Appends buffers to the queue.
     pub(crate) fn extend(&mut self, pieces: Vec<Bytes>) {
         for piece in pieces {
             if !piece.is_empty() {
@@ -118,16 +118,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_leave_in_order_whatever_the_socket_takes(
+        fn partial_writes_preserve_byte_order(
             pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 0..12),
             takes in prop::collection::vec(1_usize..50, 1..10),
         ) {
-            let whole = pieces.concat();
+            let expected = pieces.concat();
             let mut pending = Pending::default();
             pending.extend(pieces.into_iter().map(Bytes::from).collect());
-            let mut left = Vec::new();
+            let mut written_bytes = Vec::new();
             for take in takes.iter().cycle() {
-                prop_assert_eq!(pending.remaining(), whole.len() - left.len());
+                prop_assert_eq!(pending.remaining(), expected.len() - written_bytes.len());
                 if !pending.has_remaining() {
                     break;
                 }
@@ -137,10 +137,10 @@ mod tests {
                 let offered: Vec<u8> = slices[..filled].iter().flat_map(|slice| slice.to_vec()).collect();
                 prop_assert!(!offered.is_empty());
                 let taken = offered.len().min(*take);
-                left.extend_from_slice(&offered[..taken]);
+                written_bytes.extend_from_slice(&offered[..taken]);
                 pending.advance(taken);
             }
-            prop_assert_eq!(left, whole);
+            prop_assert_eq!(written_bytes, expected);
         }
     }
 }

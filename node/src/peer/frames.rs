@@ -1,25 +1,25 @@
-//! Cuts the bytes from another broker into frames, one for each envelope, with memory that grows with what has come.
+//! Splits the byte stream from another broker into frames, one per envelope.
 
 use bytes::{Bytes, BytesMut};
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
 
 use crate::limits::{PEER_FRAME_BYTES_AHEAD, READ_BYTES, READ_BYTES_MIN};
 
-/// The bytes of a frame's length.
+/// The size of a frame's length prefix, in bytes.
 const PREFIX: usize = 4;
 
-/// A frame that claims to be longer than an envelope may be.
+/// The length prefix of a frame that exceeds the maximum envelope size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct TooLong(pub(super) u32);
 
-/// What came and was not yet taken.
+/// The receive buffer of a broker connection.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     buffer: BytesMut,
 }
 
 impl Frames {
-    /// The next whole frame, its length left off, or `None` until more has come. The frame shares the memory it was read into.
+    /// Returns the next complete frame without its length prefix, or `None` if more bytes are needed. Does not copy.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, TooLong> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);
@@ -36,14 +36,16 @@ impl Frames {
         Ok(Some(frame.split_off(PREFIX)))
     }
 
-    /// Where to read to. There is space for what the frame at the front lacks, but for no more than has come already or
-    /// [`PEER_FRAME_BYTES_AHEAD`], whichever is more: a long frame gets its memory only as its bytes arrive.
+    /// Returns the buffer to read into, with spare capacity for the rest of the current frame.
+    ///
+    /// The reservation is capped at the bytes already received or [`PEER_FRAME_BYTES_AHEAD`], whichever is larger, so a
+    /// bogus length prefix cannot cause a large allocation.
     pub(super) fn space(&mut self) -> &mut BytesMut {
-        let here = self.buffer.len();
-        let whole =
+        let buffered = self.buffer.len();
+        let frame_bytes =
             self.buffer.first_chunk::<PREFIX>().map_or(0, |prefix| PREFIX + u32::from_be_bytes(*prefix) as usize);
-        let missing = whole.saturating_sub(here).min(here.max(PEER_FRAME_BYTES_AHEAD));
-        let spare = self.buffer.capacity() - here;
+        let missing = frame_bytes.saturating_sub(buffered).min(buffered.max(PEER_FRAME_BYTES_AHEAD));
+        let spare = self.buffer.capacity() - buffered;
         if spare < missing.max(READ_BYTES_MIN) {
             self.buffer.reserve(missing.max(READ_BYTES));
         }
@@ -59,7 +61,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_out_as_they_went_in_however_the_stream_is_cut(
+        fn frames_are_reassembled_from_any_split_of_the_stream(
             sizes in prop::collection::vec(0_usize..3_000, 0..12),
             cuts in prop::collection::vec(1_usize..2_000, 1..10),
         ) {
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_alone_takes_no_memory() {
+    fn length_prefix_alone_does_not_allocate_the_frame() {
         let mut frames = Frames::default();
         frames.space().extend_from_slice(&ENVELOPE_BYTES_MAX.to_be_bytes());
         assert_eq!(frames.next(), Ok(None));
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_longer_than_an_envelope_is_refused_by_its_length() {
+    fn oversized_frame_is_rejected_by_its_length_prefix() {
         let mut frames = Frames::default();
         frames.space().extend_from_slice(&(ENVELOPE_BYTES_MAX + 1).to_be_bytes());
         assert_eq!(frames.next(), Err(TooLong(ENVELOPE_BYTES_MAX + 1)));

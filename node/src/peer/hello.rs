@@ -1,14 +1,15 @@
-//! How two brokers greet before the first envelope. Version 1, all numbers big-endian:
+//! The handshake that opens a connection between two brokers. This is version 1; all numbers are big-endian.
 //!
-//! | side | sends |
+//! | Side | Sends |
 //! |---|---|
-//! | accepting | magic (8 bytes), version (2), its node id (4), a challenge it made for this connection (8) |
-//! | connecting | magic (8), version (2), its node id (4), the node id it wants (4), the challenge (8), its data directory (16) |
-//! | accepting | a verdict (1): 0 is welcome, the others say why not |
+//! | accepting | magic (8 bytes), version (2), its node id (4), a random challenge (8) |
+//! | connecting | magic (8), version (2), its node id (4), the target node id (4), the challenge (8), its directory id (16) |
+//! | accepting | a result code (1): 0 accepts the connection, any other value is the reason for rejecting it |
 //!
-//! After that only the connecting broker sends, in frames. The challenge makes a recorded connection worth nothing when it is
-//! played again; the data directory tells a broker that was restarted from another process under its number. This is no
-//! authentication: any process that reaches the port can name any of them.
+//! After the handshake, only the connecting broker sends. The challenge prevents a captured connection from being
+//! replayed. The directory id distinguishes a restarted broker from another process with the same node id.
+//!
+//! The handshake does not authenticate: any process that can reach the port can claim to be any broker.
 
 use std::fmt;
 use std::io;
@@ -16,39 +17,41 @@ use std::io;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The version of the format.
+/// The version of the inter-broker connection protocol.
 pub const VERSION: u16 = 1;
-/// What both sides begin with.
+/// The first bytes that each side sends.
 pub const MAGIC: [u8; 8] = *b"tidepeer";
 
-/// Why a connection is not welcome.
+/// The reason why this broker rejects a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Refusal {
-    /// Something else is spoken there.
+pub(super) enum Rejection {
+    /// The peer sent the wrong magic bytes.
     Magic,
-    /// Another version of the format.
+    /// The peer uses another protocol version.
     Version(u16),
-    /// It is meant for another broker.
-    Receiver(NodeId),
-    /// The sender is not in the list.
-    Stranger(NodeId),
-    /// The answer is to another connection's challenge.
+    /// The peer meant to connect to this other node id.
+    WrongReceiver(NodeId),
+    /// The peer's node id is not one of the other brokers in `--cluster`.
+    UnknownNode(NodeId),
+    /// The peer echoed the wrong challenge.
     Replayed,
-    /// A process with another data directory is connected under this number.
-    Taken(NodeId),
+    /// A process with the same node id and a different data directory is already connected.
+    DuplicateNodeId(NodeId),
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Magic => write!(f, "it does not speak as a broker of tidelog does"),
             Self::Version(version) => {
                 write!(f, "it speaks version {version} between brokers, this one version {VERSION}")
             }
-            Self::Receiver(node) => write!(f, "it takes this broker for broker {node}: the lists of --cluster differ"),
-            Self::Stranger(node) => write!(f, "it says it is broker {node}, which is no other one of --cluster"),
+            Self::WrongReceiver(node) => {
+                write!(f, "it takes this broker for broker {node}: the lists of --cluster differ")
+            }
+            Self::UnknownNode(node) => write!(f, "it says it is broker {node}, which is no other one of --cluster"),
             Self::Replayed => write!(f, "it repeats what was said on an older connection"),
-            Self::Taken(node) => write!(
+            Self::DuplicateNodeId(node) => write!(
                 f,
                 "a broker {node} with another data directory is connected: two processes run under one --node-id"
             ),
@@ -56,145 +59,147 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Why no greeting came about.
+/// The reason why a handshake failed.
 #[derive(Debug)]
-pub(super) enum Failed {
+pub(super) enum HandshakeError {
     /// The connection failed.
     Io(io::Error),
-    /// We do not want it.
-    Refused(Refusal),
-    /// Another broker than expected accepted.
-    Other(NodeId),
-    /// The accepting broker refuses us.
-    Unwelcome(u8),
+    /// This broker rejected the peer.
+    Rejected(Rejection),
+    /// The broker at the target address has an unexpected node id.
+    WrongNode(NodeId),
+    /// The peer rejected this broker with this result code.
+    RejectedByPeer(u8),
 }
 
-impl From<io::Error> for Failed {
+impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-impl fmt::Display for Failed {
+impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 write!(f, "it hung up during the greeting")
             }
             Self::Io(error) => error.fmt(f),
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::Other(node) => write!(f, "broker {node} listens there: the lists of --cluster differ"),
-            Self::Unwelcome(1) => write!(f, "it speaks another version between brokers than {VERSION}"),
-            Self::Unwelcome(2) => write!(f, "it says it is not the broker listed there: the lists of --cluster differ"),
-            Self::Unwelcome(3) => write!(f, "it does not know this broker: the lists of --cluster differ"),
-            Self::Unwelcome(5) => write!(
+            Self::Rejected(rejection) => rejection.fmt(f),
+            Self::WrongNode(node) => write!(f, "broker {node} listens there: the lists of --cluster differ"),
+            Self::RejectedByPeer(1) => write!(f, "it speaks another version between brokers than {VERSION}"),
+            Self::RejectedByPeer(2) => {
+                write!(f, "it says it is not the broker listed there: the lists of --cluster differ")
+            }
+            Self::RejectedByPeer(3) => write!(f, "it does not know this broker: the lists of --cluster differ"),
+            Self::RejectedByPeer(5) => write!(
                 f,
                 "a broker of this number with another data directory is connected to it: is --node-id used twice?"
             ),
-            Self::Unwelcome(code) => write!(f, "it refuses this broker for reason {code}"),
+            Self::RejectedByPeer(code) => write!(f, "it refuses this broker for reason {code}"),
         }
     }
 }
 
-fn verdict(refusal: Refusal) -> u8 {
-    match refusal {
-        Refusal::Version(_) => 1,
-        Refusal::Receiver(_) => 2,
-        Refusal::Stranger(_) => 3,
-        Refusal::Magic | Refusal::Replayed => 4,
-        Refusal::Taken(_) => 5,
+fn rejection_code(rejection: Rejection) -> u8 {
+    match rejection {
+        Rejection::Version(_) => 1,
+        Rejection::WrongReceiver(_) => 2,
+        Rejection::UnknownNode(_) => 3,
+        Rejection::Magic | Rejection::Replayed => 4,
+        Rejection::DuplicateNodeId(_) => 5,
     }
 }
 
-/// Reads what both sides begin with, and gives the node id of the sender.
-async fn head(stream: &mut (impl AsyncRead + Unpin)) -> Result<NodeId, Failed> {
+/// Reads and checks the magic and the version, and returns the sender's node id.
+async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<NodeId, HandshakeError> {
     let mut magic = [0; MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     if magic != MAGIC {
-        return Err(Failed::Refused(Refusal::Magic));
+        return Err(HandshakeError::Rejected(Rejection::Magic));
     }
     let version = stream.read_u16().await?;
     if version != VERSION {
-        return Err(Failed::Refused(Refusal::Version(version)));
+        return Err(HandshakeError::Rejected(Rejection::Version(version)));
     }
     Ok(NodeId(stream.read_u32().await?))
 }
 
-fn begin(own: NodeId) -> Vec<u8> {
+fn encode_header(own: NodeId) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend(VERSION.to_be_bytes());
     bytes.extend(own.0.to_be_bytes());
     bytes
 }
 
-/// The connecting broker.
+/// The identity of the connecting broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Caller {
+pub(super) struct PeerIdentity {
     pub(super) node: NodeId,
     pub(super) directory: DirectoryId,
 }
 
-/// Greets as the connecting broker.
+/// Performs the handshake as the connecting broker.
 pub(super) async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    own: Caller,
+    own: PeerIdentity,
     to: NodeId,
-) -> Result<(), Failed> {
-    let there = head(stream).await?;
-    if there != to {
-        return Err(Failed::Other(there));
+) -> Result<(), HandshakeError> {
+    let remote = read_header(stream).await?;
+    if remote != to {
+        return Err(HandshakeError::WrongNode(remote));
     }
     let challenge = stream.read_u64().await?;
-    let mut bytes = begin(own.node);
+    let mut bytes = encode_header(own.node);
     bytes.extend(to.0.to_be_bytes());
     bytes.extend(challenge.to_be_bytes());
     bytes.extend(own.directory.0);
     stream.write_all(&bytes).await?;
     match stream.read_u8().await? {
         0 => Ok(()),
-        code => Err(Failed::Unwelcome(code)),
+        code => Err(HandshakeError::RejectedByPeer(code)),
     }
 }
 
-/// Greets as the accepting broker, and gives the connecting one, if `welcome` does not refuse it.
+/// Performs the handshake as the accepting broker, and returns the peer's identity. `authorize` can reject the peer.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: NodeId,
     challenge: u64,
-    welcome: impl Fn(Caller) -> Result<(), Refusal>,
-) -> Result<Caller, Failed> {
-    let mut bytes = begin(own);
+    authorize: impl Fn(PeerIdentity) -> Result<(), Rejection>,
+) -> Result<PeerIdentity, HandshakeError> {
+    let mut bytes = encode_header(own);
     bytes.extend(challenge.to_be_bytes());
     stream.write_all(&bytes).await?;
-    let judged = match head(stream).await {
+    let result = match read_header(stream).await {
         Ok(node) => {
             let to = NodeId(stream.read_u32().await?);
-            let answer = stream.read_u64().await?;
+            let echoed_challenge = stream.read_u64().await?;
             let mut directory = DirectoryId::ZERO;
             stream.read_exact(&mut directory.0).await?;
-            let from = Caller { node, directory };
+            let from = PeerIdentity { node, directory };
             if to != own {
-                Err(Refusal::Receiver(to))
+                Err(Rejection::WrongReceiver(to))
             } else if node == own {
-                Err(Refusal::Stranger(node))
-            } else if answer != challenge {
-                Err(Refusal::Replayed)
+                Err(Rejection::UnknownNode(node))
+            } else if echoed_challenge != challenge {
+                Err(Rejection::Replayed)
             } else {
-                welcome(from).map(|()| from)
+                authorize(from).map(|()| from)
             }
         }
-        Err(Failed::Refused(refusal)) => Err(refusal),
+        Err(HandshakeError::Rejected(rejection)) => Err(rejection),
         Err(failed) => return Err(failed),
     };
-    match judged {
+    match result {
         Ok(from) => {
             stream.write_u8(0).await?;
             Ok(from)
         }
-        Err(refusal) => {
-            // The other side may be gone.
-            let _ = stream.write_u8(verdict(refusal)).await;
-            Err(Failed::Refused(refusal))
+        Err(rejection) => {
+            // The peer may already have disconnected.
+            let _ = stream.write_u8(rejection_code(rejection)).await;
+            Err(HandshakeError::Rejected(rejection))
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The connection to one other broker: connects, greets, sends what is queued, and begins again when the connection ends.
+//! The outbound connection to another broker: connects, sends queued envelopes, and reconnects with backoff.
 //!
-//! What was queued while an attempt failed is dropped: it is out of date. A failure is logged when it is another one than before,
-//! not every time. When a connection ends, the log tells what becomes of the next attempt instead.
+//! Envelopes queued during a failed attempt are stale and are dropped. A failure is logged as a warning only if it
+//! differs from the previous one. The loss of a stable connection is logged at debug level, because the result of the
+//! next attempt is more informative.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,118 +22,118 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::hello::{self, Caller};
-use super::queue::{Receiver, Taken};
+use super::hello::{self, PeerIdentity};
+use super::queue::{Receiver, Usage};
 use crate::host::{TcpStream, sockopt};
 use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
 use crate::net::Pending;
 
 /// The sending side of the connection to another broker.
 pub(super) struct Link {
-    pub(super) own: Caller,
+    pub(super) own: PeerIdentity,
     pub(super) to: NodeId,
-    /// `HOST:PORT`, looked up at every attempt.
+    /// `HOST:PORT`, resolved again for each attempt.
     pub(super) address: String,
     pub(super) queue: Receiver,
-    /// The other broker is there: it just connected to us.
-    pub(super) seen: Arc<Notify>,
-    /// Ends with the driver.
-    pub(super) ending: watch::Receiver<()>,
-    pub(super) retries: Retries,
+    /// Notified when the other broker connects to this one, which shows that it is up.
+    pub(super) peer_connected: Arc<Notify>,
+    /// Closed when the driver stops.
+    pub(super) shutdown: watch::Receiver<()>,
+    pub(super) backoff: Backoff,
 }
 
 /// How a connection ended.
 enum End {
-    /// Nothing more will be sent.
+    /// The queue is closed and drained.
     Done,
-    /// It broke, for this reason.
+    /// The connection failed for this reason.
     Broken(String),
 }
 
 impl Link {
-    /// Sends until the queue ends.
+    /// Sends envelopes until the queue is closed.
     pub(super) async fn run(mut self) {
-        let mut told: Option<String> = None;
-        let mut greeted = false;
-        let mut ending = self.ending.clone();
+        let mut last_logged_error: Option<String> = None;
+        let mut logged_connected = false;
+        let mut shutdown = self.shutdown.clone();
         loop {
             let attempt = tokio::select! {
                 biased;
-                // An error: nothing is ever sent there, the driver just drops its end.
-                _ = ending.changed() => return,
+                // No value is ever sent on this channel, so this completes only when the driver drops the sender.
+                _ = shutdown.changed() => return,
                 attempt = self.connect() => attempt,
             };
-            let (why, held) = match attempt {
-                Err(why) => (why, false),
+            let (reason, was_stable) = match attempt {
+                Err(reason) => (reason, false),
                 Ok(stream) => {
-                    if !greeted {
+                    if !logged_connected {
                         let dropped = self.queue.dropped();
                         info!(to = %self.to, address = self.address, dropped, "connected to a broker");
-                        greeted = true;
+                        logged_connected = true;
                     }
                     let since = Instant::now();
-                    let why = match self.carry(stream).await {
+                    let reason = match self.send_queued(stream).await {
                         End::Done => return,
-                        End::Broken(why) => why,
+                        End::Broken(reason) => reason,
                     };
-                    let held = since.elapsed() > PEER_RETRY_MAX;
-                    if held {
-                        self.retries.reset();
-                        told = None;
-                        greeted = false;
+                    let was_stable = since.elapsed() > PEER_RETRY_MAX;
+                    if was_stable {
+                        self.backoff.reset();
+                        last_logged_error = None;
+                        logged_connected = false;
                     }
-                    (why, held)
+                    (reason, was_stable)
                 }
             };
-            if held {
-                // Why there is no new one is worth more.
-                debug!(to = %self.to, address = self.address, why, "the connection to a broker ended");
-            } else if told.as_ref() == Some(&why) {
-                debug!(to = %self.to, address = self.address, why, "still no connection to a broker");
+            if was_stable {
+                // If reconnecting fails, that error is logged as the warning.
+                debug!(to = %self.to, address = self.address, reason, "the connection to a broker ended");
+            } else if last_logged_error.as_ref() == Some(&reason) {
+                debug!(to = %self.to, address = self.address, reason, "still no connection to a broker");
             } else {
-                warn!(to = %self.to, address = self.address, why, "no connection to a broker, trying again and again");
-                told = Some(why);
-                greeted = false;
+                warn!(to = %self.to, address = self.address, reason, "no connection to a broker, trying again and again");
+                last_logged_error = Some(reason);
+                logged_connected = false;
             }
             self.queue.discard();
             tokio::select! {
                 biased;
-                _ = ending.changed() => return,
-                () = self.seen.notified() => {}
-                () = sleep(self.retries.next()) => {}
+                _ = shutdown.changed() => return,
+                () = self.peer_connected.notified() => {}
+                () = sleep(self.backoff.next()) => {}
             }
         }
     }
 
     async fn connect(&self) -> Result<TcpStream, String> {
-        let late = |_| "it does not answer".to_owned();
+        let timed_out = |_| "it does not answer".to_owned();
         let found = timeout(PEER_HANDSHAKE_TIMEOUT, lookup_host(&self.address)).await;
         let found: Vec<SocketAddr> = match found.map_err(|_| "its name is not resolved in time".to_owned())? {
             Ok(found) => found.collect(),
             Err(error) => return Err(format!("its name is not resolved: {error}")),
         };
-        let mut why = "its name has no address".to_owned();
+        let mut reason = "its name has no address".to_owned();
         for address in found {
-            match timeout(PEER_HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.map_err(late) {
+            match timeout(PEER_HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.map_err(timed_out) {
                 Ok(Ok(mut stream)) => {
                     prepare(&stream).map_err(|error| error.to_string())?;
-                    let greeting = hello::connect(&mut stream, self.own, self.to);
-                    match timeout(PEER_HANDSHAKE_TIMEOUT, greeting).await.map_err(late)? {
+                    let handshake = hello::connect(&mut stream, self.own, self.to);
+                    match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await.map_err(timed_out)? {
                         Ok(()) => return Ok(stream),
-                        Err(failed) => why = failed.to_string(),
+                        Err(failed) => reason = failed.to_string(),
                     }
                 }
-                Ok(Err(error)) => why = error.to_string(),
-                Err(late) => why = late,
+                Ok(Err(error)) => reason = error.to_string(),
+                Err(timed_out) => reason = timed_out,
             }
         }
-        Err(why)
+        Err(reason)
     }
 
-    async fn carry(&mut self, stream: TcpStream) -> End {
+    async fn send_queued(&mut self, stream: TcpStream) -> End {
         let (mut read, mut write) = stream.into_split();
         let mut scratch = [0];
-        // The other side has nothing to say: whatever comes is the end.
+        // The peer sends nothing after the handshake, so any read result ends the connection.
         let mut hangup = pin!(async {
             match read.read(&mut scratch).await {
                 Ok(0) => "it closed the connection".to_owned(),
@@ -145,38 +146,38 @@ impl Link {
         loop {
             let first = tokio::select! {
                 biased;
-                why = &mut hangup => return End::Broken(why),
+                reason = &mut hangup => return End::Broken(reason),
                 first = self.queue.next() => first,
             };
             if first.is_none() {
-                // Everything was written; what became of it is no longer ours to know.
+                // Everything has been written. Delivery is best-effort, so errors are ignored.
                 let _ = write.shutdown().await;
                 return End::Done;
             }
-            let mut taken = Taken::default();
+            let mut batch = Usage::default();
             let mut next = first;
-            while let Some((envelope, room)) = next {
+            while let Some((envelope, usage)) = next {
                 let pieces = envelope.encode();
                 let bytes: usize = pieces.iter().map(bytes::Bytes::len).sum();
                 if bytes - 4 > ENVELOPE_BYTES_MAX as usize {
                     warn!(to = %self.to, bytes, "an envelope is longer than any broker takes: it is dropped");
-                    self.queue.lost(room);
+                    self.queue.lost(usage);
                 } else {
                     pending.extend(pieces);
-                    taken.add(room);
+                    batch.add(usage);
                 }
                 next = if pending.remaining() < WRITE_BYTES { self.queue.try_next() } else { None };
             }
             let broken = tokio::select! {
                 biased;
                 written = write_all(&mut write, &mut pending) => written.err().map(|error| error.to_string()),
-                why = &mut hangup => Some(why),
+                reason = &mut hangup => Some(reason),
             };
-            if let Some(why) = broken {
-                self.queue.lost(taken);
-                return End::Broken(why);
+            if let Some(reason) = broken {
+                self.queue.lost(batch);
+                return End::Broken(reason);
             }
-            self.queue.done(taken);
+            self.queue.done(batch);
         }
     }
 }
@@ -201,7 +202,7 @@ async fn write_all(write: &mut (impl AsyncWriteExt + Unpin), pending: &mut Pendi
     Ok(())
 }
 
-/// Envelopes leave at once; a broker that vanished with its machine is noticed.
+/// Disables Nagle's algorithm to send envelopes at once, and sets TCP timeouts to detect a dead host.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
@@ -213,26 +214,26 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// How long to wait before the next attempt: twice as long each time, up to a bound, and never in step with others.
+/// Exponential backoff with jitter.
 #[derive(Debug)]
-pub(super) struct Retries {
+pub(super) struct Backoff {
     rng: Rng,
-    wait: Duration,
+    delay: Duration,
 }
 
-impl Retries {
+impl Backoff {
     pub(super) fn new(seed: u64) -> Self {
-        Self { rng: Rng::stream(seed, &[]), wait: PEER_RETRY_MIN }
+        Self { rng: Rng::stream(seed, &[]), delay: PEER_RETRY_MIN }
     }
 
     fn reset(&mut self) {
-        self.wait = PEER_RETRY_MIN;
+        self.delay = PEER_RETRY_MIN;
     }
 
     fn next(&mut self) -> Duration {
-        let most = u64::try_from(self.wait.as_micros()).expect("a second at most");
-        self.wait = (2 * self.wait).min(PEER_RETRY_MAX);
-        Duration::from_micros(self.rng.between(most / 2, most))
+        let delay_max = u64::try_from(self.delay.as_micros()).expect("a second at most");
+        self.delay = (2 * self.delay).min(PEER_RETRY_MAX);
+        Duration::from_micros(self.rng.between(delay_max / 2, delay_max))
     }
 }
 
@@ -241,15 +242,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_a_bound_until_a_connection_held() {
-        let mut retries = Retries::new(7);
-        let mut most = PEER_RETRY_MIN;
+    fn backoff_doubles_up_to_the_limit_until_reset() {
+        let mut backoff = Backoff::new(7);
+        let mut delay_max = PEER_RETRY_MIN;
         for _ in 0..12 {
-            let wait = retries.next();
-            assert!(wait <= most && wait >= most / 2, "{wait:?} of {most:?}");
-            most = (2 * most).min(PEER_RETRY_MAX);
+            let delay = backoff.next();
+            assert!(delay <= delay_max && delay >= delay_max / 2, "{delay:?} of {delay_max:?}");
+            delay_max = (2 * delay_max).min(PEER_RETRY_MAX);
         }
-        retries.reset();
-        assert!(retries.next() <= PEER_RETRY_MIN);
+        backoff.reset();
+        assert!(backoff.next() <= PEER_RETRY_MIN);
     }
 }

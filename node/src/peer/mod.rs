@@ -1,14 +1,16 @@
-//! Connections between brokers: carries their messages (envelopes), and knows nothing of what is in them.
+//! Transports envelopes between brokers without interpreting them.
 //!
-//! Each broker connects to every other one and only sends on that connection; what it hears comes over connections that it
-//! accepted. A connection begins with a greeting ([`hello`]) and goes on with frames: a length of four bytes, big-endian, and
-//! an [`Envelope`] of that length. There is no promise that anything arrives, nor in which order: a queue that is
-//! full ([`queue`]) or a connection that breaks ([`link`]) loses what it holds, and the core lives with that.
+//! Connections are one-way. Each broker sends on the connections that it opens to the other brokers, and receives on
+//! those that it accepts. A connection starts with a handshake ([`hello`]), followed by frames: a 4-byte big-endian
+//! length and an [`Envelope`] of that length.
+//!
+//! Neither delivery nor order is guaranteed. A full queue or a broken connection loses envelopes, which the core
+//! tolerates.
 
-mod door;
 mod frames;
 pub mod hello;
 mod link;
+mod listener;
 mod queue;
 
 use std::collections::BTreeMap;
@@ -24,42 +26,43 @@ use tracing::debug;
 use crate::cluster::Cluster;
 use crate::host::{TcpListener, random};
 use crate::inbox::Inbox;
-use crate::net::room;
-use door::{Door, Shared};
-use hello::Caller;
-use link::{Link, Retries};
+use crate::net::memory_budget;
+use hello::PeerIdentity;
+use link::{Backoff, Link};
+use listener::{PeerListener, Shared};
 use queue::{Receiver, Sender};
 
-/// The driver's way to the other brokers. When it is dropped, what waits is sent and the connections end.
+/// The driver's queues to the other brokers. When this is dropped, the queued envelopes are sent and the connections
+/// close.
 #[derive(Debug)]
 pub(crate) struct Peers {
     queues: BTreeMap<NodeId, Sender>,
-    /// Tells attempts to connect that they are no longer needed.
-    _ending: watch::Sender<()>,
+    /// Dropping this cancels connection attempts.
+    _shutdown: watch::Sender<()>,
 }
 
-/// What the network does for [`Peers`], before it runs.
+/// The network side of [`Peers`], before its tasks are spawned.
 pub(crate) struct Links {
-    own: Caller,
-    ways: Vec<(NodeId, String, Receiver)>,
-    ending: watch::Receiver<()>,
+    own: PeerIdentity,
+    targets: Vec<(NodeId, String, Receiver)>,
+    shutdown: watch::Receiver<()>,
 }
 
-/// The ways from this broker to the others of its cluster; none if it has none.
-pub(crate) fn ways(node: NodeId, directory: DirectoryId, cluster: Option<&Cluster>) -> (Peers, Links) {
-    let (sender, ending) = watch::channel(());
-    let mut peers = Peers { queues: BTreeMap::new(), _ending: sender };
-    let mut ways = Vec::new();
+/// Creates a queue to each other broker in `cluster`, and returns the driver's side and the network side.
+pub(crate) fn queues(node: NodeId, directory: DirectoryId, cluster: Option<&Cluster>) -> (Peers, Links) {
+    let (sender, shutdown) = watch::channel(());
+    let mut peers = Peers { queues: BTreeMap::new(), _shutdown: sender };
+    let mut targets = Vec::new();
     for (other, address) in cluster.into_iter().flat_map(|cluster| cluster.others(node)) {
         let (sender, receiver) = queue::queue(other);
         peers.queues.insert(other, sender);
-        ways.push((other, address.to_string(), receiver));
+        targets.push((other, address.to_string(), receiver));
     }
-    (peers, Links { own: Caller { node, directory }, ways, ending })
+    (peers, Links { own: PeerIdentity { node, directory }, targets, shutdown })
 }
 
 impl Peers {
-    /// Sends an envelope, or drops it.
+    /// Queues an envelope. Drops it if the queue is full or the broker is unknown.
     pub(crate) fn send(&mut self, to: NodeId, envelope: Envelope) {
         match self.queues.get_mut(&to) {
             Some(queue) => queue.send(envelope),
@@ -69,10 +72,11 @@ impl Peers {
 }
 
 impl Links {
-    /// Runs the connections to the other brokers, and those from them on `socket`, in the runtime this is called in. Gives
-    /// the sending sides: they end when [`Peers`] has ended and everything was sent. Of what others send, so many bytes may wait for
-    /// the driver; there are at most `connections_max` of their connections. Those that were closed because of what was said
-    /// there are counted in `refused`.
+    /// Spawns the outbound links, and a listener on `socket`, on the current runtime. Returns the tasks of the outbound
+    /// links, which finish once [`Peers`] is dropped and their queues are drained.
+    ///
+    /// The listener accepts at most `connections_max` connections, and queues at most `inbox_bytes_max` bytes for the
+    /// driver. It counts the connections that it closes for protocol violations in `refused`.
     pub(crate) fn run(
         self,
         socket: Option<TcpListener>,
@@ -81,28 +85,29 @@ impl Links {
         inbox_bytes_max: u32,
         refused: &Arc<AtomicU64>,
     ) -> Vec<JoinHandle<()>> {
-        let seen: BTreeMap<NodeId, Arc<Notify>> =
-            self.ways.iter().map(|(node, ..)| (*node, Arc::new(Notify::new()))).collect();
+        let peer_connected: BTreeMap<NodeId, Arc<Notify>> =
+            self.targets.iter().map(|(node, ..)| (*node, Arc::new(Notify::new()))).collect();
         if let Some(socket) = socket {
-            let door = Door {
+            let listener = PeerListener {
                 own: self.own.node,
                 inbox: inbox.clone(),
-                room: room(inbox_bytes_max),
-                known: Arc::new(seen.clone()),
+                budget: memory_budget(inbox_bytes_max),
+                known: Arc::new(peer_connected.clone()),
                 shared: Arc::new(Mutex::new(Shared::default())),
                 refused: Arc::clone(refused),
             };
-            tokio::spawn(door.run(socket, connections_max));
+            tokio::spawn(listener.run(socket, connections_max));
         }
         let link = |(to, address, queue)| {
-            let seen = Arc::clone(&seen[&to]);
-            let (own, ending, retries) = (self.own, self.ending.clone(), Retries::new(u64::from_ne_bytes(random())));
-            let (link, inbox) = (Link { own, to, address, queue, seen, ending, retries }, inbox.clone());
+            let peer_connected = Arc::clone(&peer_connected[&to]);
+            let (own, shutdown, backoff) =
+                (self.own, self.shutdown.clone(), Backoff::new(u64::from_ne_bytes(random())));
+            let (link, inbox) = (Link { own, to, address, queue, peer_connected, shutdown, backoff }, inbox.clone());
             tokio::spawn(async move {
-                let _watch = inbox.watch("peer-link");
+                let _panic_guard = inbox.report_panics("peer-link");
                 link.run().await;
             })
         };
-        self.ways.into_iter().map(link).collect()
+        self.targets.into_iter().map(link).collect()
     }
 }

@@ -1,7 +1,7 @@
-//! What waits to be sent to one broker: a queue bounded in envelopes and in bytes.
+//! The send queue for one broker, bounded in envelopes and in bytes.
 //!
-//! When it is full, the new envelope is dropped: what waits is the beginning of a sequence of entries, and a receiver can use
-//! the beginning. Raft takes the loss as it takes any, and asks again.
+//! A full queue drops the newest envelope, because a follower can use a prefix of a sequence of log entries but not a
+//! suffix. Raft recovers by retransmitting, as after any other message loss.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,10 +13,10 @@ use tracing::{info, warn};
 
 use crate::limits::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_ENVELOPES_MAX};
 
-/// What every envelope and message is taken to weigh beside its payload.
+/// The estimated memory overhead of each envelope, message and entry, on top of its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// What is in a queue and on its way out of it.
+/// Totals for the envelopes that are queued or being written, and a count of the dropped ones.
 #[derive(Debug, Default)]
 struct Load {
     envelopes: AtomicUsize,
@@ -24,32 +24,32 @@ struct Load {
     dropped: AtomicU64,
 }
 
-/// The end of a queue where envelopes are put.
+/// The driver's side of a queue.
 #[derive(Debug)]
 pub(super) struct Sender {
     to: NodeId,
-    queue: mpsc::UnboundedSender<(Envelope, Taken)>,
+    queue: mpsc::UnboundedSender<(Envelope, Usage)>,
     load: Arc<Load>,
-    /// What was dropped since the queue became full; zero if it is not.
+    /// The envelopes dropped since the queue became full. Zero while it is not full.
     dropped: u64,
 }
 
-/// The end of a queue where envelopes are taken.
+/// The connection's side of a queue.
 #[derive(Debug)]
 pub(super) struct Receiver {
-    queue: mpsc::UnboundedReceiver<(Envelope, Taken)>,
+    queue: mpsc::UnboundedReceiver<(Envelope, Usage)>,
     load: Arc<Load>,
 }
 
-/// A queue to a broker.
+/// Creates a queue for broker `to`.
 pub(super) fn queue(to: NodeId) -> (Sender, Receiver) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let load = Arc::new(Load::default());
     (Sender { to, queue: sender, load: Arc::clone(&load), dropped: 0 }, Receiver { queue: receiver, load })
 }
 
-/// About how much memory an envelope holds.
-fn weight(envelope: &Envelope) -> usize {
+/// Estimates the memory that an envelope holds, in bytes.
+fn estimated_size(envelope: &Envelope) -> usize {
     let entries = envelope.messages.iter().flat_map(|message| &message.raft.entries);
     let entries: usize = entries.map(|entry| OVERHEAD_BYTES + entry.data.len() + entry.context.len()).sum();
     let commands: usize = envelope.commands.iter().map(|command| OVERHEAD_BYTES + command.len()).sum();
@@ -69,15 +69,16 @@ fn weight(envelope: &Envelope) -> usize {
 }
 
 impl Sender {
-    /// Puts an envelope at the end, or drops it if there is no room. One larger than all the room is taken alone.
+    /// Queues an envelope, or drops it if the queue is full. An empty queue accepts an envelope of any size.
     pub(super) fn send(&mut self, envelope: Envelope) {
-        let bytes = weight(&envelope);
-        let (waiting, held) = (self.load.envelopes.load(Ordering::Acquire), self.load.bytes.load(Ordering::Acquire));
-        let room =
-            waiting == 0 || (waiting < PEER_QUEUE_ENVELOPES_MAX && held.saturating_add(bytes) <= PEER_QUEUE_BYTES_MAX);
-        if !room {
+        let bytes = estimated_size(&envelope);
+        let (queued, queued_bytes) =
+            (self.load.envelopes.load(Ordering::Acquire), self.load.bytes.load(Ordering::Acquire));
+        let fits = queued == 0
+            || (queued < PEER_QUEUE_ENVELOPES_MAX && queued_bytes.saturating_add(bytes) <= PEER_QUEUE_BYTES_MAX);
+        if !fits {
             if self.dropped == 0 {
-                warn!(to = %self.to, waiting, bytes = held, "too much waits to be sent to a broker: what comes now is dropped");
+                warn!(to = %self.to, queued, bytes = queued_bytes, "too much waits to be sent to a broker: what comes now is dropped");
             }
             self.dropped += 1;
             self.load.dropped.fetch_add(1, Ordering::Relaxed);
@@ -89,20 +90,19 @@ impl Sender {
         }
         self.load.envelopes.fetch_add(1, Ordering::AcqRel);
         self.load.bytes.fetch_add(bytes, Ordering::AcqRel);
-        // Fails only after a panic of the task behind it.
-        let _ = self.queue.send((envelope, Taken { envelopes: 1, bytes }));
+        // Fails only if the link's task has panicked.
+        let _ = self.queue.send((envelope, Usage { envelopes: 1, bytes }));
     }
 }
 
-/// The room an envelope takes until it is sent.
+/// The queue capacity that envelopes occupy until they have been sent.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct Usage {
     envelopes: usize,
     bytes: usize,
 }
 
-impl Taken {
-    /// Adds another envelope's.
+impl Usage {
     pub(super) fn add(&mut self, more: Self) {
         self.envelopes += more.envelopes;
         self.bytes += more.bytes;
@@ -110,37 +110,38 @@ impl Taken {
 }
 
 impl Receiver {
-    /// How many envelopes were dropped so far: for want of room, or because they could not be sent.
+    /// The total number of envelopes dropped because the queue was full or sending failed.
     pub(super) fn dropped(&self) -> u64 {
         self.load.dropped.load(Ordering::Relaxed)
     }
 
-    /// The next envelope; `None` when there is none and there will be none. The room is to be given back by [`Self::done`].
-    pub(super) async fn next(&mut self) -> Option<(Envelope, Taken)> {
+    /// Waits for the next envelope. Returns `None` once the queue is closed and empty. The caller must release the
+    /// capacity with [`Self::done`] or [`Self::lost`].
+    pub(super) async fn next(&mut self) -> Option<(Envelope, Usage)> {
         self.queue.recv().await
     }
 
-    /// The next envelope if there is one.
-    pub(super) fn try_next(&mut self) -> Option<(Envelope, Taken)> {
+    /// Like [`Self::next`], but does not wait.
+    pub(super) fn try_next(&mut self) -> Option<(Envelope, Usage)> {
         self.queue.try_recv().ok()
     }
 
-    /// Gives room back.
-    pub(super) fn done(&self, taken: Taken) {
-        self.load.envelopes.fetch_sub(taken.envelopes, Ordering::AcqRel);
-        self.load.bytes.fetch_sub(taken.bytes, Ordering::AcqRel);
+    /// Releases the capacity of envelopes that were sent.
+    pub(super) fn done(&self, usage: Usage) {
+        self.load.envelopes.fetch_sub(usage.envelopes, Ordering::AcqRel);
+        self.load.bytes.fetch_sub(usage.bytes, Ordering::AcqRel);
     }
 
-    /// Gives room back of what could not be sent.
-    pub(super) fn lost(&self, taken: Taken) {
-        self.load.dropped.fetch_add(taken.envelopes as u64, Ordering::Relaxed);
-        self.done(taken);
+    /// Releases the capacity of envelopes that could not be sent, and counts them as dropped.
+    pub(super) fn lost(&self, usage: Usage) {
+        self.load.dropped.fetch_add(usage.envelopes as u64, Ordering::Relaxed);
+        self.done(usage);
     }
 
-    /// Drops everything that waits.
+    /// Drops all queued envelopes.
     pub(super) fn discard(&mut self) {
-        while let Some((_, taken)) = self.try_next() {
-            self.lost(taken);
+        while let Some((_, usage)) = self.try_next() {
+            self.lost(usage);
         }
     }
 }
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_is_dropped_when_there_are_too_many() {
+    fn full_queue_drops_new_envelopes() {
         let (mut sender, mut receiver) = queue(NodeId(2));
         for _ in 0..PEER_QUEUE_ENVELOPES_MAX + 3 {
             sender.send(envelope(1));
@@ -181,16 +182,16 @@ mod tests {
         sender.send(envelope(PEER_QUEUE_BYTES_MAX + 1));
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 1);
-        let (large, taken) = receiver.try_next().expect("it was alone");
+        let (large, usage) = receiver.try_next().expect("it was alone");
         assert_eq!(large.commands[0].len(), PEER_QUEUE_BYTES_MAX + 1);
-        receiver.done(taken);
+        receiver.done(usage);
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 1);
         assert_eq!(receiver.try_next().expect("there is room").0, envelope(1));
     }
 
     #[test]
-    fn pieces_of_files_take_room() {
+    fn snapshot_chunks_count_against_the_byte_limit() {
         let bytes = Bytes::from(vec![0; PEER_QUEUE_BYTES_MAX / 2]);
         let (group, from, to, index) = (RaftGroupId(1), ReplicaId(1), ReplicaId(2), Index(1));
         let copy = SnapshotMessage { group, from, to, index, body: SnapshotBody::Piece { file: 1, at: 0, bytes } };

@@ -1,18 +1,18 @@
-//! Numbers and bytes in a recording.
+//! Encoding and decoding of primitive values in a recording.
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// What is in an entry is not what should be there.
+/// An entry of a recording cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Malformed;
 
-/// Puts bytes behind their length.
+/// Writes a length-prefixed byte string.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_u64_le(bytes.len() as u64);
     out.put_slice(bytes);
 }
 
-/// Takes an entry apart. Nothing taken is larger than the entry.
+/// Decodes the fields of an entry. Lengths are checked against the entry before anything is allocated.
 #[derive(Debug)]
 pub(super) struct Reader(pub(super) Bytes);
 
@@ -63,10 +63,10 @@ impl Reader {
         String::from_utf8(self.bytes()?.into()).map_err(|_| Malformed)
     }
 
-    /// As many items as a number says that stands before them.
+    /// Reads a count, followed by that many items.
     pub(super) fn list<T>(&mut self, take: impl Fn(&mut Self) -> Result<T, Malformed>) -> Result<Vec<T>, Malformed> {
         let count = self.u64()?;
-        // Grows with what is there, whatever the number says.
+        // Do not preallocate: the count may be corrupt.
         let mut items = Vec::new();
         for _ in 0..count {
             items.push(take(self)?);
@@ -74,7 +74,7 @@ impl Reader {
         Ok(items)
     }
 
-    /// That nothing is left.
+    /// Checks that the entry has no trailing bytes.
     pub(super) fn end(&self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
     }

@@ -1,4 +1,6 @@
-//! The boot and the configuration in a recording. Planted bugs are not recorded: a node has none.
+//! Encodes and decodes the first entry of a recording: the boot and the configuration.
+//!
+//! Planted bugs are not recorded, because a node never enables them.
 
 use bytes::BufMut;
 use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Settings};
@@ -128,7 +130,7 @@ fn put_groups(out: &mut Vec<u8>, settings: &GroupSettings) {
 
 fn take_groups(r: &mut Reader) -> Result<GroupSettings, Malformed> {
     let delays = r.bool()?;
-    // In the order in which they were put.
+    // The field order must match `put_groups`.
     Ok(GroupSettings {
         initial_delay: Some(Duration(r.u64()?)).filter(|_| delays),
         session_min: Duration(r.u64()?),
@@ -166,7 +168,7 @@ pub(super) fn take(r: &mut Reader) -> Result<(Config, Boot), Malformed> {
 }
 
 fn take_settings(r: &mut Reader) -> Result<Settings, Malformed> {
-    // In the order in which they were put.
+    // The field order must match `put_settings`.
     Ok(Settings {
         tick: Duration(r.u64()?),
         seal_after: Duration(r.u64()?),
@@ -212,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_taken() {
+    fn config_round_trips() {
         let config = Config {
             node: NodeId(2),
             directory: DirectoryId([3; 16]),

@@ -1,4 +1,4 @@
-//! An input and its moment in a recording.
+//! Encodes and decodes the input entries of a recording.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use tidelog_core::time::{Instant, Now, Timestamp};
 
 use super::bytes::{Malformed, Reader, put_bytes};
 
-/// What the broker gave to be computed, and has not been told the end of.
+/// The compute jobs that the broker has submitted and whose results it has not yet received.
 pub(super) type Jobs = BTreeMap<JobId, Job>;
 
 pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Bytes>) {
@@ -49,7 +49,7 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
             out.put_u64_le(op.0);
             put_result(out, result);
         }
-        // What came of it follows from what the broker gave to be computed.
+        // Jobs are pure, so replay recomputes the output.
         Input::Computed { job, output: _ } => {
             out.put_u8(6);
             out.put_u64_le(job.0);
@@ -83,14 +83,14 @@ fn put_result(out: &mut Vec<u8>, result: &DiskResult) {
         Ok(DiskOutput::Done) => out.put_u8(2),
         Err(DiskError::Full) => out.put_u8(3),
         Err(DiskError::Missing) => out.put_u8(4),
-        Err(DiskError::Io(why)) => {
+        Err(DiskError::Io(reason)) => {
             out.put_u8(5);
-            put_bytes(out, why.as_bytes());
+            put_bytes(out, reason.as_bytes());
         }
     }
 }
 
-/// A computation that came to its end is made again.
+/// Decodes an input and its time. For `Computed`, removes the job from `jobs` and runs it to get the output.
 pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malformed> {
     let now = Now { mono: Instant(r.u64()?), wall: Timestamp(r.i64()?) };
     let input = match r.u8()? {
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_taken() {
+    fn inputs_round_trip() {
         let jobs = || {
             Jobs::from([(JobId(5), Job::FindMaxTimestamp { batches: Bytes::new(), from: tidelog_core::id::Offset(0) })])
         };

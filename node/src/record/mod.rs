@@ -1,19 +1,23 @@
-//! Recordings: every input of a broker from its start to its end, with which the same run can be repeated anywhere.
+//! Records every input of a broker, so that its run can be replayed on another machine.
 //!
-//! The core is a function of its inputs. A recording holds them with the times at which they were stepped, and after each a
-//! digest of what came of it, so that [`replay`] proves that a bare [`Broker`](tidelog_core::broker::Broker) without files,
-//! sockets or clocks does the same, or names the first step that differs.
+//! The core is a deterministic function of its inputs. A recording stores each input with its time and a digest of the
+//! step's output. [`replay`] feeds the inputs to a new [`Broker`](tidelog_core::broker::Broker), without files, sockets
+//! or clocks, and reports the first step whose output differs. A recording can only be replayed by the version that
+//! wrote it.
 //!
-//! Format 6, all numbers little-endian: the magic `tidelog record\n`, the format (2 bytes) and the version of tidelog (a
-//! length of 1 byte, then text; absent in format 5). Entries follow, each a length (8 bytes) and as many bytes.
+//! # Format 6
 //!
-//! | entry | holds |
+//! All numbers are little-endian. The file starts with the magic `tidelog record\n`, the format version (2 bytes) and
+//! the version of tidelog (a length of 1 byte, then text; absent in format 5). Each entry that follows is a length
+//! (8 bytes) and that many bytes. After the first entry, inputs and outcomes alternate.
+//!
+//! | Entry | Contents |
 //! |---|---|
-//! | first | the boot and the configuration |
-//! | then by turns: input | both clocks, and the input: requests and envelopes as they were sent, disk operations with what was read |
-//! | and outcome | how many effects and events there were, and a digest of each list |
+//! | first | The boot and the configuration. |
+//! | input | Both clocks and the input. Requests and envelopes are in wire format; disk reads include their data. |
+//! | outcome | The number of effects and of events, and a digest of each list. |
 //!
-//! A recording may end anywhere, as the process may: what is behind the last whole entry does not count.
+//! A crash can truncate a recording at any byte. Replay ignores an incomplete last entry.
 
 mod bytes;
 mod config;
@@ -42,10 +46,10 @@ pub(crate) use {header::Header, header::VERSION, replay::replay_entries};
 pub const FORMAT: u16 = 6;
 
 const MAGIC: &[u8] = b"tidelog record\n";
-/// How much is gathered for one write.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Writes a recording. When that fails it says so once and records no more: the broker goes on.
+/// Writes a recording. After a write error it logs a warning and stops recording; the broker keeps running.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     path: PathBuf,
@@ -54,7 +58,7 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Begins a recording in a new file: one that is there holds another life, and is not written over.
+    /// Starts a recording in a new file. Fails if the file exists, to protect the recording of an earlier run.
     pub(crate) fn create(path: &Path, config: &Config, boot: &Boot) -> io::Result<Self> {
         let file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(path)?);
         let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new() };
@@ -65,14 +69,14 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// What is about to be stepped. `frame` is what a request was decoded from.
+    /// Records the input of the next step. For a request, `frame` must be its raw frame.
     pub(crate) fn input(&mut self, now: Now, input: &Input, frame: Option<&Bytes>) {
         self.entry.clear();
         input::put(&mut self.entry, now, input, frame);
         self.write();
     }
 
-    /// What came of it.
+    /// Records the output of the step.
     pub(crate) fn outcome(&mut self, out: &Effects) {
         self.entry.clear();
         Outcome::of(out).put(&mut self.entry);

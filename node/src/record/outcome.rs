@@ -1,4 +1,4 @@
-//! What came of a step: so many effects and events, and a digest over every byte of each list.
+//! Summarizes the output of a step, so that a replay can be compared with its recording.
 
 use bytes::{BufMut, Bytes};
 use tidelog_core::compute::Job;
@@ -9,21 +9,21 @@ use tidelog_core::rng::mix;
 
 use super::bytes::{Malformed, Reader};
 
-/// What came of a step, in short.
+/// The counts and digests of one step's effects and events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// How many effects there were.
+    /// The number of effects.
     pub effects: u64,
-    /// Over all of them, in order, as they would leave.
+    /// A digest of the effects in order, with responses and envelopes in wire format.
     pub effects_digest: u64,
-    /// How many events there were.
+    /// The number of events.
     pub events: u64,
-    /// Over all of them, in order, as they are printed.
+    /// A digest of the `Debug` text of the events, in order.
     pub events_digest: u64,
 }
 
 impl Outcome {
-    /// Of what a step gave.
+    /// Summarizes the output of a step.
     pub fn of(out: &Effects) -> Self {
         let mut effects = Digest::default();
         out.effects.iter().for_each(|each| effect(&mut effects, each));
@@ -50,7 +50,7 @@ impl Outcome {
     }
 }
 
-/// A chained hash. Not cryptographic; only meant to differ when anything differs.
+/// A chained, non-cryptographic hash.
 #[derive(Default)]
 struct Digest(u64);
 
@@ -120,17 +120,17 @@ fn effect(digest: &mut Digest, effect: &Effect) {
                 }
             }
         }
-        Effect::WakeAt(moment) => digest.words(&[7, moment.0]),
+        Effect::WakeAt(deadline) => digest.words(&[7, deadline.0]),
         Effect::Halt(halt) => {
-            let (kind, why) = match halt {
+            let (kind, reason) = match halt {
                 Halt::Stopped => (0, ""),
-                Halt::DiskFailed(why) => (1, why.as_str()),
-                Halt::Corrupt(why) => (2, why.as_str()),
-                Halt::Foreign(why) => (3, why.as_str()),
-                Halt::Newer(why) => (4, why.as_str()),
+                Halt::DiskFailed(reason) => (1, reason.as_str()),
+                Halt::Corrupt(reason) => (2, reason.as_str()),
+                Halt::Foreign(reason) => (3, reason.as_str()),
+                Halt::Newer(reason) => (4, reason.as_str()),
             };
             digest.words(&[8, kind]);
-            digest.bytes(why.as_bytes());
+            digest.bytes(reason.as_bytes());
         }
     }
 }
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_byte_makes_another_outcome() {
+    fn changing_one_byte_changes_the_digest() {
         let file = FileId::new(FileKind::Journal, 1, 1);
         let write = |bytes: &'static [u8]| {
             let bytes = vec![Bytes::from_static(bytes)];

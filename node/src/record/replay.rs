@@ -1,4 +1,4 @@
-//! Runs a recording through a bare broker and compares what comes of each step.
+//! Replays a recording on a new broker and compares the output of each step.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -12,40 +12,41 @@ use super::header::Header;
 use super::input::Jobs;
 use super::{FORMAT, Outcome, config, input};
 
-/// A recording that was run again, and gave the same at every step.
+/// The result of a replay in which every step matched the recording.
 #[derive(Debug)]
 pub struct Replayed {
-    /// How many steps were compared.
+    /// The number of steps compared.
     pub steps: u64,
-    /// Whether the recording ends within an entry, or with an input whose outcome it does not tell.
+    /// Whether the recording ends with an input whose outcome is missing or incomplete.
     pub cut: bool,
-    /// How the broker is at the end.
+    /// The broker's status after the last step.
     pub status: Status,
 }
 
-/// Why a recording does not run, or runs otherwise.
+/// The reason why a replay failed.
 #[derive(Debug)]
 pub enum ReplayError {
-    /// It cannot be read.
+    /// Reading the recording failed.
     Io(io::Error),
-    /// It is no recording, or of another format.
+    /// The file is not a recording, or has another format version.
     Format,
-    /// An entry is not what it should be.
+    /// An entry cannot be decoded.
     Malformed {
-        /// Which step; 0 is the configuration.
+        /// The step number, or 0 for the configuration entry.
         step: u64,
     },
-    /// Something else came of a step: another build, or a core that is not a function of its inputs.
+    /// A step's output differs from the recording. Either another build wrote the recording, or the core is not
+    /// deterministic.
     Differs {
-        /// Which step, from 1.
+        /// The step number, starting at 1.
         step: u64,
-        /// What was stepped.
+        /// The `Debug` text of the input.
         input: String,
-        /// What came of it when it was recorded.
+        /// The recorded outcome.
         recorded: Outcome,
-        /// What comes of it now.
+        /// The outcome during replay.
         now: Outcome,
-        /// The same in words.
+        /// The `Debug` text of the effects and events during replay.
         effects: String,
     },
 }
@@ -66,11 +67,11 @@ impl fmt::Display for ReplayError {
 
 impl std::error::Error for ReplayError {}
 
-/// Runs a recording through a bare broker, and compares every outcome.
+/// Replays a recording on a new broker and compares the outcome of every step.
 ///
 /// # Errors
 ///
-/// [`ReplayError`], with the first step that differs.
+/// Fails if the recording cannot be read or decoded, and at the first step whose outcome differs.
 pub fn replay(mut recording: impl Read) -> Result<Replayed, ReplayError> {
     let header = Header::read(&mut recording).ok_or(ReplayError::Format)?;
     replay_entries(&header, recording)
@@ -90,16 +91,16 @@ pub(crate) fn replay_entries(header: &Header, mut recording: impl Read) -> Resul
     let cut = loop {
         let step = steps + 1;
         let malformed = |Malformed| ReplayError::Malformed { step };
-        let Some(stepped) = entry(&mut recording)? else { break false };
-        let (now, input) = input::take(&mut Reader(stepped), &mut jobs).map_err(malformed)?;
-        let told = entry(&mut recording)?;
-        let words = told.is_some().then(|| format!("{input:?}"));
+        let Some(input_entry) = entry(&mut recording)? else { break false };
+        let (now, input) = input::take(&mut Reader(input_entry), &mut jobs).map_err(malformed)?;
+        let outcome_entry = entry(&mut recording)?;
+        let input_text = outcome_entry.is_some().then(|| format!("{input:?}"));
         broker.step(now, input, &mut out);
-        let Some(told) = told else { break true };
-        let recorded = Outcome::take(&mut Reader(told)).map_err(malformed)?;
+        let Some(outcome_entry) = outcome_entry else { break true };
+        let recorded = Outcome::take(&mut Reader(outcome_entry)).map_err(malformed)?;
         let now = Outcome::of(&out);
         if now != recorded {
-            let (input, effects) = (words.unwrap_or_default(), format!("{out:?}"));
+            let (input, effects) = (input_text.unwrap_or_default(), format!("{out:?}"));
             return Err(ReplayError::Differs { step, input, recorded, now, effects });
         }
         jobs.extend(out.effects.drain(..).filter_map(|effect| match effect {
@@ -112,7 +113,8 @@ pub(crate) fn replay_entries(header: &Header, mut recording: impl Read) -> Resul
     Ok(Replayed { steps, cut, status: broker.status() })
 }
 
-/// The next whole entry; `None` at the end. Memory grows with what is there, not with what the length says.
+/// Reads the next entry. Returns `None` at the end of the file or if the entry is incomplete. Does not preallocate,
+/// because the length may be corrupt.
 fn entry(recording: &mut impl Read) -> Result<Option<Bytes>, ReplayError> {
     let mut length = Vec::new();
     recording.take(8).read_to_end(&mut length).map_err(ReplayError::Io)?;

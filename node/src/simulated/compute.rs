@@ -1,4 +1,4 @@
-//! Computations, done at once: they are pure, so it makes no difference.
+//! Runs compute jobs inline. Jobs are pure, so the results are the same as on a thread pool.
 
 use tidelog_core::compute::Job;
 use tidelog_core::effect::Input;
@@ -6,19 +6,19 @@ use tidelog_core::id::JobId;
 
 use crate::inbox::{Inbox, Message};
 
-/// Does what the core wants computed.
+/// The simulated counterpart of the compute thread pool.
 #[derive(Debug)]
 pub(crate) struct Compute {
     inbox: Inbox,
 }
 
 impl Compute {
-    /// Answers to `inbox`.
+    /// Job results are sent to `inbox`.
     pub(crate) fn start(inbox: &Inbox) -> Self {
         Self { inbox: inbox.clone() }
     }
 
-    /// Does a computation.
+    /// Runs a job immediately.
     pub(crate) fn submit(&self, job: JobId, input: Job) {
         let output = input.run();
         self.inbox.send(Message::Input(Input::Computed { job, output }));

@@ -1,6 +1,6 @@
-//! A disk in memory: every operation takes a moment of its own, so that several under way end in any order.
+//! An in-memory disk. Each operation has a random latency, so concurrent operations complete in any order.
 //!
-//! What is done outlives the process; what is under way when the process is killed is never done.
+//! Completed operations survive a process kill. Operations in flight at that time have no effect.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,14 +17,14 @@ use tokio::time::sleep;
 use super::random;
 use crate::disk::{Counts, Report};
 
-/// The longest an operation takes; the shortest is the least that madsim sleeps.
-const SLOW: Duration = Duration::from_millis(4);
-/// The grain in which space is kept.
+/// The maximum latency of an operation. The minimum is madsim's shortest sleep.
+const LATENCY_MAX: Duration = Duration::from_millis(4);
+/// The unit in which file contents are allocated.
 const PAGE: u64 = 4096;
 
-/// What a machine has stored: the directory of one node. Copies are the same directory.
+/// The data directory of a simulated node, which outlives the node's process. Clones share the same contents.
 #[derive(Clone, Debug)]
-pub struct Platter {
+pub struct MemoryDir {
     directory: DirectoryId,
     content: Arc<Mutex<Content>>,
 }
@@ -35,7 +35,7 @@ struct Content {
     files: BTreeMap<FileId, File>,
 }
 
-/// Bytes, zero where nothing was written.
+/// A sparse file. Unwritten ranges read as zeros.
 #[derive(Debug, Default)]
 struct File {
     len: u64,
@@ -60,10 +60,10 @@ impl File {
         let mut bytes = vec![0; end.saturating_sub(at) as usize];
         let mut done = 0;
         while done < bytes.len() {
-            let here = at + done as u64;
-            let start = (here % PAGE) as usize;
+            let position = at + done as u64;
+            let start = (position % PAGE) as usize;
             let count = (bytes.len() - done).min(PAGE as usize - start);
-            if let Some(page) = self.pages.get(&(here / PAGE)) {
+            if let Some(page) = self.pages.get(&(position / PAGE)) {
                 bytes[done..done + count].copy_from_slice(&page[start..start + count]);
             }
             done += count;
@@ -119,18 +119,17 @@ impl Content {
     }
 }
 
-impl Platter {
-    /// An empty directory. Must be made within a run: the seed chooses its id.
+impl MemoryDir {
+    /// Creates an empty directory. Must be called within a simulation, whose seed determines the directory id.
     pub fn blank() -> Self {
         Self { directory: DirectoryId(random()), content: Arc::default() }
     }
 
-    /// Its id.
     pub(crate) fn directory(&self) -> DirectoryId {
         self.directory
     }
 
-    /// Counts a start, and gives how many there were.
+    /// Increments the boot counter and returns it.
     pub(crate) fn boot(&self) -> u64 {
         let mut content = self.content();
         content.boots += 1;
@@ -142,72 +141,71 @@ impl Platter {
     }
 }
 
-/// The process's way to its disk.
+/// A process's handle to its simulated disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    platter: Platter,
-    report: Box<dyn Done>,
+    dir: MemoryDir,
+    report: Box<dyn DynReport>,
     abandoned: Arc<AtomicBool>,
-    /// Every operation under way holds the sender.
-    under_way: (mpsc::Sender<()>, mpsc::Receiver<()>),
+    /// Each operation in flight holds a clone of the sender, so the channel closes when all have completed.
+    in_flight: (mpsc::Sender<()>, mpsc::Receiver<()>),
     counts: Arc<Counts>,
 }
 
-/// A [`Report`] of which the type does not matter.
-trait Done: Send + std::fmt::Debug {
-    fn hold(&self) -> Box<dyn FnOnce(OpId, DiskResult) + Send>;
+/// An object-safe [`Report`].
+trait DynReport: Send + std::fmt::Debug {
+    fn callback(&self) -> Box<dyn FnOnce(OpId, DiskResult) + Send>;
 }
 
 #[derive(Debug)]
 struct Reporter<R>(R);
 
-impl<R: Report + std::fmt::Debug> Done for Reporter<R> {
-    fn hold(&self) -> Box<dyn FnOnce(OpId, DiskResult) + Send> {
+impl<R: Report + std::fmt::Debug> DynReport for Reporter<R> {
+    fn callback(&self) -> Box<dyn FnOnce(OpId, DiskResult) + Send> {
         let report = self.0.clone();
         Box::new(move |op, result| report.done(op, result))
     }
 }
 
 impl Disk {
-    /// Opens the disk of a machine.
-    pub(crate) fn start(platter: &Platter, report: impl Report + std::fmt::Debug) -> Self {
+    pub(crate) fn start(dir: &MemoryDir, report: impl Report + std::fmt::Debug) -> Self {
         Self {
-            platter: platter.clone(),
+            dir: dir.clone(),
             report: Box::new(Reporter(report)),
             abandoned: Arc::default(),
-            under_way: mpsc::channel(1),
+            in_flight: mpsc::channel(1),
             counts: Arc::default(),
         }
     }
 
-    /// What it did so far, counted: nothing is.
+    /// The activity counters, which stay at zero in a simulation.
     pub(crate) fn counts(&self) -> &Arc<Counts> {
         &self.counts
     }
 
-    /// Begins an operation.
+    /// Starts an operation.
     pub(crate) fn submit(&self, op: OpId, command: DiskCommand) {
-        let moment = madsim::rand::thread_rng().gen_range(Duration::ZERO..SLOW);
-        let (platter, report) = (self.platter.clone(), self.report.hold());
-        let (abandoned, held) = (Arc::clone(&self.abandoned), self.under_way.0.clone());
+        let latency = madsim::rand::thread_rng().gen_range(Duration::ZERO..LATENCY_MAX);
+        let (dir, report) = (self.dir.clone(), self.report.callback());
+        let (abandoned, in_flight_guard) = (Arc::clone(&self.abandoned), self.in_flight.0.clone());
         tokio::spawn(async move {
-            sleep(moment).await;
+            sleep(latency).await;
             if !abandoned.load(Ordering::Acquire) {
-                let result = platter.content().run(command);
+                let result = dir.content().run(command);
                 report(op, result);
             }
-            drop(held);
+            drop(in_flight_guard);
         });
     }
 
-    /// Waits until everything begun is done.
+    /// Waits for all operations in flight to complete.
     pub(crate) async fn finish(self) {
-        let (holder, mut others) = self.under_way;
-        drop(holder);
-        assert!(others.recv().await.is_none(), "nobody sends anything");
+        let (sender, mut receiver) = self.in_flight;
+        drop(sender);
+        assert!(receiver.recv().await.is_none(), "nobody sends anything");
     }
 
-    /// What is under way is never done, as after a kill.
+    /// Discards the operations in flight, as a kill would.
     pub(crate) fn abandon(self) {
         self.abandoned.store(true, Ordering::Release);
     }

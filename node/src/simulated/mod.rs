@@ -1,10 +1,10 @@
-//! Simulated machines, for whole nodes in one deterministic run: in the place of `host`, and of the server.
+//! Runs whole nodes in a deterministic simulation. Replaces the `host` and `server` modules under `--cfg madsim`.
 //!
-//! Tasks, time, machines and the network are madsim's: one seed is one run. What madsim does not have is here: sockets that cut
-//! what they carry anywhere, fill up and are reset (`socket`), and a disk whose content outlives the process (`disk`). A node is
-//! one future ([`run`]), the initial task of a machine of madsim's; killing the machine kills the process.
+//! madsim simulates tasks, time, machines and the network, all determined by one seed. This module adds TCP semantics
+//! (partial reads and writes, backpressure, resets) and a disk whose contents outlive the process. A node is one
+//! future, [`run`], which is the initial task of a madsim machine. Killing the machine kills the process.
 //!
-//! Not simulated: losses of power (the disk forgets nothing that it said was done), and threads: computations are done at once.
+//! Power loss is not simulated: the disk keeps every completed write. Neither are threads: compute jobs run inline.
 
 mod disk;
 mod node;
@@ -13,7 +13,9 @@ mod socket;
 
 use madsim::rand::RngCore;
 
-pub use disk::Platter;
+pub use disk::MemoryDir;
+#[doc(hidden)]
+pub use disk::MemoryDir as Platter;
 pub use node::run;
 pub use socket::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, cut};
 
@@ -25,7 +27,7 @@ pub(crate) use disk::Disk;
 pub(crate) use reserved::{Reserved, close};
 pub(crate) use socket::sockopt;
 
-/// Bytes that are the seed's to choose.
+/// Returns random bytes derived from the simulation's seed.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     madsim::rand::thread_rng().fill_bytes(&mut bytes);

@@ -1,4 +1,4 @@
-//! A running node on a simulated machine: what `server` is on a real one.
+//! Runs a node on a simulated machine. This is the counterpart of `server`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::{Disk, Platter, Receiver, Reserved, TcpListener, random};
+use super::{Disk, MemoryDir, Receiver, Reserved, TcpListener, random};
 use crate::admin::Counters;
 use crate::compute::Compute;
 use crate::driver::{Driver, Ended, Machine};
@@ -17,9 +17,9 @@ use crate::error::StartError;
 use crate::inbox::{Inbox, Message};
 use crate::options::{Options, resolve};
 use crate::peer;
-use crate::shell::{Bounds, Doors, Shell};
+use crate::tasks::{Bounds, NetworkTasks, Sockets};
 
-/// How much a node takes: little more than the largest frame of a run, so that room that is not given back is missed soon.
+/// The memory budgets are barely larger than the largest frame of a run, so that a leaked permit soon causes a stall.
 const BOUNDS: Bounds = Bounds {
     connections: 64,
     peers: 64,
@@ -29,15 +29,15 @@ const BOUNDS: Bounds = Bounds {
     peer_inbox_bytes: 4 * 1024 * 1024,
 };
 
-/// Runs a node on the machine of madsim's that this is called on, and tells why it ended. SIGINT asks it to, a second one ends
-/// it at once. Somebody may want to know when the broker is ready.
+/// Runs a node on the current madsim machine, and returns the reason why it stopped. Signals `ready` when the broker is
+/// ready. The first SIGINT starts a graceful shutdown, and a second one stops the node immediately.
 ///
 /// # Errors
 ///
-/// As `server::start`, but for the data directory.
+/// The errors of `server::start`, except for those about the data directory.
 pub async fn run<M: Machine>(
     options: &Options,
-    platter: &Platter,
+    dir: &MemoryDir,
     ready: oneshot::Sender<()>,
     machine: impl FnOnce(Config, Boot) -> M,
 ) -> Result<Ended, StartError> {
@@ -52,61 +52,61 @@ pub async fn run<M: Machine>(
         Some(listen) => Some(bind("--peer-listen", &listen).await?),
         None => None,
     };
-    let doors = Doors { clients, address, peers, admin };
+    let sockets = Sockets { clients, address, peers, admin };
 
-    let boot = Boot { counter: platter.boot(), seed: u64::from_le_bytes(random()) };
+    let boot = Boot { counter: dir.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());
-    let disk = Disk::start(platter, inbox.clone());
+    let disk = Disk::start(dir, inbox.clone());
     let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
-    let config = options.config(platter.directory(), &advertised);
+    let config = options.config(dir.directory(), &advertised);
     let recorder = options.recorder(&config, &boot)?;
     let machine = machine(config, boot);
-    let (peers, links) = peer::ways(options.node, platter.directory(), options.cluster.as_ref());
-    let (opener, opening) = oneshot::channel();
-    let mut driver = Driver::new(machine, peers, disk, Compute::start(&inbox), opener);
+    let (peers, links) = peer::queues(options.node, dir.directory(), options.cluster.as_ref());
+    let (port_signal, open_port) = oneshot::channel();
+    let mut driver = Driver::new(machine, peers, disk, Compute::start(&inbox), port_signal);
     if let Some(recorder) = recorder {
         driver.record(recorder);
     }
     inbox.send(Message::WhenReady(ready));
     let driving = tokio::spawn(drive(driver, messages));
-    let shell = Shell::open(doors, opening, links, &inbox, counters, BOUNDS);
-    let stop = shell.stop();
+    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, BOUNDS);
+    let stop = tasks.stop();
     tokio::spawn(async move {
-        // Fails only where the system takes no handler.
+        // Fails only if the signal handler cannot be installed.
         let _ = ctrl_c().await;
-        stop.ask();
+        stop.trigger();
         let _ = ctrl_c().await;
         inbox.send(Message::Kill);
     });
     let ended = driving.await.expect("a panic ends the run");
     if matches!(ended, Ended::Halted(_)) {
-        shell.close().await;
+        tasks.close().await;
     }
     Ok(ended)
 }
 
-/// Drives a broker until it ends.
+/// Runs the driver until the broker stops.
 async fn drive<M: Machine>(mut driver: Driver<M>, mut inbox: Receiver<Message>) -> Ended {
-    let mut ended = driver.begin();
+    let mut ended = driver.start();
     let ended = loop {
         if let Some(ended) = ended {
             break ended;
         }
-        // Time goes on, and others have their turn.
+        // Let simulated time advance and other tasks run.
         yield_now().await;
-        let gone = "connections hold the inbox";
-        let message = match driver.wait() {
-            None => Some(inbox.recv().await.expect(gone)),
+        let inbox_open = "connections hold the inbox";
+        let message = match driver.time_until_alarm() {
+            None => Some(inbox.recv().await.expect(inbox_open)),
             Some(Duration::ZERO) => None,
             Some(wait) => tokio::select! {
                 biased;
-                message = inbox.recv() => Some(message.expect(gone)),
+                message = inbox.recv() => Some(message.expect(inbox_open)),
                 () = sleep(wait) => None,
             },
         };
-        ended = driver.hear(message);
+        ended = driver.handle(message);
     };
-    let (disk, Compute { .. }) = driver.end();
+    let (disk, Compute { .. }) = driver.finish();
     if ended.is_orderly() {
         disk.finish().await;
     } else {

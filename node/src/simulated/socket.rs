@@ -1,14 +1,15 @@
-//! Sockets: madsim's, which carry whole messages for as long as both ends are there, made into what TCP is.
+//! Adds TCP semantics to madsim's sockets, which only deliver whole messages reliably.
 //!
-//! - A stream is cut anywhere: a read gives a part of what came, a write takes a part of what it is given.
-//! - A sender waits when [`WINDOW`] bytes were not read at the other end. What is written in one go travels together, and so
-//!   does what is written while [`MESSAGES`] others are under way: madsim takes its time for each.
-//! - Each direction ends by itself (`shutdown`).
-//! - A socket closed with bytes unread resets the connection, and so does [`cut`]: what was under way is lost, and both ends
-//!   are told (RFC 9293, 3.10.7; RFC 1122, 4.2.2.13).
+//! - Reads and writes can be partial, so the stream is split at arbitrary points.
+//! - A writer blocks once [`WINDOW`] bytes are unread at the other end.
+//! - Consecutive writes are coalesced into one message, as are all writes while [`MESSAGES`] messages are in flight,
+//!   because madsim adds latency to each message.
+//! - Each direction can be shut down independently.
+//! - Closing a socket with unread data resets the connection, and so does [`cut`]. Data in flight is lost, and both
+//!   ends get an error (RFC 9293, 3.10.7; RFC 1122, 4.2.2.13).
 //!
-//! The two ends of a connection share a [`Wire`]. The end that connects makes it, and the end that accepts finds it: both see
-//! the connections between two addresses in the same order.
+//! The two ends of a connection share a [`Wire`]. The connecting end creates it and the accepting end looks it up,
+//! which works because both see the connections between two addresses in the same order.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -25,24 +26,24 @@ use madsim::rand::Rng;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::ToSocketAddrs;
 
-/// How many bytes may be under way in one direction.
+/// The most unread bytes in one direction.
 const WINDOW: u64 = 16 * 1024;
-/// How many messages of madsim's may be under way in one direction.
+/// The most madsim messages in flight in one direction.
 const MESSAGES: u32 = 8;
 
 thread_local! {
-    /// The connections of the run on this thread.
+    /// The connections of the simulation that runs on this thread.
     static WIRES: RefCell<Wires> = RefCell::default();
 }
 
 #[derive(Default)]
 struct Wires {
-    /// Not yet accepted: by the address that listens, then by the one that connected, in order.
+    /// Connections not yet accepted, in order, keyed by listening address and connecting address.
     new: BTreeMap<(SocketAddr, SocketAddr), VecDeque<Arc<Wire>>>,
     all: Vec<Weak<Wire>>,
 }
 
-/// What the ends of a connection share. End 0 connected, end 1 accepted.
+/// The state shared by both ends of a connection. End 0 is the connecting end, and end 1 the accepting end.
 #[derive(Debug)]
 struct Wire {
     ends: [IpAddr; 2],
@@ -52,7 +53,7 @@ struct Wire {
 #[derive(Debug, Default)]
 struct State {
     reset: bool,
-    /// What flows out of each end.
+    /// The outgoing direction of each end.
     flows: [Flow; 2],
 }
 
@@ -61,12 +62,12 @@ struct State {
 struct Flow {
     written: u64,
     read: u64,
-    /// Messages of madsim's that were not taken from it.
+    /// The number of madsim messages sent and not yet received.
     messages: u32,
-    /// Nothing more will be written.
+    /// The writer has shut down this direction.
     ended: bool,
-    /// Nothing more will be read.
-    unread: bool,
+    /// The reader has closed its socket.
+    reader_closed: bool,
     writer: Option<Waker>,
     reader: Option<Waker>,
     sender: Option<Waker>,
@@ -93,7 +94,7 @@ impl Wire {
     }
 }
 
-/// Resets every connection between two machines, and gives how many there were.
+/// Resets all connections between two machines, and returns their number.
 pub fn cut(one: IpAddr, other: IpAddr) -> usize {
     WIRES.with_borrow_mut(|wires| {
         wires.all.retain(|wire| wire.strong_count() > 0);
@@ -103,7 +104,7 @@ pub fn cut(one: IpAddr, other: IpAddr) -> usize {
     })
 }
 
-/// Options of sockets: no packet is ever lost here, so no keepalives are needed.
+/// No-op socket options. Packets are never lost here, so keepalives are not needed.
 pub(crate) mod sockopt {
     use super::{TcpStream, io};
     use std::time::Duration;
@@ -130,30 +131,30 @@ pub(crate) mod sockopt {
     }
 }
 
-/// Accepts connections.
+/// A simulated listening socket.
 #[derive(Debug)]
 pub struct TcpListener {
     inner: tokio::net::TcpListener,
 }
 
 impl TcpListener {
-    /// Listens at an address of the machine.
+    /// Listens on an address of the current machine.
     ///
     /// # Errors
     ///
-    /// The simulated system's.
+    /// Fails if madsim cannot bind the address.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let inner = tokio::net::TcpListener::bind(address).await?;
-        // Connections that an earlier listener did not accept never will be accepted.
+        // Discard the backlog of an earlier listener on this address.
         WIRES.with_borrow_mut(|wires| wires.new.retain(|(listener, _), _| *listener != address));
         Ok(Self { inner })
     }
 
-    /// The next connection, and the address it comes from.
+    /// Returns the next connection and its remote address.
     ///
     /// # Errors
     ///
-    /// The simulated system's.
+    /// Returns the error of madsim's listener.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (inner, peer) = self.inner.accept().await?;
         let ends = (self.local_addr()?, peer);
@@ -162,27 +163,27 @@ impl TcpListener {
         Ok((TcpStream::new(inner, wire, 1), peer))
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.local_addr()
     }
 }
 
-/// A connection.
+/// A simulated TCP connection.
 #[derive(Debug)]
 pub struct TcpStream {
     inner: Inner,
     wire: Arc<Wire>,
     end: usize,
-    /// Whether something was written that madsim was not told to send.
+    /// Whether there is written data that has not been flushed to madsim.
     unsent: Arc<AtomicBool>,
-    /// Came and was not read yet.
-    came: Bytes,
-    /// Where madsim puts what came: no message is larger.
+    /// Data received from madsim and not yet read.
+    received: Bytes,
+    /// The receive buffer, which is large enough for any message.
     space: Box<[u8]>,
 }
 
@@ -192,26 +193,26 @@ fn locked(inner: &Inner) -> MutexGuard<'_, tokio::net::TcpStream> {
     inner.lock().expect("a panic ends the run")
 }
 
-/// Sends what was written, all together, when there is room for a message.
+/// Flushes all written data as one message, once fewer than [`MESSAGES`] are in flight.
 async fn send(inner: Inner, wire: Arc<Wire>, end: usize, unsent: Arc<AtomicBool>) {
-    let room = |cx: &mut Context<'_>| {
+    let capacity = |cx: &mut Context<'_>| {
         let mut state = wire.state();
         let reset = state.reset;
         let flow = &mut state.flows[end];
-        if reset || flow.ended || flow.unread || flow.messages < MESSAGES {
+        if reset || flow.ended || flow.reader_closed || flow.messages < MESSAGES {
             return Poll::Ready(());
         }
         flow.sender = Some(cx.waker().clone());
         Poll::Pending
     };
-    poll_fn(room).await;
+    poll_fn(capacity).await;
     flush(&inner, &wire, end, &unsent);
 }
 
 fn flush(inner: &Inner, wire: &Wire, end: usize, unsent: &AtomicBool) {
     if unsent.swap(false, Ordering::AcqRel) {
         wire.state().flows[end].messages += 1;
-        // Fails if the other end has gone, which it told on the wire.
+        // Fails if the other end has closed, which the wire's state already reflects.
         let _ = Pin::new(&mut *locked(inner)).poll_flush(&mut Context::from_waker(Waker::noop()));
     }
 }
@@ -219,17 +220,17 @@ fn flush(inner: &Inner, wire: &Wire, end: usize, unsent: &AtomicBool) {
 impl TcpStream {
     fn new(inner: tokio::net::TcpStream, wire: Arc<Wire>, end: usize) -> Self {
         let space = vec![0; WINDOW as usize].into();
-        Self { inner: Arc::new(Mutex::new(inner)), wire, end, unsent: Arc::default(), came: Bytes::new(), space }
+        Self { inner: Arc::new(Mutex::new(inner)), wire, end, unsent: Arc::default(), received: Bytes::new(), space }
     }
 
     /// Connects to an address.
     ///
     /// # Errors
     ///
-    /// The simulated system's.
+    /// Fails if madsim cannot connect.
     pub async fn connect(address: impl ToSocketAddrs) -> io::Result<Self> {
         let inner = tokio::net::TcpStream::connect(address).await?;
-        // Nothing is awaited between madsim's connection and the wire, so it is there before anybody accepts.
+        // There is no await between connecting and registering the wire, so it exists before the peer accepts.
         let (own, peer) = (inner.local_addr()?, inner.peer_addr()?);
         let wire = Arc::new(Wire { ends: [own.ip(), peer.ip()], state: Mutex::default() });
         WIRES.with_borrow_mut(|wires| {
@@ -240,22 +241,22 @@ impl TcpStream {
         Ok(Self::new(inner, wire, 0))
     }
 
-    /// Changes nothing: whatever is written leaves at once.
+    /// Has no effect, because Nagle's algorithm is not simulated.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         locked(&self.inner).set_nodelay(nodelay)
     }
 
-    /// Its halves, which may be used at the same time.
+    /// Splits the connection into halves that can be used concurrently.
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
-        let whole = Arc::new(Mutex::new(self));
-        (OwnedReadHalf(Arc::clone(&whole)), OwnedWriteHalf(whole))
+        let stream = Arc::new(Mutex::new(self));
+        (OwnedReadHalf(Arc::clone(&stream)), OwnedWriteHalf(stream))
     }
 
-    /// Nothing more will be written.
+    /// Shuts down the outgoing direction.
     fn end_writing(&self) {
         let mut state = self.wire.state();
         state.flows[self.end].ended = true;
@@ -271,8 +272,8 @@ impl Drop for TcpStream {
         flush(&self.inner, &self.wire, self.end, &self.unsent);
         let mut state = self.wire.state();
         let in_flow = &mut state.flows[1 - self.end];
-        in_flow.unread = true;
-        // Bytes that arrive and are never read are answered by a reset.
+        in_flow.reader_closed = true;
+        // Closing with unread data resets the connection.
         if in_flow.written > in_flow.read {
             state.reset = true;
         }
@@ -285,8 +286,8 @@ fn reset() -> io::Error {
     io::ErrorKind::ConnectionReset.into()
 }
 
-/// A number of bytes from 1 to all of them: all of them mostly.
-fn part(all: usize) -> usize {
+/// Returns a length in `1..=all`: usually `all`, sometimes less.
+fn random_length(all: usize) -> usize {
     let mut rng = madsim::rand::thread_rng();
     if all > 1 && rng.gen_bool(0.2) { rng.gen_range(1..all) } else { all }
 }
@@ -300,7 +301,7 @@ impl AsyncRead for TcpStream {
         if this.wire.state().reset {
             return Poll::Ready(Err(reset()));
         }
-        if this.came.is_empty() {
+        if this.received.is_empty() {
             let mut space = ReadBuf::new(&mut this.space);
             match Pin::new(&mut *locked(&this.inner)).poll_read(cx, &mut space) {
                 Poll::Ready(result) => {
@@ -322,14 +323,14 @@ impl AsyncRead for TcpStream {
                     return Poll::Pending;
                 }
             }
-            this.came = Bytes::copy_from_slice(space.filled());
+            this.received = Bytes::copy_from_slice(space.filled());
         }
-        if this.came.is_empty() {
+        if this.received.is_empty() {
             return Poll::Ready(Ok(()));
         }
-        let count = part(this.came.len().min(buf.remaining()));
-        buf.put_slice(&this.came[..count]);
-        this.came.advance(count);
+        let count = random_length(this.received.len().min(buf.remaining()));
+        buf.put_slice(&this.received[..count]);
+        this.received.advance(count);
         let mut state = this.wire.state();
         let flow = &mut state.flows[1 - this.end];
         flow.read += count as u64;
@@ -344,20 +345,20 @@ impl AsyncWrite for TcpStream {
         let mut state = this.wire.state();
         let is_reset = state.reset;
         let flow = &mut state.flows[this.end];
-        if is_reset || flow.unread {
+        if is_reset || flow.reader_closed {
             return Poll::Ready(Err(reset()));
         }
         assert!(!flow.ended, "who ended a stream writes no more");
-        let room = WINDOW - (flow.written - flow.read);
-        if room == 0 {
+        let capacity = WINDOW - (flow.written - flow.read);
+        if capacity == 0 {
             flow.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let count = buf.len().min(room as usize);
+        let count = buf.len().min(capacity as usize);
         if count == 0 {
             return Poll::Ready(Ok(0));
         }
-        let count = part(count);
+        let count = random_length(count);
         let Poll::Ready(taken) = Pin::new(&mut *locked(&this.inner)).poll_write(cx, &buf[..count])? else {
             unreachable!("madsim takes everything");
         };
@@ -380,40 +381,40 @@ impl AsyncWrite for TcpStream {
     }
 }
 
-/// The half of a connection that reads.
+/// The reading half of a connection.
 #[derive(Debug)]
 pub struct OwnedReadHalf(Arc<Mutex<TcpStream>>);
 
-/// The half of a connection that writes. Dropping it ends its direction.
+/// The writing half of a connection. Dropping it shuts down the outgoing direction.
 #[derive(Debug)]
 pub struct OwnedWriteHalf(Arc<Mutex<TcpStream>>);
 
-fn whole(half: &Mutex<TcpStream>) -> MutexGuard<'_, TcpStream> {
+fn stream(half: &Mutex<TcpStream>) -> MutexGuard<'_, TcpStream> {
     half.lock().expect("a panic ends the run")
 }
 
 impl AsyncRead for OwnedReadHalf {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *whole(&self.0)).poll_read(cx, buf)
+        Pin::new(&mut *stream(&self.0)).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for OwnedWriteHalf {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *whole(&self.0)).poll_write(cx, buf)
+        Pin::new(&mut *stream(&self.0)).poll_write(cx, buf)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *whole(&self.0)).poll_flush(cx)
+        Pin::new(&mut *stream(&self.0)).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *whole(&self.0)).poll_shutdown(cx)
+        Pin::new(&mut *stream(&self.0)).poll_shutdown(cx)
     }
 }
 
 impl Drop for OwnedWriteHalf {
     fn drop(&mut self) {
-        whole(&self.0).end_writing();
+        stream(&self.0).end_writing();
     }
 }

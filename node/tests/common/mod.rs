@@ -1,4 +1,4 @@
-//! What the tests of the node share: directories of their own, a client of bytes, a script in the broker's place.
+//! Shared fixtures of the node's tests: temporary directories, a minimal Kafka client and a scripted broker.
 #![allow(dead_code, reason = "each test file uses a part")]
 
 use std::io::{self, Read, Write};
@@ -17,7 +17,7 @@ use tidelog_core::kafka::{
 };
 use tidelog_core::time::Now;
 
-/// A directory that is removed with the test.
+/// A temporary directory that is removed on drop.
 pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {
@@ -44,14 +44,14 @@ impl Drop for Scratch {
     }
 }
 
-/// A node on a free port.
+/// Options for a node on a free port.
 pub(crate) fn options(data_dir: &Path) -> Options {
-    // The records of tests are old.
+    // Test records have old timestamps, so retention must be off.
     let topics = [("retention.ms".to_owned(), "-1".to_owned())].into();
     Options { listen: "127.0.0.1:0".to_owned(), data_dir: data_dir.to_owned(), topics, ..Options::default() }
 }
 
-/// A function in the broker's place.
+/// A [`Machine`] that calls a closure instead of a broker.
 pub(crate) struct Script<F> {
     pub(crate) step: F,
     pub(crate) status: Status,
@@ -71,7 +71,7 @@ impl<F: FnMut(Input, &mut Effects) + Send + 'static> Machine for Script<F> {
     }
 }
 
-/// A node with a function in the broker's place, which lets clients in unless the function ended it.
+/// Starts a node that runs `step` instead of a broker. Waits until the client port is open or the node has stopped.
 pub(crate) fn scripted(options: &Options, step: impl FnMut(Input, &mut Effects) + Send + 'static) -> Server {
     let status = Status::default();
     let server = start_with(options, |_, _| Script { step, status }).expect("a node starts");
@@ -79,7 +79,7 @@ pub(crate) fn scripted(options: &Options, step: impl FnMut(Input, &mut Effects) 
     server
 }
 
-/// A client that says what it is told.
+/// A blocking client that sends exactly the requests that a test specifies.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     next: i32,
@@ -90,21 +90,20 @@ impl Client {
         Self::try_connect(address).expect("the node listens")
     }
 
-    /// Connects, if the node listens.
     pub(crate) fn try_connect(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, next: 1 })
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for the response.
     pub(crate) fn send(&mut self, api_version: i16, body: &RequestBody) -> RequestHeader {
         let (header, bytes) = self.encode(api_version, body);
         self.stream.write_all(&bytes).expect("the node reads");
         header
     }
 
-    /// A request as bytes.
+    /// Encodes a request with the next correlation id.
     pub(crate) fn encode(&mut self, api_version: i16, body: &RequestBody) -> (RequestHeader, Vec<u8>) {
         let header = RequestHeader {
             api_key: body.api_key(),
@@ -117,7 +116,7 @@ impl Client {
         (header, bytes)
     }
 
-    /// The next answer, which must be to this request.
+    /// Reads the next response, which must belong to the request `to`.
     pub(crate) fn receive(&mut self, to: &RequestHeader) -> ResponseBody {
         let frame = self.frame().expect("an answer");
         let response = decode_response(frame, to.api_key, to.api_version).expect("a whole answer");
@@ -125,14 +124,14 @@ impl Client {
         response.body
     }
 
-    /// Asks and waits.
-    pub(crate) fn ask(&mut self, api_version: i16, body: &RequestBody) -> ResponseBody {
+    /// Sends a request and waits for the response.
+    pub(crate) fn call(&mut self, api_version: i16, body: &RequestBody) -> ResponseBody {
         let header = self.send(api_version, body);
         self.receive(&header)
     }
 
-    /// Asks and waits, unless the node hangs up.
-    pub(crate) fn try_ask(&mut self, api_version: i16, body: &RequestBody) -> io::Result<ResponseBody> {
+    /// Like [`Self::call`], but returns an error if the node closes the connection.
+    pub(crate) fn try_call(&mut self, api_version: i16, body: &RequestBody) -> io::Result<ResponseBody> {
         let (header, bytes) = self.encode(api_version, body);
         self.stream.write_all(&bytes)?;
         let response = decode_response(self.frame()?, header.api_key, header.api_version).expect("a whole answer");
@@ -147,7 +146,7 @@ impl Client {
         Ok(Bytes::from(frame))
     }
 
-    /// Waits for the end of the stream, before which nothing more must come.
+    /// Waits for the connection to close, and asserts that no more data arrives.
     pub(crate) fn expect_end(&mut self) {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
@@ -157,13 +156,13 @@ impl Client {
     }
 }
 
-/// The smallest question.
+/// An ApiVersions request, the smallest request there is.
 pub(crate) fn api_versions() -> RequestBody {
     RequestBody::ApiVersions(messages::ApiVersionsRequest::default())
 }
 
-/// An answer to it.
-pub(crate) fn api_versions_answer(header: &RequestHeader) -> Response {
+/// A successful ApiVersions response.
+pub(crate) fn api_versions_response(header: &RequestHeader) -> Response {
     assert_eq!(header.api_key, ApiKey::ApiVersions);
     let none = tidelog_core::kafka::ErrorCode::None;
     let body = tidelog_core::kafka::api_versions_response(header.api_version, none);

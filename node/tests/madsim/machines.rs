@@ -9,7 +9,7 @@ use madsim::runtime::{Handle, NodeHandle};
 use tidelog::cluster::Cluster;
 use tidelog::driver::Ended;
 use tidelog::options::Options;
-use tidelog::simulated::{self, Platter, TcpStream};
+use tidelog::simulated::{self, MemoryDir, TcpStream};
 use tidelog_core::broker::{Broker, Settings};
 use tidelog_core::halt::Halt;
 use tidelog_core::id::NodeId;
@@ -64,9 +64,9 @@ impl Machines {
                 cluster: Some(cluster.clone()),
                 ..Options::default()
             };
-            let platter = Platter::blank();
+            let dir = MemoryDir::blank();
             let (witness, settings) = (witness.clone(), settings.clone());
-            let life = move || life(options.clone(), platter.clone(), witness.clone(), settings.clone());
+            let life = move || life(options.clone(), dir.clone(), witness.clone(), settings.clone());
             Handle::current().create_node().name(format!("broker {node}")).ip(ip(node)).init(life).build()
         };
         Self { brokers: brokers().map(start).collect(), operator: client(201), witness: witness.clone() }
@@ -181,7 +181,7 @@ impl Machines {
 }
 
 /// One life of a broker.
-async fn life(options: Options, platter: Platter, witness: Witness, settings: Settings) {
+async fn life(options: Options, dir: MemoryDir, witness: Witness, settings: Settings) {
     let node = options.node;
     let (asker, ready) = oneshot::channel();
     let told = witness.clone();
@@ -194,7 +194,7 @@ async fn life(options: Options, platter: Platter, witness: Witness, settings: Se
         config.settings = settings;
         witness.watch(node, Broker::new(config, boot))
     };
-    let ended = simulated::run(&options, &platter, asker, broker).await;
+    let ended = simulated::run(&options, &dir, asker, broker).await;
     let mut seen = witness.seen();
     match ended {
         Ok(ended @ Ended::Halted(Halt::Stopped)) => drop(seen.ended.insert(node, ended)),

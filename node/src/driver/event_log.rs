@@ -1,4 +1,4 @@
-//! What the log of a node tells of what its broker did.
+//! Writes the broker's events to the node's log.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,57 +10,57 @@ use tracing::{debug, info, trace, warn};
 use crate::error::disk_full_message;
 use crate::host::free_bytes;
 
-/// How long after it was told the same note is told again.
-const NOTE_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// How many notes are remembered.
+/// The shortest interval between two warnings with the same text.
+const NOTE_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// The most distinct notes tracked for rate limiting.
 const NOTES_MAX: usize = 64;
 
-/// What operators were told lately: the same is not told again at once.
+/// The state needed to log events without flooding the log.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
-    /// Where the data is, if that is a directory.
+pub(super) struct EventLog {
+    /// The data directory, for disk-full warnings. `None` on a simulated disk.
     pub(super) directory: Option<PathBuf>,
-    /// When each was told, and how often it came since.
-    told: BTreeMap<String, (Instant, u64)>,
+    /// For each note, when it was last logged and how often it has occurred since.
+    recent_notes: BTreeMap<String, (Instant, u64)>,
 }
 
-impl Notes {
-    /// How often a note came since it was told, this time included, if it is to be told now.
-    fn due(&mut self, now: Instant, note: &str) -> Option<u64> {
-        if self.told.len() >= NOTES_MAX {
-            self.told.clear();
+impl EventLog {
+    /// Counts an occurrence of `note`. If a warning is due, returns the number of occurrences since the previous one.
+    fn note_due(&mut self, now: Instant, note: &str) -> Option<u64> {
+        if self.recent_notes.len() >= NOTES_MAX {
+            self.recent_notes.clear();
         }
-        match self.told.get_mut(note) {
+        match self.recent_notes.get_mut(note) {
             Some((at, count)) => {
                 *count += 1;
-                if now.since(*at) < NOTE_AGAIN_AFTER {
+                if now.since(*at) < NOTE_REPEAT_INTERVAL {
                     return None;
                 }
                 *at = now;
                 Some(std::mem::take(count))
             }
             None => {
-                self.told.insert(note.to_owned(), (now, 0));
+                self.recent_notes.insert(note.to_owned(), (now, 0));
                 Some(1)
             }
         }
     }
 }
 
-/// Logs an event: what an operator may want to read as a warning or info, the rest at the levels below.
-pub(super) fn log(event: Event, now: Instant, notes: &mut Notes) {
+/// Logs an event. Events that matter to operators are logged at warn or info level, the rest at debug or trace level.
+pub(super) fn log(event: Event, now: Instant, event_log: &mut EventLog) {
     match event {
-        Event::Note(note) => match notes.due(now, &note) {
+        Event::Note(note) => match event_log.note_due(now, &note) {
             Some(1) => warn!("{note}"),
             Some(times) => warn!(times, "{note}"),
             None => debug!("{note}"),
         },
         Event::NoRoom { needed, starting } => {
-            let directory = notes.directory.as_deref();
+            let directory = event_log.directory.as_deref();
             warn!("{}", disk_full_message(directory, needed, directory.and_then(free_bytes), starting));
         }
         Event::LevelRaised { level } => info!("feature level {level} is in force: older versions can not come back"),
-        Event::Progress(what) => info!("{what}"),
+        Event::Progress(text) => info!("{text}"),
         Event::MemberRemoved { group, member, missed, .. } => info!(%group, %member, "member removed: {missed}"),
         Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
             info!(%cluster, feature_level = %level, "member")
@@ -91,18 +91,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_is_told_once_in_a_while_with_a_count() {
-        let mut notes = Notes::default();
+    fn repeated_note_is_rate_limited_and_counted() {
+        let mut event_log = EventLog::default();
         let at = |secs| Instant::default() + Duration::from_secs(secs);
-        assert_eq!(notes.due(at(1), "full"), Some(1));
-        assert_eq!(notes.due(at(2), "full"), None);
-        assert_eq!(notes.due(at(2), "foreign"), Some(1));
-        assert_eq!(notes.due(at(3), "full"), None);
-        assert_eq!(notes.due(at(11), "full"), Some(3));
-        assert_eq!(notes.due(at(12), "full"), None);
+        assert_eq!(event_log.note_due(at(1), "full"), Some(1));
+        assert_eq!(event_log.note_due(at(2), "full"), None);
+        assert_eq!(event_log.note_due(at(2), "foreign"), Some(1));
+        assert_eq!(event_log.note_due(at(3), "full"), None);
+        assert_eq!(event_log.note_due(at(11), "full"), Some(3));
+        assert_eq!(event_log.note_due(at(12), "full"), None);
         for number in 0..NOTES_MAX as u64 * 3 {
-            notes.due(at(12), &number.to_string());
-            assert!(notes.told.len() <= NOTES_MAX);
+            event_log.note_due(at(12), &number.to_string());
+            assert!(event_log.recent_notes.len() <= NOTES_MAX);
         }
     }
 }

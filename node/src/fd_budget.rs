@@ -1,5 +1,5 @@
-//! Divides the open files that the system allows a process among their uses: however many clients connect, enough are left for the
-//! data files, the other brokers and the health checks.
+//! Divides the process's file descriptor limit among its uses, so that client connections cannot starve data files,
+//! broker connections or health checks.
 
 use std::fmt;
 
@@ -9,43 +9,43 @@ use crate::limits::{
     CONNECTIONS_MAX, FILES_NEEDED, FILES_OPEN_MAX, FILES_OTHER_MAX, HEALTH_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX,
 };
 
-/// Of how many files one health check, and one connection from another broker, is allowed where files are few.
-const FILES_EACH: usize = 16;
+/// Health checks and inbound broker connections each get at most 1/16 of the limit.
+const SMALL_SHARE_DIVISOR: usize = 16;
 
-/// How many files and sockets of each kind a node opens at most.
+/// The most file descriptors that a node uses for each purpose.
 ///
-/// - all shares together, and what has none, are no more than the system allows
+/// Together with a reserve for all other uses, these never exceed the process's limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shares {
-    /// What the system allows.
+pub(crate) struct FdBudget {
+    /// The process's limit, capped at [`Self::WANTED`].
     allowed: usize,
-    /// Connections of clients.
+    /// Client connections.
     pub(crate) clients: usize,
-    /// Connections from other brokers; those to them are with what has no share.
+    /// Inbound broker connections. Outbound ones are part of the reserve.
     pub(crate) peers: usize,
-    /// Health checks.
+    /// Health check connections.
     pub(crate) health: usize,
-    /// Data files kept open.
+    /// Cached handles of data files.
     pub(crate) data: usize,
 }
 
-impl Shares {
-    /// As many files as it takes for all shares to be as large as they become.
+impl FdBudget {
+    /// The limit at which every purpose gets its maximum.
     pub(crate) const WANTED: usize =
         CONNECTIONS_MAX + PEER_CONNECTIONS_MAX + HEALTH_CONNECTIONS_MAX + FILES_OPEN_MAX + FILES_OTHER_MAX + VOTERS_MAX;
 
-    /// The shares of so many files.
+    /// Divides a limit of `allowed` file descriptors.
     ///
     /// # Errors
     ///
-    /// [`StartError::FewFiles`].
+    /// [`StartError::FewFiles`] if the limit is too low to run a node.
     pub(crate) fn of(allowed: u64) -> Result<Self, StartError> {
         if allowed < FILES_NEEDED as u64 {
             return Err(StartError::FewFiles { allowed, needed: FILES_NEEDED as u64 });
         }
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX).min(Self::WANTED);
-        let peers = PEER_CONNECTIONS_MAX.min(allowed / FILES_EACH);
-        let health = HEALTH_CONNECTIONS_MAX.min(allowed / FILES_EACH);
+        let peers = PEER_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
+        let health = HEALTH_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
         let left = allowed - peers - health - FILES_OTHER_MAX - VOTERS_MAX;
         let data = FILES_OPEN_MAX.min(left / 2);
         let clients = CONNECTIONS_MAX.min(left - data);
@@ -53,7 +53,7 @@ impl Shares {
     }
 }
 
-impl fmt::Display for Shares {
+impl fmt::Display for FdBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { allowed, clients, data, .. } = self;
         let wanted = Self::WANTED;
@@ -74,30 +74,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_share_takes_from_another_whatever_the_system_allows() {
+    fn budget_never_exceeds_the_limit() {
         for allowed in FILES_NEEDED as u64..40_000 {
-            let shares = Shares::of(allowed).expect("enough");
-            let Shares { clients, peers, health, data, .. } = shares;
+            let budget = FdBudget::of(allowed).expect("enough");
+            let FdBudget { clients, peers, health, data, .. } = budget;
             let all = clients + peers + health + data + FILES_OTHER_MAX + VOTERS_MAX;
-            assert!(all as u64 <= allowed, "{allowed}: {shares:?}");
-            // Everybody in the longest list, and one that comes back before its last connection is missed.
-            assert!(peers >= VOTERS_MAX && health >= VOTERS_MAX && data >= 64, "{allowed}: {shares:?}");
+            assert!(all as u64 <= allowed, "{allowed}: {budget:?}");
+            // Enough for all other brokers of the largest cluster, plus one that reconnects before its old connection
+            // closes.
+            assert!(peers >= VOTERS_MAX && health >= VOTERS_MAX && data >= 64, "{allowed}: {budget:?}");
         }
     }
 
     #[test]
-    fn half_a_thousand_files_serve_a_hundred_clients_and_plenty_serve_all() {
-        let few = Shares::of(512).expect("enough");
+    fn low_limit_serves_a_hundred_clients_and_high_limit_reaches_all_maximums() {
+        let few = FdBudget::of(512).expect("enough");
         assert!(few.clients >= 100, "{few:?}");
-        let plenty = Shares::of(u64::MAX).expect("enough");
-        let Shares { clients, peers, health, data, .. } = plenty;
+        let plenty = FdBudget::of(u64::MAX).expect("enough");
+        let FdBudget { clients, peers, health, data, .. } = plenty;
         let all = (CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, FILES_OPEN_MAX);
         assert_eq!((clients, peers, health, data), all);
     }
 
     #[test]
-    fn too_few_are_told_with_the_cure() {
-        let error = Shares::of(255).expect_err("too few").to_string();
+    fn too_low_a_limit_fails_with_a_hint() {
+        let error = FdBudget::of(255).expect_err("too few").to_string();
         assert!(error.contains("255 open files") && error.contains("256") && error.contains("ulimit -n"), "{error}");
     }
 }
