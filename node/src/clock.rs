@@ -16,7 +16,7 @@ impl Clock {
     }
 
     pub(crate) fn now(&self) -> Now {
-        let mono = u64::try_from(self.start.elapsed().as_micros()).expect("half a million years");
+        let mono = u64::try_from(self.start.elapsed().as_micros()).expect("uptime in microseconds fits in a u64");
         let wall = match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
             Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
             Err(before) => i64::try_from(before.duration().as_millis()).map_or(i64::MIN, |millis| -millis),

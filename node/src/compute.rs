@@ -58,5 +58,5 @@ impl Compute {
 }
 
 fn next(queue: &Mutex<mpsc::Receiver<(JobId, Job)>>) -> Option<(JobId, Job)> {
-    queue.lock().expect("no panic while waiting for a job").recv().ok()
+    queue.lock().expect("job queue lock is not poisoned").recv().ok()
 }

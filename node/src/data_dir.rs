@@ -228,7 +228,7 @@ fn new_meta(path: &Path, node: NodeId) -> Result<Meta, StartError> {
 /// Replaces `meta.json` atomically: a crash leaves either the old or the new contents.
 fn write(path: &Path, meta: &Meta) -> Result<(), StartError> {
     let (new, file) = (path.join(META_NEW), path.join(META));
-    let mut text = serde_json::to_vec_pretty(meta).expect("numbers and strings are JSON");
+    let mut text = serde_json::to_vec_pretty(meta).expect("metadata serializes to JSON");
     text.resize(text.len().max(META_BYTES - 1), b' ');
     text.push(b'\n');
     overwrite(&new, &text).map_err(|error| StartError::file("write", &new, error))?;

@@ -55,7 +55,7 @@ fn respond(mut stream: TcpStream, disk_full: &DiskFull) -> std::io::Result<()> {
     let (code, text) = if request.starts_with(b"GET /livez") {
         ("200 OK", "ok".to_owned())
     } else {
-        ("503 Service Unavailable", format!("waiting for room: {disk_full}"))
+        ("503 Service Unavailable", format!("waiting for disk space: {disk_full}"))
     };
     let length = text.len() + 1;
     let head = "Content-Type: text/plain; charset=utf-8\r\nConnection: close";

@@ -58,12 +58,13 @@ impl fmt::Display for FdBudget {
         let Self { allowed, clients, data, .. } = self;
         let wanted = Self::WANTED;
         if *allowed == wanted {
-            write!(f, "files for {clients} clients at a time and {data} data files")
+            write!(f, "limits: {clients} client connections, {data} open data files")
         } else {
             write!(
                 f,
-                "the system allows {allowed} open files: for {clients} clients at a time and {data} data files; with {wanted} \
-                 (`ulimit -n`, `LimitNOFILE`) it were {CONNECTIONS_MAX} and {FILES_OPEN_MAX}"
+                "limits: {clients} client connections, {data} open data files, because the open file limit is \
+                     {allowed}; raise it to {wanted} (`ulimit -n`, `LimitNOFILE`) to allow {CONNECTIONS_MAX} and \
+                     {FILES_OPEN_MAX}"
             )
         }
     }
@@ -76,7 +77,7 @@ mod tests {
     #[test]
     fn budget_never_exceeds_the_limit() {
         for allowed in FILES_NEEDED as u64..40_000 {
-            let budget = FdBudget::of(allowed).expect("enough");
+            let budget = FdBudget::of(allowed).expect("the limit is high enough");
             let FdBudget { clients, peers, health, data, .. } = budget;
             let all = clients + peers + health + data + FILES_OTHER_MAX + VOTERS_MAX;
             assert!(all as u64 <= allowed, "{allowed}: {budget:?}");
@@ -88,9 +89,9 @@ mod tests {
 
     #[test]
     fn low_limit_serves_a_hundred_clients_and_high_limit_reaches_all_maximums() {
-        let few = FdBudget::of(512).expect("enough");
+        let few = FdBudget::of(512).expect("the limit is high enough");
         assert!(few.clients >= 100, "{few:?}");
-        let plenty = FdBudget::of(u64::MAX).expect("enough");
+        let plenty = FdBudget::of(u64::MAX).expect("the limit is high enough");
         let FdBudget { clients, peers, health, data, .. } = plenty;
         let all = (CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, FILES_OPEN_MAX);
         assert_eq!((clients, peers, health, data), all);
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn too_low_a_limit_fails_with_a_hint() {
-        let error = FdBudget::of(255).expect_err("too few").to_string();
+        let error = FdBudget::of(255).expect_err("the limit is too low").to_string();
         assert!(error.contains("255 open files") && error.contains("256") && error.contains("ulimit -n"), "{error}");
     }
 }

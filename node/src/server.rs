@@ -242,7 +242,7 @@ impl Server {
 
     /// Waits for the broker to stop and for queued responses to be sent. Returns the reason why it stopped.
     pub fn wait(mut self) -> Ended {
-        self.end().expect("it ends once")
+        self.end().expect("the server has not been stopped yet")
     }
 
     /// Stops the node abruptly. Queued disk operations are discarded and connections are dropped.
@@ -251,7 +251,7 @@ impl Server {
     }
 
     fn running(&self) -> &Running {
-        self.running.as_ref().expect("it runs until it is consumed")
+        self.running.as_ref().expect("the server runs until it is consumed")
     }
 
     fn runtime(&self) -> &Runtime {
@@ -294,24 +294,24 @@ impl Ended {
         match self {
             Self::Halted(Halt::Stopped) | Self::Killed => None,
             Self::Halted(Halt::DiskFailed(why)) => Some(format!(
-                "the disk failed ({why}), and nobody knows what of the last writes is on it: \
-                 repair or replace the disk, then start again"
+                "the disk failed ({why}), so the last writes may be incomplete: repair or replace the disk, \
+                     then restart the node"
             )),
             Self::Halted(Halt::Corrupt(why)) => Some(format!(
-                "the data is damaged ({why}), and this broker may have forgotten what it promised: in a cluster of three or \
-                 more, empty its data directory, start it, and admit it again (`tidelog cluster admit`), and the others refill it; \
-                 a smaller one needs a backup"
+                "the data is damaged ({why}), so this broker may have lost acknowledged writes or votes: in a \
+                     cluster of three or more brokers, empty its data directory, restart it and run `tidelog \
+                     cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup"
             )),
             Self::Halted(Halt::Foreign(why)) => {
-                Some(format!("the data directory is not this node's ({why}): choose another with --data-dir"))
+                Some(format!("the data directory does not belong to this node ({why}): choose another with --data-dir"))
             }
-            Self::Halted(Halt::Newer(why)) => Some(format!(
-                "{why}: start that version, or a newer one, with this data directory; the data in it is whole"
-            )),
+            Self::Halted(Halt::Newer(why)) => {
+                Some(format!("{why}: run that version or a newer one on this data directory; the data is intact"))
+            }
             Self::PortLost(message) => Some(message.clone()),
             Self::Panicked(thread) => Some(format!(
-                "a bug in tidelog ended its {thread} thread (told above): please report it; what was acknowledged is safe, \
-                 start again"
+                "the {thread} thread panicked (see above), which is a bug in tidelog: please report it and \
+                     restart the node; acknowledged writes are safe"
             )),
         }
     }
@@ -340,7 +340,7 @@ fn local_address(socket: &net::TcpListener) -> SocketAddr {
 /// Returns the connection and memory limits of this node.
 fn bounds(fd_budget: &FdBudget) -> Bounds {
     Bounds {
-        connections: u32::try_from(fd_budget.clients).expect("no more than CONNECTIONS_MAX"),
+        connections: u32::try_from(fd_budget.clients).expect("the client budget is at most CONNECTIONS_MAX"),
         peers: fd_budget.peers,
         health: fd_budget.health,
         frames_bytes: FRAMES_BYTES_MAX,

@@ -54,7 +54,7 @@ pub(crate) struct NetworkTasks {
     slots: Arc<Semaphore>,
     bounds: Bounds,
     shutdown: Arc<Notify>,
-    #[cfg_attr(madsim, allow(dead_code, reason = "only the server asks"))]
+    #[cfg_attr(madsim, allow(dead_code, reason = "only `server` uses it"))]
     port: watch::Receiver<Port>,
 }
 
@@ -106,7 +106,7 @@ impl NetworkTasks {
     }
 
     /// Subscribes to the state of the client port.
-    #[cfg_attr(madsim, allow(dead_code, reason = "only the server asks"))]
+    #[cfg_attr(madsim, allow(dead_code, reason = "only `server` uses it"))]
     pub(crate) fn port(&self) -> watch::Receiver<Port> {
         self.port.clone()
     }

@@ -37,7 +37,7 @@ pub(crate) fn drive<M: Machine>(mut driver: Driver<M>, inbox: &Receiver<Message>
 /// A due alarm normally takes priority, so that a busy inbox cannot delay it. Until `messages_until`, queued messages
 /// take priority instead, so that an alarm that is always due cannot starve them.
 fn next(inbox: &Receiver<Message>, wait: Option<Duration>, messages_until: Instant) -> Option<Message> {
-    let inbox_open = "the node holds an inbox as long as it has a driver";
+    let inbox_open = "the server keeps the inbox open while the driver runs";
     match wait {
         None => Some(inbox.recv().expect(inbox_open)),
         Some(Duration::ZERO) if Instant::now() < messages_until => inbox.try_recv().ok(),
@@ -58,11 +58,11 @@ mod tests {
     #[test]
     fn overdue_alarm_does_not_starve_messages() {
         let (sender, inbox) = channel();
-        sender.send(Message::Kill).expect("the inbox is there");
+        sender.send(Message::Kill).expect("the inbox is open");
         let now = Instant::now();
-        assert!(next(&inbox, Some(Duration::ZERO), now).is_none(), "the alarm goes first");
+        assert!(next(&inbox, Some(Duration::ZERO), now).is_none(), "a due alarm takes priority");
         let later = now + Duration::from_secs(3600);
         assert!(matches!(next(&inbox, Some(Duration::ZERO), later), Some(Message::Kill)));
-        assert!(next(&inbox, Some(Duration::ZERO), later).is_none(), "nothing else waits");
+        assert!(next(&inbox, Some(Duration::ZERO), later).is_none(), "the inbox is empty");
     }
 }

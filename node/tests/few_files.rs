@@ -140,7 +140,7 @@ fn half_a_thousand_files_serve_a_hundred_clients_of_many_partitions() {
     }
     drop(clients);
     let log = node.stop();
-    assert_eq!(count(&log, "the system allows 512 open files: for "), 1, "{log:?}");
+    assert_eq!(count(&log, "because the open file limit is 512;"), 1, "{log:?}");
     assert_eq!(count(&log, "WARN") + count(&log, "ERROR"), 0, "{log:?}");
 
     // What it left is opened again with as few.
@@ -159,7 +159,7 @@ fn a_node_asks_for_as_many_files_as_it_may() {
     assert_eq!(clients.len(), 301);
     drop(clients);
     let log = node.stop();
-    assert_eq!(count(&log, "the system allows 800 open files: for "), 1, "{log:?}");
+    assert_eq!(count(&log, "because the open file limit is 800;"), 1, "{log:?}");
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn one_client_too_many_is_told_once_and_costs_nobody_else_anything() {
         assert!(Instant::now() < deadline, "there is no room again");
     }
     let log = node.stop();
-    assert_eq!(count(&log, "as many as there may be"), 1, "{log:?}");
+    assert_eq!(count(&log, "rejected a client connection"), 1, "{log:?}");
 }
 
 #[test]
@@ -215,9 +215,9 @@ fn a_system_without_files_is_told_once_and_cuts_nobody_off() {
     }
     client.call(3, &api_versions());
     let log = node.stop();
-    assert_eq!(count(&log, "the system gives no new connections"), 1, "{log:?}");
-    assert_eq!(count(&log, "connections are accepted again"), 1, "{log:?}");
-    let again = log.iter().find(|line| line.contains("accepted again")).expect("it was told");
+    assert_eq!(count(&log, "cannot accept new connections"), 1, "{log:?}");
+    assert_eq!(count(&log, "accepting connections again"), 1, "{log:?}");
+    let again = log.iter().find(|line| line.contains("accepting connections again")).expect("it was told");
     let failures = again.split("failures=").nth(1).and_then(|text| text.split_whitespace().next()).expect("a count");
     let failures: u32 = failures.parse().expect("a number");
     assert!(failures < 50, "it spins: {failures} attempts in less than a second");

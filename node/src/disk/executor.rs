@@ -97,7 +97,9 @@ impl Executor {
                 Ok(()) => {}
                 // The file has been removed in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => self.files.set_writeback_error(format!("syncing {} early: {error}", file.name())),
+                Err(error) => {
+                    self.files.set_writeback_error(format!("syncing {} in the background: {error}", file.name()))
+                }
             }
         }
     }
@@ -127,7 +129,7 @@ impl Executor {
                 Err(error) => Err(file_error("allocating", file, &error)),
             },
             DiskCommand::Truncate { file, len } => {
-                self.truncate(file, len).map_err(|error| file_error("shortening", file, &error))?;
+                self.truncate(file, len).map_err(|error| file_error("truncating", file, &error))?;
                 Ok((DiskOutput::Done, no_sync))
             }
             DiskCommand::Remove { file } => {

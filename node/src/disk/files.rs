@@ -191,7 +191,7 @@ impl Files {
     }
 
     fn lock(&self) -> MutexGuard<'_, HandleCache> {
-        self.open.lock().expect("no panic while files are looked up")
+        self.open.lock().expect("handle cache lock is not poisoned")
     }
 }
 

@@ -59,14 +59,20 @@ pub(super) fn log(event: Event, now: Instant, event_log: &mut EventLog) {
             let directory = event_log.directory.as_deref();
             warn!("{}", disk_full_message(directory, needed, directory.and_then(free_bytes), starting));
         }
-        Event::LevelRaised { level } => info!("feature level {level} is in force: older versions can not come back"),
-        Event::Progress(text) => info!("{text}"),
-        Event::MemberRemoved { group, member, missed, .. } => info!(%group, %member, "member removed: {missed}"),
-        Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
-            info!(%cluster, feature_level = %level, "member")
+        Event::LevelRaised { level } => {
+            info!("cluster upgraded to feature level {level}; releases that do not support it can no longer join")
         }
-        Event::Chartered { cluster, .. } => info!(%cluster, "observer: to be admitted"),
-        Event::Started => info!("recovered, taking part"),
+        Event::Progress(text) => info!("{text}"),
+        Event::MemberRemoved { group, member, missed, .. } => {
+            info!(%group, %member, "removed a consumer group member: {missed}")
+        }
+        Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
+            info!(%cluster, feature_level = %level, "joined the cluster")
+        }
+        Event::Chartered { cluster, .. } => {
+            info!(%cluster, "joined the cluster as an observer; run `tidelog cluster admit` to let this broker hold replicas")
+        }
+        Event::Started => info!("recovery complete"),
         Event::Elected { .. }
         | Event::Serving { .. }
         | Event::Deposed { .. }

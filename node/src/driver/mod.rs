@@ -124,7 +124,7 @@ impl<M: Machine> Driver<M> {
     }
 
     /// Sets the directory that disk-full warnings refer to.
-    #[cfg_attr(madsim, allow(dead_code, reason = "a simulated disk is in no directory"))]
+    #[cfg_attr(madsim, allow(dead_code, reason = "a simulated disk has no path"))]
     pub(crate) fn set_data_dir(&mut self, directory: &Path) {
         self.event_log.directory = Some(directory.to_owned());
     }
@@ -248,7 +248,7 @@ impl<M: Machine> Driver<M> {
                     }
                 }
                 Effect::Close { conn, reason } => {
-                    debug!(%conn, reason, "closing");
+                    debug!(%conn, reason, "closing client connection");
                     if let Some(link) = self.links.get(&conn) {
                         link.close();
                     }

@@ -29,7 +29,7 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
         match rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty()) {
             Ok(more) => filled += more,
             Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the system gives no randomness: {error}"),
+            Err(error) => panic!("getrandom failed: {error}"),
         }
     }
     bytes

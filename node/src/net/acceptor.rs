@@ -43,14 +43,14 @@ impl Acceptor {
                         info!(
                             listener = self.listener,
                             failures = std::mem::take(&mut self.failures),
-                            "connections are accepted again"
+                            "accepting connections again"
                         );
                     }
                     return accepted;
                 }
                 // The other side closed the connection before it was accepted (accept(2)).
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
-                    debug!(listener = self.listener, %error, "not accepted")
+                    debug!(listener = self.listener, %error, "connection aborted before it was accepted")
                 }
                 Err(error) => {
                     self.failures += 1;
@@ -67,8 +67,8 @@ impl Acceptor {
                 listener = self.listener,
                 failures = std::mem::take(&mut self.failures),
                 %error,
-                "the system gives no new connections, and they wait; those that are open go on. Of files it gives more with `ulimit \
-                 -n` or `LimitNOFILE`"
+                "cannot accept new connections; open connections are not affected. If the node is out of file \
+                     descriptors, raise `ulimit -n` or `LimitNOFILE`"
             );
             self.last_warning = Some(Instant::now());
             self.failing = true;

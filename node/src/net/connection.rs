@@ -20,7 +20,7 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
     let (mut read, write) = stream.into_split();
     let (link, gate, queue) = Link::new();
     let weak_queue = link.downgrade();
-    debug!(%conn, peer, "opened");
+    debug!(%conn, peer, "client connection opened");
     let session = Session::open(conn, peer.clone(), link, inbox.clone());
     let flushed = move || {
         inbox.send(Message::Input(Input::Flushed { conn }));
@@ -30,16 +30,16 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
     tokio::select! {
         biased;
         end = &mut writer => {
-            debug!(%conn, ?end, "no more answers");
+            debug!(%conn, ?end, "client connection writer stopped");
             if matches!(end, Ok(Ok(true))) {
                 linger(&mut read).await;
             }
         }
         reason = reader.run() => {
             if reason.is_fault() {
-                info!(%conn, peer, reason = %reason, "closing a connection");
+                info!(%conn, peer, reason = %reason, "closing client connection");
             } else {
-                debug!(%conn, reason = %reason, "closing");
+                debug!(%conn, reason = %reason, "closing client connection");
             }
             if let Some(queue) = weak_queue.upgrade() {
                 // Fails if the writer has already exited, which is the goal anyway.

@@ -76,7 +76,7 @@ impl Listener {
                     return;
                 }
             };
-            info!(%address, "clients are let in");
+            info!(%address, "accepting client connections");
             port.send_replace(Port::Open);
             let mut acceptor = Acceptor::new(socket, "clients");
             let mut admission = Admission::new(inbox.clone(), memory, slots);
@@ -141,7 +141,7 @@ impl Admission {
         tokio::spawn(async move {
             match prepare(&stream) {
                 Ok(()) => serve(stream, peer.to_string(), conn, inbox, memory).await,
-                Err(error) => warn!(%peer, %error, "could not set up a connection"),
+                Err(error) => warn!(%peer, %error, "cannot set socket options; closing client connection"),
             }
             drop(slot);
         });
@@ -158,7 +158,7 @@ impl Admission {
         self.rejected += 1;
         if self.last_warning.is_none_or(|at| at.elapsed() >= REJECTION_LOG_INTERVAL) {
             let (connections_max, count) = (self.connections_max, self.rejected);
-            warn!(%peer, count, "closed a connection: there are {connections_max}, as many as there may be, until one of them ends");
+            warn!(%peer, count, "rejected a client connection: the limit of {connections_max} connections is reached");
             self.last_warning = Some(Instant::now());
             self.rejected = 0;
         }

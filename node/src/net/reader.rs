@@ -39,13 +39,13 @@ pub(super) enum CloseReason {
 impl fmt::Display for CloseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ClientClosed => f.write_str("the client closed it"),
+            Self::ClientClosed => f.write_str("the client closed the connection"),
             Self::Failed(error) => error.fmt(f),
             Self::Frame(error) => error.fmt(f),
             Self::Request(error) => error.fmt(f),
-            Self::Idle => f.write_str("idle"),
-            Self::Stalled => f.write_str("a large request stopped half-way"),
-            Self::DriverStopped => f.write_str("the node ends"),
+            Self::Idle => f.write_str("the idle timeout expired"),
+            Self::Stalled => f.write_str("timed out waiting for the rest of a large request"),
+            Self::DriverStopped => f.write_str("the node is shutting down"),
         }
     }
 }

@@ -96,10 +96,10 @@ impl Buf for Pending {
     }
 
     fn advance(&mut self, mut count: usize) {
-        assert!(count <= self.bytes, "more was sent than there was");
+        assert!(count <= self.bytes, "cannot advance past the end of the buffer");
         self.bytes -= count;
         while count > 0 {
-            let front = self.pieces.front_mut().expect("the pieces add up to the bytes");
+            let front = self.pieces.front_mut().expect("`bytes` is the total length of `pieces`");
             if count < front.len() {
                 front.advance(count);
                 return;

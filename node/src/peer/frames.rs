@@ -73,7 +73,7 @@ mod tests {
             }
             let (mut reader, mut out, mut rest) = (Frames::default(), Vec::new(), &stream[..]);
             for cut in cuts.iter().cycle() {
-                while let Some(frame) = reader.next().expect("short frames") {
+                while let Some(frame) = reader.next().expect("frames are within the size limit") {
                     out.push(frame.to_vec());
                 }
                 if rest.is_empty() {

@@ -42,18 +42,26 @@ pub(super) enum Rejection {
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Magic => write!(f, "it does not speak as a broker of tidelog does"),
+            Self::Magic => {
+                write!(f, "the peer does not use tidelog's inter-broker protocol; check the addresses in --cluster")
+            }
             Self::Version(version) => {
-                write!(f, "it speaks version {version} between brokers, this one version {VERSION}")
+                write!(
+                    f,
+                    "the peer uses inter-broker protocol version {version}, but this broker uses version {VERSION}"
+                )
             }
             Self::WrongReceiver(node) => {
-                write!(f, "it takes this broker for broker {node}: the lists of --cluster differ")
+                write!(f, "the peer expected broker {node} at this address; use the same --cluster on all brokers")
             }
-            Self::UnknownNode(node) => write!(f, "it says it is broker {node}, which is no other one of --cluster"),
-            Self::Replayed => write!(f, "it repeats what was said on an older connection"),
+            Self::UnknownNode(node) => {
+                write!(f, "the peer claims to be broker {node}, which is not one of the other brokers in --cluster")
+            }
+            Self::Replayed => write!(f, "the peer replayed the handshake of an earlier connection"),
             Self::DuplicateNodeId(node) => write!(
                 f,
-                "a broker {node} with another data directory is connected: two processes run under one --node-id"
+                "broker {node} is already connected with a different data directory; give each broker its own \
+                     --node-id"
             ),
         }
     }
@@ -82,21 +90,26 @@ impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                write!(f, "it hung up during the greeting")
+                write!(f, "the peer closed the connection during the handshake")
             }
             Self::Io(error) => error.fmt(f),
             Self::Rejected(rejection) => rejection.fmt(f),
-            Self::WrongNode(node) => write!(f, "broker {node} listens there: the lists of --cluster differ"),
-            Self::RejectedByPeer(1) => write!(f, "it speaks another version between brokers than {VERSION}"),
-            Self::RejectedByPeer(2) => {
-                write!(f, "it says it is not the broker listed there: the lists of --cluster differ")
+            Self::WrongNode(node) => {
+                write!(f, "found broker {node} at this address; use the same --cluster on all brokers")
             }
-            Self::RejectedByPeer(3) => write!(f, "it does not know this broker: the lists of --cluster differ"),
+            Self::RejectedByPeer(1) => write!(f, "the peer does not support inter-broker protocol version {VERSION}"),
+            Self::RejectedByPeer(2) => {
+                write!(f, "the peer is not the broker listed for this address; use the same --cluster on all brokers")
+            }
+            Self::RejectedByPeer(3) => {
+                write!(f, "the peer does not know this broker; use the same --cluster on all brokers")
+            }
             Self::RejectedByPeer(5) => write!(
                 f,
-                "a broker of this number with another data directory is connected to it: is --node-id used twice?"
+                "the peer is already connected to a broker with this node id and a different data directory; \
+                     give each broker its own --node-id"
             ),
-            Self::RejectedByPeer(code) => write!(f, "it refuses this broker for reason {code}"),
+            Self::RejectedByPeer(code) => write!(f, "the peer rejected the handshake with code {code}"),
         }
     }
 }

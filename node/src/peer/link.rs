@@ -68,7 +68,7 @@ impl Link {
                 Ok(stream) => {
                     if !logged_connected {
                         let dropped = self.queue.dropped();
-                        info!(to = %self.to, address = self.address, dropped, "connected to a broker");
+                        info!(to = %self.to, address = self.address, dropped, "connected to broker");
                         logged_connected = true;
                     }
                     let since = Instant::now();
@@ -87,11 +87,11 @@ impl Link {
             };
             if was_stable {
                 // If reconnecting fails, that error is logged as the warning.
-                debug!(to = %self.to, address = self.address, reason, "the connection to a broker ended");
+                debug!(to = %self.to, address = self.address, reason, "lost the connection to broker");
             } else if last_logged_error.as_ref() == Some(&reason) {
-                debug!(to = %self.to, address = self.address, reason, "still no connection to a broker");
+                debug!(to = %self.to, address = self.address, reason, "still cannot connect to broker");
             } else {
-                warn!(to = %self.to, address = self.address, reason, "no connection to a broker, trying again and again");
+                warn!(to = %self.to, address = self.address, reason, "cannot connect to broker; retrying");
                 last_logged_error = Some(reason);
                 logged_connected = false;
             }
@@ -106,13 +106,13 @@ impl Link {
     }
 
     async fn connect(&self) -> Result<TcpStream, String> {
-        let timed_out = |_| "it does not answer".to_owned();
+        let timed_out = |_| "the connection attempt timed out".to_owned();
         let found = timeout(PEER_HANDSHAKE_TIMEOUT, lookup_host(&self.address)).await;
-        let found: Vec<SocketAddr> = match found.map_err(|_| "its name is not resolved in time".to_owned())? {
+        let found: Vec<SocketAddr> = match found.map_err(|_| "host name lookup timed out".to_owned())? {
             Ok(found) => found.collect(),
-            Err(error) => return Err(format!("its name is not resolved: {error}")),
+            Err(error) => return Err(format!("host name lookup failed: {error}")),
         };
-        let mut reason = "its name has no address".to_owned();
+        let mut reason = "the host name resolves to no address".to_owned();
         for address in found {
             match timeout(PEER_HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.map_err(timed_out) {
                 Ok(Ok(mut stream)) => {
@@ -136,8 +136,8 @@ impl Link {
         // The peer sends nothing after the handshake, so any read result ends the connection.
         let mut hangup = pin!(async {
             match read.read(&mut scratch).await {
-                Ok(0) => "it closed the connection".to_owned(),
-                Ok(_) => "it answers where nothing was asked".to_owned(),
+                Ok(0) => "the peer closed the connection".to_owned(),
+                Ok(_) => "the peer sent unexpected data after the handshake".to_owned(),
                 Err(error) => error.to_string(),
             }
         });
@@ -160,7 +160,7 @@ impl Link {
                 let pieces = envelope.encode();
                 let bytes: usize = pieces.iter().map(bytes::Bytes::len).sum();
                 if bytes - 4 > ENVELOPE_BYTES_MAX as usize {
-                    warn!(to = %self.to, bytes, "an envelope is longer than any broker takes: it is dropped");
+                    warn!(to = %self.to, bytes, "dropped a message to broker: it exceeds the maximum envelope size");
                     self.queue.lost(usage);
                 } else {
                     pending.extend(pieces);
@@ -193,7 +193,7 @@ fn version_probe(from: NodeId, to: NodeId) -> Envelope {
 
 async fn write_all(write: &mut (impl AsyncWriteExt + Unpin), pending: &mut Pending) -> io::Result<()> {
     while pending.has_remaining() {
-        let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "it takes nothing of what is sent");
+        let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the peer to read");
         let written = timeout(PEER_STALLED_MAX, write.write_buf(pending)).await.map_err(stalled)??;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
@@ -210,7 +210,10 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(stream, Duration::from_secs(1))?;
     sockopt::set_tcp_keepcnt(stream, 3)?;
     #[cfg(target_os = "linux")]
-    sockopt::set_tcp_user_timeout(stream, PEER_STALLED_MAX.as_millis().try_into().expect("a few seconds"))?;
+    sockopt::set_tcp_user_timeout(
+        stream,
+        PEER_STALLED_MAX.as_millis().try_into().expect("the timeout in milliseconds fits in a u32"),
+    )?;
     Ok(())
 }
 
@@ -231,7 +234,7 @@ impl Backoff {
     }
 
     fn next(&mut self) -> Duration {
-        let delay_max = u64::try_from(self.delay.as_micros()).expect("a second at most");
+        let delay_max = u64::try_from(self.delay.as_micros()).expect("the backoff in microseconds fits in a u64");
         self.delay = (2 * self.delay).min(PEER_RETRY_MAX);
         Duration::from_micros(self.rng.between(delay_max / 2, delay_max))
     }
@@ -247,7 +250,10 @@ mod tests {
         let mut delay_max = PEER_RETRY_MIN;
         for _ in 0..12 {
             let delay = backoff.next();
-            assert!(delay <= delay_max && delay >= delay_max / 2, "{delay:?} of {delay_max:?}");
+            assert!(
+                delay <= delay_max && delay >= delay_max / 2,
+                "{delay:?} is out of range for a limit of {delay_max:?}"
+            );
             delay_max = (2 * delay_max).min(PEER_RETRY_MAX);
         }
         backoff.reset();

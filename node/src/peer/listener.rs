@@ -89,14 +89,14 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rejected(rejection) => rejection.fmt(f),
-            Self::HandshakeTimeout => f.write_str("it does not greet"),
+            Self::HandshakeTimeout => f.write_str("the handshake timed out"),
             Self::Outdated => f.write_str(
                 "the peer runs a tidelog release without feature levels, which cannot share a cluster with this \
                  version: stop all brokers, then start all of them with this version",
             ),
-            Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes is longer than an envelope may be"),
+            Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes exceeds the maximum envelope size"),
             Self::Envelope(bad) => bad.fmt(f),
-            Self::Misaddressed => f.write_str("an envelope that is not from it to this broker"),
+            Self::Misaddressed => f.write_str("an envelope's sender or receiver does not match the handshake"),
         }
     }
 }
@@ -125,9 +125,9 @@ impl PeerListener {
     pub(super) async fn run(self, socket: TcpListener, connections_max: usize) {
         let slots = Arc::new(Semaphore::new(connections_max));
         let mut acceptor = Acceptor::new(socket, "brokers");
-        let _panic_guard = self.inbox.report_panics("peer-door");
+        let _panic_guard = self.inbox.report_panics("peer-listener");
         loop {
-            let slot = Arc::clone(&slots).acquire_owned().await.expect("nobody closes the slots");
+            let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
             let (stream, peer) = acceptor.accept().await;
             let listener = self.clone();
             tokio::spawn(async move {
@@ -139,7 +139,7 @@ impl PeerListener {
 
     async fn serve(&self, mut stream: TcpStream, peer: &str) {
         if let Err(error) = prepare(&stream) {
-            return debug!(peer, %error, "could not set up the connection of a broker");
+            return debug!(peer, %error, "cannot set socket options; closing inbound broker connection");
         }
         let challenge = u64::from_ne_bytes(random());
         let handshake = hello::accept(&mut stream, self.own, challenge, |caller| self.authorize(caller));
@@ -154,11 +154,11 @@ impl PeerListener {
             Ok(Err(
                 failed @ (HandshakeError::Io(_) | HandshakeError::WrongNode(_) | HandshakeError::RejectedByPeer(_)),
             )) => {
-                return debug!(peer, reason = %failed, "no greeting");
+                return debug!(peer, reason = %failed, "inbound broker handshake failed");
             }
             Err(_) => return self.fault(peer, None, &Fault::HandshakeTimeout),
         };
-        debug!(%from, peer, "a broker connected");
+        debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();
         self.shared().current.insert(from, (directory, current));
         if let Some(seen) = self.known.get(&from) {
@@ -166,9 +166,9 @@ impl PeerListener {
         }
         tokio::select! {
             biased;
-            _ = &mut replaced => debug!(%from, peer, "a newer connection of the same broker replaces one"),
+            _ = &mut replaced => debug!(%from, peer, "inbound broker connection replaced by a newer one"),
             end = self.read(&mut stream, from) => match end {
-                Ok(reason) => debug!(%from, peer, reason, "the connection of a broker ended"),
+                Ok(reason) => debug!(%from, peer, reason, "inbound broker connection closed"),
                 Err(fault) => self.fault(peer, Some(from), &fault),
             },
         }
@@ -206,11 +206,11 @@ impl PeerListener {
                     return Err(Fault::Outdated);
                 }
                 if !self.inbox.send(Message::Peer { from, envelope, permit }) {
-                    return Ok("the node ends".to_owned());
+                    return Ok("the node is shutting down".to_owned());
                 }
             }
             match stream.read_buf(frames.space()).await {
-                Ok(0) => return Ok("it was closed".to_owned()),
+                Ok(0) => return Ok("the peer closed the connection".to_owned()),
                 Ok(_) => {}
                 Err(error) => return Ok(error.to_string()),
             }
@@ -222,9 +222,9 @@ impl PeerListener {
         let count = self.shared().faults.count(from, fault);
         if should_warn(count) {
             let from = from.map(|node| node.0);
-            warn!(peer, from, reason = %fault, count, "closed a connection to the port for brokers");
+            warn!(peer, from, reason = %fault, count, "rejected a connection on the inter-broker port");
         } else {
-            debug!(peer, ?from, reason = %fault, count, "closed a connection to the port for brokers");
+            debug!(peer, ?from, reason = %fault, count, "rejected a connection on the inter-broker port");
         }
     }
 
@@ -259,7 +259,7 @@ mod tests {
             assert_eq!(faults.count(None, &unknown_node(node)), 1);
         }
         assert_eq!(faults.count(None, &unknown_node(7)), 2);
-        assert_eq!(faults.count(None, &unknown_node(5_000)), 2, "counted with number 0");
+        assert_eq!(faults.count(None, &unknown_node(5_000)), 2, "shares the overflow counter with node 0");
         assert_eq!(faults.count(Some(NodeId(2)), &Fault::Misaddressed), 1);
         assert_eq!(faults.count(Some(NodeId(3)), &Fault::Misaddressed), 2);
         assert_eq!(faults.0.len(), FAULTS_MAX + 1);

@@ -66,7 +66,7 @@ impl Peers {
     pub(crate) fn send(&mut self, to: NodeId, envelope: Envelope) {
         match self.queues.get_mut(&to) {
             Some(queue) => queue.send(envelope),
-            None => debug!(%to, "no way to this broker: an envelope is dropped"),
+            None => debug!(%to, "dropped a message to a broker that is not in --cluster"),
         }
     }
 }

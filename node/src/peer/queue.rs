@@ -78,14 +78,14 @@ impl Sender {
             || (queued < PEER_QUEUE_ENVELOPES_MAX && queued_bytes.saturating_add(bytes) <= PEER_QUEUE_BYTES_MAX);
         if !fits {
             if self.dropped == 0 {
-                warn!(to = %self.to, queued, bytes = queued_bytes, "too much waits to be sent to a broker: what comes now is dropped");
+                warn!(to = %self.to, queued, bytes = queued_bytes, "send queue to broker is full; dropping new messages");
             }
             self.dropped += 1;
             self.load.dropped.fetch_add(1, Ordering::Relaxed);
             return;
         }
         if self.dropped > 0 {
-            info!(to = %self.to, dropped = self.dropped, "there is room again for what is sent to a broker");
+            info!(to = %self.to, dropped = self.dropped, "send queue to broker is no longer full");
             self.dropped = 0;
         }
         self.load.envelopes.fetch_add(1, Ordering::AcqRel);
@@ -165,9 +165,9 @@ mod tests {
             sender.send(envelope(1));
         }
         assert_eq!(receiver.dropped(), 3);
-        let (_, first) = receiver.try_next().expect("the first");
+        let (_, first) = receiver.try_next().expect("the queue is not empty");
         sender.send(envelope(1));
-        assert_eq!(receiver.dropped(), 4, "what is being sent has its room still");
+        assert_eq!(receiver.dropped(), 4, "an envelope occupies capacity until it is sent");
         receiver.done(first);
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 4);
@@ -182,12 +182,12 @@ mod tests {
         sender.send(envelope(PEER_QUEUE_BYTES_MAX + 1));
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 1);
-        let (large, usage) = receiver.try_next().expect("it was alone");
+        let (large, usage) = receiver.try_next().expect("an empty queue accepts a large envelope");
         assert_eq!(large.commands[0].len(), PEER_QUEUE_BYTES_MAX + 1);
         receiver.done(usage);
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 1);
-        assert_eq!(receiver.try_next().expect("there is room").0, envelope(1));
+        assert_eq!(receiver.try_next().expect("the capacity was released").0, envelope(1));
     }
 
     #[test]

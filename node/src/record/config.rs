@@ -235,10 +235,10 @@ mod tests {
         let boot = Boot { counter: 7, seed: 8 };
         let mut bytes = Vec::new();
         put(&mut bytes, &config, &boot);
-        let (taken, booted) = take(&mut Reader(bytes.clone().into())).expect("what was put");
+        let (taken, booted) = take(&mut Reader(bytes.clone().into())).expect("the encoded config decodes");
         assert_eq!((format!("{taken:?}"), booted), (format!("{config:?}"), boot));
         for cut in 0..bytes.len() {
-            assert!(take(&mut Reader(bytes[..cut].to_vec().into())).is_err(), "cut at {cut}");
+            assert!(take(&mut Reader(bytes[..cut].to_vec().into())).is_err(), "truncated at {cut}");
         }
     }
 }

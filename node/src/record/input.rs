@@ -31,7 +31,7 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
             out.put_u8(2);
             out.put_u64_le(conn.0);
             out.put_u64_le(id.0);
-            put_bytes(out, frame.expect("who records keeps the frames of requests"));
+            put_bytes(out, frame.expect("requests include their frames while recording"));
         }
         Input::Closed { conn } => {
             out.put_u8(3);
@@ -153,7 +153,7 @@ mod tests {
         let envelope = Envelope { commands: vec![Bytes::from_static(b"do")], to: NodeId(1), ..Envelope::default() };
         // Metadata version 1 for every topic, without a client id.
         let frame = Bytes::from_static(&[0, 3, 0, 1, 0, 0, 0, 9, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
-        let request = decode_request(frame.clone()).expect("a request");
+        let request = decode_request(frame.clone()).expect("the frame is a valid request");
         for input in [
             Input::Wake,
             Input::Opened { conn: ConnId(1), peer: "there".to_owned() },
@@ -174,12 +174,12 @@ mod tests {
             let now = Now { mono: Instant(8), wall: Timestamp(-9) };
             let mut bytes = Vec::new();
             put(&mut bytes, now, &input, Some(&frame));
-            let taken = take(&mut Reader(bytes.clone().into()), &mut jobs()).expect("what was put");
+            let taken = take(&mut Reader(bytes.clone().into()), &mut jobs()).expect("the encoded input decodes");
             assert_eq!(format!("{taken:?}"), format!("{:?}", (now, &input)));
             for cut in 0..bytes.len() {
                 assert!(
                     take(&mut Reader(bytes[..cut].to_vec().into()), &mut jobs()).is_err(),
-                    "{input:?} cut at {cut}"
+                    "{input:?} truncated at {cut}"
                 );
             }
         }

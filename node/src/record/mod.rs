@@ -63,7 +63,7 @@ impl Recorder {
         let file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(path)?);
         let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new() };
         config::put(&mut recorder.entry, config, boot);
-        let file = recorder.file.as_mut().expect("it was just made");
+        let file = recorder.file.as_mut().expect("the file was just created");
         header::Header::write(file)?;
         write(file, &recorder.entry)?;
         Ok(recorder)
@@ -86,7 +86,7 @@ impl Recorder {
     fn write(&mut self) {
         let Some(file) = &mut self.file else { return };
         if let Err(error) = write(file, &self.entry) {
-            warn!(file = %self.path.display(), %error, "the recording ends here: it could not be written");
+            warn!(file = %self.path.display(), %error, "cannot write the recording; recording stopped");
             self.file = None;
         }
     }

@@ -54,12 +54,18 @@ pub enum ReplayError {
 impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Io(error) => write!(f, "the recording can not be read ({error})"),
-            Self::Format => write!(f, "this is no recording of format {FORMAT}: the version that made it replays it"),
-            Self::Malformed { step } => write!(f, "step {step} of the recording is damaged"),
+            Self::Io(error) => write!(f, "cannot read the recording: {error}"),
+            Self::Format => write!(
+                f,
+                "the file is not a recording in format {FORMAT}; replay a recording with the version of tidelog \
+                 that wrote it"
+            ),
+            Self::Malformed { step } => write!(f, "step {step} of the recording is corrupt"),
             Self::Differs { step, input, recorded, now, effects } => write!(
                 f,
-                "step {step} gives {now:?} and not {recorded:?} as recorded\ninput: {input}\neffects now: {effects}"
+                "step {step} differs from the recording; a recording only replays on the version of tidelog \
+                     that wrote it\nrecorded: {recorded:?}\nreplayed: {now:?}\ninput: {input}\nreplayed effects: \
+                     {effects}"
             ),
         }
     }

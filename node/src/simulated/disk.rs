@@ -93,7 +93,7 @@ impl Content {
             DiskCommand::Write { file, mut at, bytes, durable: _, cold: _ } => {
                 let open = self.file(file)?;
                 let end = at + bytes.iter().map(|slice| slice.len() as u64).sum::<u64>();
-                assert!(end <= open.len, "{file:?} is written up to {end} and has {}", open.len);
+                assert!(end <= open.len, "write to {file:?} ends at {end}, beyond its length of {}", open.len);
                 for slice in bytes {
                     open.write(at, &slice);
                     at += slice.len() as u64;
@@ -137,7 +137,7 @@ impl MemoryDir {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().expect("a panic ends the run")
+        self.content.lock().expect("lock is not poisoned")
     }
 }
 
@@ -202,7 +202,7 @@ impl Disk {
     pub(crate) async fn finish(self) {
         let (sender, mut receiver) = self.in_flight;
         drop(sender);
-        assert!(receiver.recv().await.is_none(), "nobody sends anything");
+        assert!(receiver.recv().await.is_none(), "no value is ever sent on this channel");
     }
 
     /// Discards the operations in flight, as a kill would.

@@ -78,7 +78,7 @@ pub async fn run<M: Machine>(
         let _ = ctrl_c().await;
         inbox.send(Message::Kill);
     });
-    let ended = driving.await.expect("a panic ends the run");
+    let ended = driving.await.expect("the driver task does not panic");
     if matches!(ended, Ended::Halted(_)) {
         tasks.close().await;
     }
@@ -94,7 +94,7 @@ async fn drive<M: Machine>(mut driver: Driver<M>, mut inbox: Receiver<Message>) 
         }
         // Let simulated time advance and other tasks run.
         yield_now().await;
-        let inbox_open = "connections hold the inbox";
+        let inbox_open = "the network tasks keep the inbox open";
         let message = match driver.time_until_alarm() {
             None => Some(inbox.recv().await.expect(inbox_open)),
             Some(Duration::ZERO) => None,

@@ -12,7 +12,7 @@ pub(crate) struct Reserved(SocketAddr);
 impl Reserved {
     /// Panics if the port is 0.
     pub(crate) fn bind(address: SocketAddr) -> Self {
-        assert_ne!(address.port(), 0, "a simulated node is told its port");
+        assert_ne!(address.port(), 0, "a simulated node needs an explicit port");
         Self(address)
     }
 

@@ -84,7 +84,7 @@ impl State {
 
 impl Wire {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("a panic ends the run")
+        self.state.lock().expect("lock is not poisoned")
     }
 
     fn reset(&self) {
@@ -159,7 +159,7 @@ impl TcpListener {
         let (inner, peer) = self.inner.accept().await?;
         let ends = (self.local_addr()?, peer);
         let wire = WIRES.with_borrow_mut(|wires| wires.new.get_mut(&ends).and_then(VecDeque::pop_front));
-        let wire = wire.expect("who connects makes a wire");
+        let wire = wire.expect("the connecting end has registered a wire");
         Ok((TcpStream::new(inner, wire, 1), peer))
     }
 
@@ -190,7 +190,7 @@ pub struct TcpStream {
 type Inner = Arc<Mutex<tokio::net::TcpStream>>;
 
 fn locked(inner: &Inner) -> MutexGuard<'_, tokio::net::TcpStream> {
-    inner.lock().expect("a panic ends the run")
+    inner.lock().expect("lock is not poisoned")
 }
 
 /// Flushes all written data as one message, once fewer than [`MESSAGES`] are in flight.
@@ -348,7 +348,7 @@ impl AsyncWrite for TcpStream {
         if is_reset || flow.reader_closed {
             return Poll::Ready(Err(reset()));
         }
-        assert!(!flow.ended, "who ended a stream writes no more");
+        assert!(!flow.ended, "write after shutdown");
         let capacity = WINDOW - (flow.written - flow.read);
         if capacity == 0 {
             flow.writer = Some(cx.waker().clone());
@@ -360,9 +360,9 @@ impl AsyncWrite for TcpStream {
         }
         let count = random_length(count);
         let Poll::Ready(taken) = Pin::new(&mut *locked(&this.inner)).poll_write(cx, &buf[..count])? else {
-            unreachable!("madsim takes everything");
+            unreachable!("madsim writes never block");
         };
-        assert_eq!(taken, count, "madsim takes everything");
+        assert_eq!(taken, count, "madsim writes are never partial");
         flow.written += count as u64;
         if !this.unsent.swap(true, Ordering::AcqRel) {
             let (inner, wire, unsent) = (Arc::clone(&this.inner), Arc::clone(&this.wire), Arc::clone(&this.unsent));
@@ -390,7 +390,7 @@ pub struct OwnedReadHalf(Arc<Mutex<TcpStream>>);
 pub struct OwnedWriteHalf(Arc<Mutex<TcpStream>>);
 
 fn stream(half: &Mutex<TcpStream>) -> MutexGuard<'_, TcpStream> {
-    half.lock().expect("a panic ends the run")
+    half.lock().expect("lock is not poisoned")
 }
 
 impl AsyncRead for OwnedReadHalf {

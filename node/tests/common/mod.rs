@@ -25,7 +25,7 @@ impl Scratch {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("tidelog-test-{}-{number}", std::process::id()));
-        std::fs::create_dir(&path).expect("a directory of our own");
+        std::fs::create_dir(&path).expect("create a temporary directory");
         Self(path)
     }
 
@@ -74,7 +74,7 @@ impl<F: FnMut(Input, &mut Effects) + Send + 'static> Machine for Script<F> {
 /// Starts a node that runs `step` instead of a broker. Waits until the client port is open or the node has stopped.
 pub(crate) fn scripted(options: &Options, step: impl FnMut(Input, &mut Effects) + Send + 'static) -> Server {
     let status = Status::default();
-    let server = start_with(options, |_, _| Script { step, status }).expect("a node starts");
+    let server = start_with(options, |_, _| Script { step, status }).expect("start the node");
     server.wait_open();
     server
 }
@@ -87,7 +87,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Self {
-        Self::try_connect(address).expect("the node listens")
+        Self::try_connect(address).expect("connect to the node")
     }
 
     pub(crate) fn try_connect(address: SocketAddr) -> io::Result<Self> {
@@ -99,7 +99,7 @@ impl Client {
     /// Sends a request without waiting for the response.
     pub(crate) fn send(&mut self, api_version: i16, body: &RequestBody) -> RequestHeader {
         let (header, bytes) = self.encode(api_version, body);
-        self.stream.write_all(&bytes).expect("the node reads");
+        self.stream.write_all(&bytes).expect("send the request");
         header
     }
 
@@ -118,9 +118,9 @@ impl Client {
 
     /// Reads the next response, which must belong to the request `to`.
     pub(crate) fn receive(&mut self, to: &RequestHeader) -> ResponseBody {
-        let frame = self.frame().expect("an answer");
-        let response = decode_response(frame, to.api_key, to.api_version).expect("a whole answer");
-        assert_eq!(response.correlation_id, to.correlation_id, "answers stay in line");
+        let frame = self.frame().expect("read the response");
+        let response = decode_response(frame, to.api_key, to.api_version).expect("decode the response");
+        assert_eq!(response.correlation_id, to.correlation_id, "responses arrive in request order");
         response.body
     }
 
@@ -134,7 +134,7 @@ impl Client {
     pub(crate) fn try_call(&mut self, api_version: i16, body: &RequestBody) -> io::Result<ResponseBody> {
         let (header, bytes) = self.encode(api_version, body);
         self.stream.write_all(&bytes)?;
-        let response = decode_response(self.frame()?, header.api_key, header.api_version).expect("a whole answer");
+        let response = decode_response(self.frame()?, header.api_key, header.api_version).expect("decode the response");
         Ok(response.body)
     }
 
@@ -150,7 +150,7 @@ impl Client {
     pub(crate) fn expect_end(&mut self) {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
-            Ok(_) => assert_eq!(rest, b"", "bytes after the last answer"),
+            Ok(_) => assert_eq!(rest, b"", "unexpected bytes after the last response"),
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionReset),
         }
     }
