@@ -102,7 +102,7 @@ pub fn start_with<M: Machine>(
     let machine = machine(config, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
-    let mut driver = Driver::new(machine, peers, disk, compute, port_signal);
+    let mut driver = Driver::new(options.node, machine, peers, disk, compute, port_signal);
     driver.set_data_dir(directory.path());
     if let Some(recorder) = recorder {
         driver.record(recorder);

@@ -8,6 +8,7 @@
 //! and whenever the alarm is due, and finally `Driver::finish`.
 
 mod event_log;
+mod leader_changes;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use tidelog_core::broker::{Broker, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::halt::Halt;
-use tidelog_core::id::ConnId;
+use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
 use tidelog_core::time::{self, Instant, Now};
 use tokio::sync::oneshot;
 use tracing::debug;
@@ -29,7 +30,7 @@ use crate::inbox::Message;
 use crate::link::Link;
 use crate::peer::Peers;
 use crate::record::Recorder;
-use event_log::{EventLog, log};
+use event_log::EventLog;
 
 /// Readiness checks are spaced by this multiple of their duration, which limits them to 5% of the driver's time.
 const READY_CHECK_BACKOFF: u64 = 20;
@@ -42,6 +43,10 @@ pub trait Machine: Send + 'static {
     fn status(&self) -> Status;
     /// See [`Broker::accepts_clients`].
     fn answers(&self) -> bool;
+    /// Returns the name of the partition that `group` replicates, such as `orders-0`, if it is known. Used for logging.
+    fn partition_name(&self, _group: RaftGroupId) -> Option<String> {
+        None
+    }
 }
 
 impl Machine for Broker {
@@ -55,6 +60,10 @@ impl Machine for Broker {
 
     fn answers(&self) -> bool {
         Broker::accepts_clients(self)
+    }
+
+    fn partition_name(&self, group: RaftGroupId) -> Option<String> {
+        self.inspect().partition_name(group)
     }
 }
 
@@ -105,7 +114,14 @@ pub(crate) struct Driver<M> {
 
 impl<M: Machine> Driver<M> {
     /// Creates a driver. It signals `open_port` as soon as the broker can serve clients.
-    pub(crate) fn new(machine: M, peers: Peers, disk: Disk, compute: Compute, open_port: oneshot::Sender<()>) -> Self {
+    pub(crate) fn new(
+        node: NodeId,
+        machine: M,
+        peers: Peers,
+        disk: Disk,
+        compute: Compute,
+        open_port: oneshot::Sender<()>,
+    ) -> Self {
         Self {
             machine,
             clock: Clock::start(),
@@ -118,7 +134,7 @@ impl<M: Machine> Driver<M> {
             disk,
             compute,
             recorder: None,
-            event_log: EventLog::default(),
+            event_log: EventLog::new(node),
             out: Effects::default(),
         }
     }
@@ -212,7 +228,8 @@ impl<M: Machine> Driver<M> {
 
     /// Releases all connections, which close after sending their queued responses and envelopes. The caller must shut
     /// down the returned disk and compute threads.
-    pub(crate) fn finish(self) -> (Disk, Compute) {
+    pub(crate) fn finish(mut self) -> (Disk, Compute) {
+        self.event_log.flush();
         (self.disk, self.compute)
     }
 
@@ -231,9 +248,7 @@ impl<M: Machine> Driver<M> {
         if let Some(recorder) = &mut self.recorder {
             recorder.outcome(&self.out);
         }
-        for event in self.out.events.drain(..) {
-            log(event, now.mono, &mut self.event_log);
-        }
+        self.event_log.log_step(self.out.events.drain(..), now.mono, &self.machine);
         let mut halt = None;
         for effect in self.out.effects.drain(..) {
             match effect {

@@ -63,7 +63,7 @@ pub async fn run<M: Machine>(
     let machine = machine(config, boot);
     let (peers, links) = peer::queues(options.node, dir.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
-    let mut driver = Driver::new(machine, peers, disk, Compute::start(&inbox), port_signal);
+    let mut driver = Driver::new(options.node, machine, peers, disk, Compute::start(&inbox), port_signal);
     if let Some(recorder) = recorder {
         driver.record(recorder);
     }
