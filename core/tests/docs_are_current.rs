@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use tidelog_core::controller::configs::{DEFINITIONS, Standing};
+use tidelog_core::controller::configs::{DEFINITIONS, Support};
 
 const FILE: &str = "../docs/topic-configs.md";
 
@@ -16,9 +16,9 @@ fn table() -> String {
         .to_owned();
     for config in DEFINITIONS {
         let here = match config.standing {
-            Standing::Effective => "effective",
-            Standing::Given => "accepted",
-            Standing::Fixed => "default only",
+            Support::Effective => "effective",
+            Support::Given => "accepted",
+            Support::Fixed => "default only",
         };
         let default = if config.default.is_empty() { "(none)" } else { config.default };
         writeln!(text, "| `{}` | {default} | {here} | {} |", config.name, config.doc).expect("a string takes anything");

@@ -88,7 +88,7 @@ fn founded() -> Cluster {
         (NodeId(node.into()), Controller { replica: ReplicaId(node.into()), directory, voter: true, renewed: 0 })
     };
     let mut cluster = Cluster::new(0);
-    cluster.image = Image::new(CLUSTER).founded_by(FeatureLevel::FIRST, (1..=3).map(member));
+    cluster.image = Image::new(CLUSTER).with_initial_members(FeatureLevel::FIRST, (1..=3).map(member));
     for node in 1..=3 {
         cluster.apply(Command::RegisterBroker(register(node))).unwrap();
     }
@@ -183,7 +183,7 @@ fn a_founder_replaced_before_it_registered_stays_out() {
         let directory = DirectoryId([node; 16]);
         (NodeId(node.into()), Controller { replica: ReplicaId(node.into()), directory, voter: true, renewed: 0 })
     };
-    cluster.image = Image::new(CLUSTER).founded_by(FeatureLevel::FIRST, (1..=3).map(member));
+    cluster.image = Image::new(CLUSTER).with_initial_members(FeatureLevel::FIRST, (1..=3).map(member));
     cluster.apply(Command::RegisterBroker(register(1))).unwrap();
     assert_eq!(admit(&mut cluster, 3, EMPTY), Ok(false));
     let admitted = replica_ids(&cluster, 3);

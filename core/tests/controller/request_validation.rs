@@ -10,7 +10,7 @@ use tidelog_core::controller::configs::{self, Overrides, TopicConfig, WHOLE};
 use tidelog_core::controller::describe::{BrokerSettings, describe_configs};
 use tidelog_core::controller::image::Rejection;
 use tidelog_core::controller::topics::{self, CreateStep};
-use tidelog_core::controller::{COMMAND_BYTES_MAX, CONFIG_VALUE_BYTES_MAX, answers};
+use tidelog_core::controller::{COMMAND_BYTES_MAX, CONFIG_VALUE_BYTES_MAX, responses};
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
@@ -84,7 +84,7 @@ fn no_client_makes_a_topic_of_the_brokers() {
     let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
     let topics = Some(vec![topic(OFFSETS), topic("new")]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..MetadataRequest::default() };
-    assert_eq!(answers::metadata(&cluster.image, &|_| None, None, 12, &request).missing, ["new"]);
+    assert_eq!(responses::metadata(&cluster.image, &|_| None, None, 12, &request).missing, ["new"]);
 }
 
 #[test]
@@ -309,6 +309,6 @@ fn the_kind_of_a_topic_is_said_only_where_all_brokers_know_of_kinds() {
 fn an_old_client_that_names_no_topic_is_refused_all_of_them() {
     let topic = |name: Option<&str>| MetadataRequestTopic { name: name.map(str::to_owned), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic(Some("t")), topic(None)]), ..MetadataRequest::default() };
-    let answer = answers::metadata(&cluster().image, &|_| None, None, 11, &request).response;
+    let answer = responses::metadata(&cluster().image, &|_| None, None, 11, &request).response;
     assert_eq!((answer.throttle_time_ms, answer.topics[0].error_code), (0, ErrorCode::InvalidRequest.code()));
 }

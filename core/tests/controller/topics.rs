@@ -254,8 +254,8 @@ fn commands_of_another_life_are_refused() {
 }
 
 /// Producers with an id below this go on in the topic of this name.
-fn heirs_below(cluster: &Cluster, topic: &str) -> i64 {
-    cluster.image.topic_named(topic).expect("it stands").heirs_below().0
+fn inherited_producers_below(cluster: &Cluster, topic: &str) -> i64 {
+    cluster.image.topic_named(topic).expect("it stands").inherited_producers_below().0
 }
 
 #[test]
@@ -263,16 +263,19 @@ fn heirs_are_those_whose_ids_were_given_out_before_the_former_topic_was_deleted(
     let mut cluster = Cluster::new(1);
     let Ok(Applied::ProducerIds { first: before, count }) = cluster.allocate() else { panic!("given") };
     cluster.create("a", 1, 1).unwrap();
-    assert_eq!(heirs_below(&cluster, "a"), 0, "there was none of its name");
+    assert_eq!(inherited_producers_below(&cluster, "a"), 0, "there was none of its name");
     cluster.delete(name("a")).unwrap();
     let deleted = i64::try_from(cluster.index).unwrap();
     // Given out between the deletion and the creation: its producer never wrote to the former topic.
     let Ok(Applied::ProducerIds { first: between, .. }) = cluster.allocate() else { panic!("given") };
     cluster.create("b", 1, 1).unwrap();
     cluster.create("a", 1, 1).unwrap();
-    assert_eq!(heirs_below(&cluster, "a"), deleted * 1_000);
-    assert!(before + i64::from(count) <= heirs_below(&cluster, "a") && heirs_below(&cluster, "a") <= between);
-    assert_eq!(heirs_below(&cluster, "b"), 0, "another name is another topic");
+    assert_eq!(inherited_producers_below(&cluster, "a"), deleted * 1_000);
+    assert!(
+        before + i64::from(count) <= inherited_producers_below(&cluster, "a")
+            && inherited_producers_below(&cluster, "a") <= between
+    );
+    assert_eq!(inherited_producers_below(&cluster, "b"), 0, "another name is another topic");
 }
 
 #[test]
@@ -281,18 +284,22 @@ fn of_several_deletions_the_last_counts() {
     let mut deleted = 0;
     for _ in 0..3 {
         cluster.create("a", 1, 1).unwrap();
-        assert_eq!(heirs_below(&cluster, "a"), deleted * 1_000);
+        assert_eq!(inherited_producers_below(&cluster, "a"), deleted * 1_000);
         cluster.delete(name("a")).unwrap();
         deleted = i64::try_from(cluster.index).unwrap();
     }
     // Deletions of the topic that stands, and of others, do not change what it began with.
     cluster.create("a", 1, 1).unwrap();
-    let before = heirs_below(&cluster, "a");
+    let before = inherited_producers_below(&cluster, "a");
     cluster.create("b", 1, 1).unwrap();
     cluster.delete(name("b")).unwrap();
-    assert_eq!(heirs_below(&cluster, "a"), before);
+    assert_eq!(inherited_producers_below(&cluster, "a"), before);
     let again = Image::decode(cluster.image.encode(), FeatureLevel::NEWEST).expect("its own snapshot");
-    assert_eq!(again.topic_named("a").map(|topic| topic.heirs_below().0), Some(before), "a snapshot keeps it");
+    assert_eq!(
+        again.topic_named("a").map(|topic| topic.inherited_producers_below().0),
+        Some(before),
+        "a snapshot keeps it"
+    );
 }
 
 #[test]
@@ -302,7 +309,7 @@ fn a_creation_that_does_not_speak_of_heirs_has_none() {
     cluster.create("a", 1, 1).unwrap();
     cluster.delete(name("a")).unwrap();
     cluster.create("a", 1, 1).unwrap();
-    assert_eq!(heirs_below(&cluster, "a"), 0);
+    assert_eq!(inherited_producers_below(&cluster, "a"), 0);
 }
 
 #[test]
@@ -330,7 +337,7 @@ fn the_oldest_tombstones_go_and_the_newest_stays() {
         cluster.delete(name("a")).unwrap();
     }
     cluster.create("b", 1, 1).unwrap();
-    assert_eq!(heirs_below(&cluster, "b"), 0);
+    assert_eq!(inherited_producers_below(&cluster, "b"), 0);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use tidelog_core::compute::Job;
 use tidelog_core::id::{FileId, FileIds, FileKind, Offset};
 use tidelog_core::kafka::batch::{Batch, Builder, Check, Record, validate, views};
-use tidelog_core::log::{Compacted, Done, Log, Manifest, NotNow, Read, Settings};
+use tidelog_core::log::{Compacted, CompactionNotStarted, Done, Log, Manifest, Read, Settings};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Timestamp;
 
@@ -180,7 +180,7 @@ impl World {
         if let Some(mark) = self.ready.take() {
             self.mark = Some(mark);
             if told {
-                self.log.checkpoint_marked();
+                self.log.checkpoint_recorded();
                 self.drain();
             }
         }
@@ -464,7 +464,7 @@ fn damage_ends_a_compaction_and_is_told() {
         assert_eq!(world.log.damage().map(|(file, _)| file), Some(segments[2]), "harm {nth}");
         assert_eq!((world.log.is_compacting(), world.log.compacted()), (false, Compacted::default()), "harm {nth}");
         assert_eq!(world.disk.files(), before, "harm {nth}");
-        assert_eq!(world.log.compact(world.aimed, 1_200, 7), Err(NotNow::NotReady), "harm {nth}");
+        assert_eq!(world.log.compact(world.aimed, 1_200, 7), Err(CompactionNotStarted::NotReady), "harm {nth}");
     }
 }
 

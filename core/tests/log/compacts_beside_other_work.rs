@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{Compacted, Done, NotNow, Settings, SnapshotReceiver};
+use tidelog_core::log::{Compacted, CompactionNotStarted, Done, Settings, SnapshotReceiver};
 use tidelog_core::time::Timestamp;
 
 use super::replica::{PIECE_BYTES, Replica};
@@ -21,27 +21,27 @@ fn only_sealed_segments_before_the_last_are_compacted_and_only_once() {
     let mut replica = Replica::of_keys(1, "aa bb");
     replica.append_keys(" ");
     replica.settle();
-    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(NotNow::NotReady), "it is the last");
+    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(CompactionNotStarted::NotReady), "it is the last");
     replica.append_keys("cc d");
-    assert_eq!(replica.log.compact(up_to(6), 4_000, 7), Err(NotNow::NotReady), "it is not written");
+    assert_eq!(replica.log.compact(up_to(6), 4_000, 7), Err(CompactionNotStarted::NotReady), "it is not written");
     replica.log.flush();
     let index =
         replica.hold(|it| matches!(it, DiskCommand::Write { file, .. } if file.kind() == FileKind::SegmentIndex));
-    assert_eq!(replica.log.compact(up_to(6), 4_000, 7), Err(NotNow::NotReady), "it has no index");
+    assert_eq!(replica.log.compact(up_to(6), 4_000, 7), Err(CompactionNotStarted::NotReady), "it has no index");
     replica.end(index);
     replica.begin_compaction(4);
     assert_eq!((replica.log.compacting_to(), replica.log.compacted()), (Offset(4), up_to(0)));
-    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(NotNow::Done), "it is on its way");
+    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(CompactionNotStarted::Done), "it is on its way");
     replica.flush();
-    assert_eq!((replica.log.compacted(), replica.log.marked_compacted()), (up_to(4), up_to(0)));
+    assert_eq!((replica.log.compacted(), replica.log.recorded_compaction()), (up_to(4), up_to(0)));
     assert_eq!(replica.offsets(), [1, 3, 4, 5, 6]);
     let bytes: Vec<u64> = replica.log.extents().map(|extent| extent.bytes).collect();
     assert_eq!(replica.log.tail_bytes(), bytes[1] + bytes[2], "what was not compacted stays in memory");
     let compacted = replica.log.files().next().expect("the first segment's");
     assert_eq!(replica.disk.files[&compacted].len() as u64, bytes[0], "its room is given back");
     replica.checkpoint();
-    assert_eq!((replica.log.marked_compacted(), replica.log.wants_checkpoint()), (up_to(4), false));
-    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(NotNow::Done));
+    assert_eq!((replica.log.recorded_compaction(), replica.log.wants_checkpoint()), (up_to(4), false));
+    assert_eq!(replica.log.compact(up_to(4), 4_000, 7), Err(CompactionNotStarted::Done));
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn what_retention_has_removed_counts_as_compacted() {
     let mut replica = Replica::of_keys(1, "aa b");
     replica.log.set_log_start(Offset(2));
     replica.checkpoint();
-    assert_eq!(replica.log.compact(up_to(2), 4_000, 7), Err(NotNow::Done));
+    assert_eq!(replica.log.compact(up_to(2), 4_000, 7), Err(CompactionNotStarted::Done));
     assert_eq!((replica.log.compacted(), replica.log.wants_checkpoint()), (up_to(2), true));
     replica.append_keys("c");
     replica.disk.fails = true;
@@ -81,7 +81,7 @@ fn segments_are_merged_if_they_fit_exactly_and_take_the_room_of_one_at_a_time() 
         replica.begin_compaction(4);
         replica.settle();
         assert_eq!(replica.log.is_compacting(), less > 0, "the second waits until the files of the first are gone");
-        assert!(!replica.log.is_at_rest() || less == 0);
+        assert!(!replica.log.is_idle() || less == 0);
         replica.checkpoint();
         assert_eq!((ends(&replica), replica.log.is_compacting()), (expected, false));
     }
@@ -134,7 +134,7 @@ fn a_compaction_that_is_given_up_leaves_no_file_and_no_damage() {
                 replica.install(SnapshotReceiver::new(manifest.clone(), PIECE_BYTES), &theirs);
                 assert_eq!((replica.offsets(), replica.log.wants_checkpoint()), ((0..9).collect(), false));
             }
-            assert_eq!((replica.damaged(), replica.log.is_at_rest()), (None, true), "{steps}");
+            assert_eq!((replica.damaged(), replica.log.is_idle()), (None, true), "{steps}");
             replica.has_no_other_files();
         }
     }

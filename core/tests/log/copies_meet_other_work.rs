@@ -5,15 +5,22 @@ use std::collections::BTreeSet;
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::id::{FileId, FileKind, Offset};
 use tidelog_core::limits::COPY_PULLS_MAX;
-use tidelog_core::log::{Ask, CopyId, Done, Manifest, Progress, Read, SnapshotReceiver, Unfit};
+use tidelog_core::log::{
+    ChunkRequest, Done, Manifest, Progress, Read, SnapshotReadId, SnapshotReceiver, UnexpectedChunk,
+};
 
 use super::replica::{END, Held, PIECE_BYTES, Replica, keyed};
 
 impl Replica {
-    fn answer(&mut self, files: &mut SnapshotReceiver, theirs: &Self, ask: Ask) -> Result<(), Unfit> {
+    fn answer(
+        &mut self,
+        files: &mut SnapshotReceiver,
+        theirs: &Self,
+        ask: ChunkRequest,
+    ) -> Result<(), UnexpectedChunk> {
         let content = FileId::from_raw(ask.file).and_then(|file| theirs.content(file)).expect("they have it");
         let piece = content.slice(ask.at as usize..ask.at as usize + ask.len as usize);
-        files.piece(ask.file, ask.at, piece, &mut self.log, &mut self.ids)
+        files.receive_chunk(ask.file, ask.at, piece, &mut self.log, &mut self.ids)
     }
 
     /// The command that the copy wants next.
@@ -31,7 +38,10 @@ impl Replica {
     /// Pulls until the copy wants such a command, which is not carried out.
     fn pull_until(&mut self, files: &mut SnapshotReceiver, theirs: &Self, such: fn(&DiskCommand) -> bool) -> Held {
         for _ in 0..100 {
-            files.asks().into_iter().for_each(|ask| self.answer(files, theirs, ask).expect("it was asked for"));
+            files
+                .chunk_requests()
+                .into_iter()
+                .for_each(|ask| self.answer(files, theirs, ask).expect("it was asked for"));
             match self.wanted(files) {
                 Some(held) if such(&held.1) => return held,
                 Some(held) => self.carry_out(files, held),
@@ -51,13 +61,13 @@ fn offer(theirs: &mut Replica) -> SnapshotReceiver {
 fn pieces_may_come_in_any_order_and_only_those_that_are_lost_are_asked_for_again() {
     let (mut theirs, mut ours) = (Replica::new(1, 9), Replica::new(2, 0));
     let mut files = SnapshotReceiver::new(theirs.checkpoint(), 30);
-    let asks = files.asks();
-    assert_eq!((asks.len(), files.asks()), (COPY_PULLS_MAX, Vec::new()));
-    assert_eq!(ours.answer(&mut files, &theirs, Ask { len: 29, ..asks[1] }), Err(Unfit));
+    let asks = files.chunk_requests();
+    assert_eq!((asks.len(), files.chunk_requests()), (COPY_PULLS_MAX, Vec::new()));
+    assert_eq!(ours.answer(&mut files, &theirs, ChunkRequest { len: 29, ..asks[1] }), Err(UnexpectedChunk));
     assert_eq!(ours.answer(&mut files, &theirs, asks[1]), Ok(()));
-    assert_eq!(ours.answer(&mut files, &theirs, asks[1]), Err(Unfit), "it came before");
+    assert_eq!(ours.answer(&mut files, &theirs, asks[1]), Err(UnexpectedChunk), "it came before");
     files.retry();
-    assert_eq!(files.asks(), [asks[0], asks[2], asks[3]]);
+    assert_eq!(files.chunk_requests(), [asks[0], asks[2], asks[3]]);
     assert_eq!(ours.answer(&mut files, &theirs, asks[0]), Ok(()));
     files.renew(theirs.checkpoint(), &mut ours.log);
     ours.install(files, &theirs);
@@ -68,7 +78,7 @@ fn no_more_is_asked_for_while_the_disk_is_behind() {
     let (mut theirs, mut ours) = (Replica::new(1, 15), Replica::new(2, 0));
     let mut files = offer(&mut theirs);
     let held = ours.pull_until(&mut files, &theirs, |command| matches!(command, DiskCommand::Allocate { .. }));
-    assert_eq!((files.asks(), ours.wanted(&mut files)), (Vec::new(), None));
+    assert_eq!((files.chunk_requests(), ours.wanted(&mut files)), (Vec::new(), None));
     ours.carry_out(&mut files, held);
     ours.install(files, &theirs);
 }
@@ -115,13 +125,13 @@ fn a_command_of_a_copy_that_was_given_up_is_waited_for() {
         ours.checkpoint();
         let (tag, _) = ours.pull_until(&mut files, &theirs, such);
         files.renew(theirs.checkpoint(), &mut ours.log);
-        files.give_up("no", &mut ours.log);
+        files.abort("no", &mut ours.log);
         assert_eq!(files.done(tag, Err(error.clone()), &mut ours.log, &mut ours.ids), expected);
         while let Some(removal) = ours.wanted(&mut files) {
-            assert!(!files.is_over());
+            assert!(!files.is_cleaned_up());
             ours.carry_out(&mut files, removal);
         }
-        assert_eq!((files.is_over(), files.progress(), files.distrusts()), (true, Progress::Failed("no"), false));
+        assert_eq!((files.is_cleaned_up(), files.progress(), files.distrusts()), (true, Progress::Failed("no"), false));
         ours.is_tidy();
     }
 }
@@ -133,7 +143,7 @@ fn a_file_that_a_copy_was_reading_stays_until_that_read_has_ended() {
     ours.checkpoint();
     let read = ours.pull_until(&mut files, &theirs, |command| matches!(command, DiskCommand::Read { .. }));
     let DiskCommand::Read { file, .. } = read.1 else { unreachable!("it was waited for") };
-    files.give_up("no", &mut ours.log);
+    files.abort("no", &mut ours.log);
     ours.log.roll();
     ours.log.set_log_start(ours.log.next_offset());
     ours.checkpoint();
@@ -268,14 +278,14 @@ fn files_stay_until_the_last_follower_has_copied_them() {
     assert!(pins[0].has(file) && !pins[0].has(later.state));
     replica.log.unpin_snapshot(&pins[0]);
     replica.settle();
-    assert!(!replica.log.is_at_rest(), "files wait to be removed");
-    replica.log.copy(CopyId(1), file, 0, 10);
+    assert!(!replica.log.is_idle(), "files wait to be removed");
+    replica.log.read_pinned(SnapshotReadId(1), file, 0, 10);
     let read = replica.hold(|_| true);
     replica.log.unpin_snapshot(&pins[1]);
     replica.settle();
-    assert!(matches!(replica.end(read)[..], [Done::Copied(CopyId(1), Some(_))]));
+    assert!(matches!(replica.end(read)[..], [Done::Copied(SnapshotReadId(1), Some(_))]));
     replica.settle();
-    assert_eq!((replica.content(file), replica.log.is_at_rest()), (None, true));
+    assert_eq!((replica.content(file), replica.log.is_idle()), (None, true));
 }
 
 #[test]

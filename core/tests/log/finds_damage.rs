@@ -12,7 +12,7 @@ impl Replica {
     /// Moves the scrub to its end. Gives how much was read at each move.
     fn scrub(&mut self) -> Vec<u64> {
         let mut moves = Vec::new();
-        while self.log.scrub_on() {
+        while self.log.continue_scrub() {
             assert!(moves.len() < 10, "a scrub comes to its end");
             self.ran.clear();
             self.settle();
@@ -38,9 +38,9 @@ fn a_scrub_finds_every_file_that_is_not_as_it_was_written() {
             harm(&mut replica, file);
             replica.log.begin_scrub();
             replica.scrub();
-            assert_eq!((replica.damaged(), replica.log.is_at_rest()), (Some(file), false));
+            assert_eq!((replica.damaged(), replica.log.is_idle()), (Some(file), false));
             replica.log.begin_scrub();
-            replica.log.scrub_on();
+            replica.log.continue_scrub();
             replica.ran.clear();
             replica.settle();
             let is_read = |it: &DiskCommand| matches!(it, DiskCommand::Read { file: read, .. } if *read == file);
@@ -59,17 +59,17 @@ fn a_scrub_reads_each_byte_once_and_no_more_at_a_time_than_it_may() {
         replica.log.total_bytes() + replica.disk.files[&replica.file(FileKind::SegmentIndex)].len() as u64;
     replica.log.begin_scrub();
     assert_eq!(replica.commands(), [], "it waits until it is moved");
-    replica.log.scrub_on();
+    replica.log.continue_scrub();
     let first = replica.hold(|_| true);
     assert!(matches!(first.1, DiskCommand::Read { at: 0, len: SCRUB_BYTES, .. }));
     replica.log.begin_scrub();
-    replica.log.scrub_on();
+    replica.log.continue_scrub();
     assert_eq!(replica.commands(), [], "one piece at a time");
     replica.end(first);
     assert_eq!((replica.scrub(), replica.damaged()), (vec![written - SCRUB_BYTES], None));
     // Retention takes the file of which a part is read.
     replica.log.begin_scrub();
-    replica.log.scrub_on();
+    replica.log.continue_scrub();
     replica.ran.clear();
     assert_eq!((replica.settle(), replica.ran.len()), (Vec::new(), 1));
     replica.log.set_log_start(Offset(1));

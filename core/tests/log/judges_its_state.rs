@@ -123,5 +123,5 @@ fn a_log_is_restoring_until_its_state_is_read_once() {
     let read = replica.hold(|_| true);
     assert_eq!((replica.commands(), replica.log.is_usable()), (Vec::new(), false));
     assert_eq!(replica.end(read), [Done::Restored { extra: "extra".into() }]);
-    assert!(replica.log.is_usable() && replica.log.is_at_rest());
+    assert!(replica.log.is_usable() && replica.log.is_idle());
 }

@@ -136,7 +136,7 @@ impl Replica {
             Done::CheckpointReady(manifest) => Some(manifest),
             _ => None,
         });
-        self.log.checkpoint_marked();
+        self.log.checkpoint_recorded();
         self.settle();
         ready.expect("a checkpoint comes to its end")
     }
@@ -219,11 +219,11 @@ impl Replica {
 
     /// Takes the pieces that are asked for from `theirs`, and has the disk do one thing. False if nothing happened.
     pub(crate) fn pull(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> bool {
-        let asks = files.asks();
+        let asks = files.chunk_requests();
         for ask in &asks {
             let content = FileId::from_raw(ask.file).and_then(|file| theirs.content(file)).expect("they have it");
             let piece = content.slice(ask.at as usize..ask.at as usize + ask.len as usize);
-            files.piece(ask.file, ask.at, piece, &mut self.log, &mut self.ids).expect("it was asked for");
+            files.receive_chunk(ask.file, ask.at, piece, &mut self.log, &mut self.ids).expect("it was asked for");
         }
         let mut commands = Vec::new();
         files.commands(&mut self.ids, &mut commands);
@@ -235,7 +235,7 @@ impl Replica {
 
     /// Pulls until it is ready, or has failed and nothing is left of it.
     pub(crate) fn pull_all(&mut self, files: &mut SnapshotReceiver, theirs: &Self) -> Progress {
-        while files.progress() != Progress::Ready && !files.is_over() {
+        while files.progress() != Progress::Ready && !files.is_cleaned_up() {
             assert!(self.pull(files, theirs), "it stands still: {files:?}");
         }
         files.progress()

@@ -263,7 +263,7 @@ impl World {
     /// Ends one disk command, if one is out.
     pub(crate) fn pump(&mut self, which: usize) -> bool {
         if let Some(manifest) = self.removing.take() {
-            self.log.removal_marked(&manifest);
+            self.log.removal_recorded(&manifest);
             self.drain();
         }
         if self.disk.outstanding.is_empty() {
@@ -422,7 +422,7 @@ impl World {
         if let Some(mark) = self.ready.take() {
             self.mark = Some(mark);
             if told {
-                self.log.checkpoint_marked();
+                self.log.checkpoint_recorded();
                 self.drain();
             }
         }

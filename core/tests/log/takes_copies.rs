@@ -4,7 +4,7 @@
 use tidelog_core::disk::{DiskCommand, DiskError};
 use tidelog_core::id::{FileId, FileKind};
 use tidelog_core::limits::COPIED_STATE_BYTES_MAX;
-use tidelog_core::log::{CopyId, Done, Manifest, Progress, SnapshotReceiver};
+use tidelog_core::log::{Done, Manifest, Progress, SnapshotReadId, SnapshotReceiver};
 
 use super::replica::{PIECE_BYTES, Replica};
 use super::support::batch;
@@ -102,7 +102,7 @@ fn what_is_given_up_leaves_no_file() {
         let (mut ours, mut files) = (Replica::new(2, 8), SnapshotReceiver::new(manifest.clone(), PIECE_BYTES));
         ours.checkpoint();
         (0..steps).for_each(|_| _ = ours.pull(&mut files, &theirs));
-        files.give_up("no", &mut ours.log);
+        files.abort("no", &mut ours.log);
         assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Failed("no"));
         ours.is_tidy();
     }
@@ -117,7 +117,7 @@ fn what_is_given_back_keeps_no_file_of_the_log() {
     assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Ready);
     let received = files.take();
     assert!(received.files().any(|file| file == first) && received.own_files().all(|file| file != first));
-    ours.log.give_back(&received);
+    ours.log.discard_snapshot(&received);
     ours.log.set_log_start(ours.log.next_offset());
     ours.checkpoint();
     assert_eq!(ours.content(first), None);
@@ -162,7 +162,7 @@ fn a_state_that_is_empty_or_too_large_is_not_asked_for() {
         [(0, false), (1, true), (COPIED_STATE_BYTES_MAX, true), (COPIED_STATE_BYTES_MAX + 1, false)]
     {
         let mut files = SnapshotReceiver::new(Manifest { state_len, ..manifest.clone() }, PIECE_BYTES);
-        assert_eq!((files.asks().is_empty(), files.is_over()), (!asked, !asked), "{state_len}");
+        assert_eq!((files.chunk_requests().is_empty(), files.is_cleaned_up()), (!asked, !asked), "{state_len}");
     }
 }
 
@@ -175,9 +175,9 @@ fn who_lends_a_file_notices_that_it_is_short_or_gone() {
         let (_pinned, file) = (theirs.log.pin_snapshot().expect("it has a checkpoint"), theirs.file(kind));
         let len = theirs.disk.files[&file].len();
         let damage = |theirs: &mut Replica, asked: usize| {
-            theirs.log.copy(CopyId(1), file, 0, asked as u64);
+            theirs.log.read_pinned(SnapshotReadId(1), file, 0, asked as u64);
             let bytes = theirs.content(file).map(|bytes| bytes.slice(..asked.min(bytes.len())));
-            assert_eq!(theirs.settle(), [Done::Copied(CopyId(1), bytes)]);
+            assert_eq!(theirs.settle(), [Done::Copied(SnapshotReadId(1), bytes)]);
             theirs.log.damage().map(|(damaged, what)| (damaged, what.to_owned()))
         };
         assert_eq!(damage(&mut theirs, len + 1), None);

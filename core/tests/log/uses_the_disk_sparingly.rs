@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::id::{FileKind, Offset};
-use tidelog_core::log::{CopyId, Done, Settings};
+use tidelog_core::log::{Done, Settings, SnapshotReadId};
 use tidelog_core::time::Timestamp;
 
 use super::replica::{Replica, keyed};
@@ -63,7 +63,7 @@ fn a_full_disk_is_told_what_it_refused_and_is_then_asked_for_little() {
     let mut refused = Vec::new();
     for grants in [0, 1] {
         replica.disk.grants = Some(grants);
-        assert_eq!((replica.flush(), replica.log.is_at_rest()), (vec![Done::Full], false));
+        assert_eq!((replica.flush(), replica.log.is_idle()), (vec![Done::Full], false));
         refused.push(replica.log.refused());
     }
     replica.disk.grants = None;
@@ -113,28 +113,28 @@ fn a_log_is_not_at_rest_while_anything_is_to_be_done() {
         |replica| replica.begin_compaction(2),
         |replica| {
             let pinned = replica.log.pin_snapshot().expect("it has a checkpoint");
-            replica.log.copy(CopyId(1), pinned.manifest.state, 0, 1);
+            replica.log.read_pinned(SnapshotReadId(1), pinned.manifest.state, 0, 1);
         },
     ];
     for (nth, work) in works.into_iter().enumerate() {
         let mut replica = Replica::of_keys(1, "aa b");
-        assert!(replica.log.is_at_rest());
+        assert!(replica.log.is_idle());
         work(&mut replica);
         replica.log.flush();
         loop {
-            let at_rest = replica.log.is_at_rest();
+            let at_rest = replica.log.is_idle();
             if !replica.step() {
                 break;
             }
             assert!(!at_rest, "{nth}");
         }
-        assert!(replica.log.is_at_rest(), "{nth}");
+        assert!(replica.log.is_idle(), "{nth}");
     }
     let mut replica = Replica::of_keys(1, "a");
     replica.log.checkpoint("extra".into(), 3);
     let (_, state) = replica.hold(|command| matches!(command, DiskCommand::Write { .. }));
     assert!(matches!(state, DiskCommand::Write { file, .. } if replica.log.files().any(|own| own == file)));
-    assert!(!replica.log.is_at_rest());
+    assert!(!replica.log.is_idle());
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn retention_gives_files_back_on_a_disk_that_has_no_room_for_an_index_or_a_state
     replica.log.set_log_start(Offset(2));
     replica.settle();
     let manifest = replica.log.removal().expect("its only segment is over");
-    replica.log.removal_marked(&manifest);
+    replica.log.removal_recorded(&manifest);
     replica.settle();
     assert_eq!(replica.content(file), None);
     replica.restart(manifest);

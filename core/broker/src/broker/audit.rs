@@ -112,7 +112,7 @@ impl<'a> Inspection<'a> {
     /// nonzero sequence number.
     pub fn partition(self, group: RaftGroupId) -> Option<(TopicId, i32, ProducerId)> {
         let (topic, partition, _) = self.image()?.partition_of(group)?;
-        Some((topic.id, partition, topic.heirs_below()))
+        Some((topic.id, partition, topic.inherited_producers_below()))
     }
 
     /// Returns the name of a Raft group's partition in Kafka's format, such as `orders-0`.
@@ -149,8 +149,12 @@ impl<'a> Inspection<'a> {
         for (group, replica) in self.broker.replicas.iter() {
             let log = &replica.machine.log;
             let mut state = Digest(0);
-            write!(state, "{:?} {} {}", replica.machine.fold, replica.machine.digest, replica.machine.group_time.0)
-                .expect("writing to a digest cannot fail");
+            write!(
+                state,
+                "{:?} {} {}",
+                replica.machine.replicated, replica.machine.digest, replica.machine.group_time.0
+            )
+            .expect("writing to a digest cannot fail");
             groups.push(GroupAudit {
                 group,
                 applied: replica.machine.applied,

@@ -271,8 +271,8 @@ impl Broker {
                         config,
                         kind: topic.kind,
                         heirs_below: match mutants.planted(Mutant::BeginsByAge) {
-                            true => topic.older_below(),
-                            false => topic.heirs_below(),
+                            true => topic.producers_older_than_topic(),
+                            false => topic.inherited_producers_below(),
                         },
                     };
                     wanted.push((assignment, (topic.name.clone(), at)));

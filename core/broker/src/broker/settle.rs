@@ -147,7 +147,7 @@ impl Broker {
                 (Outcome::Produced(result), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::Applied { index, result }, out);
                 }
-                (Outcome::Commanded(origin, result), _) => {
+                (Outcome::Command(origin, result), _) => {
                     let affects_replicas = matches!(&*result, Ok(applied) if applied.concerns_replicas());
                     if affects_replicas && !std::mem::replace(&mut reconciled, true) {
                         self.reconcile(out);
@@ -157,13 +157,13 @@ impl Broker {
                     }
                     self.command_applied(origin, *result, out);
                 }
-                (Outcome::Coordinated(results), Some(token)) => {
+                (Outcome::GroupChanges(results), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::GroupWritesApplied(results), out);
                 }
-                (Outcome::Starts(offset), Some(token)) => {
+                (Outcome::LogStart(offset), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::LogStartApplied(offset), out);
                 }
-                (Outcome::Produced(_) | Outcome::Coordinated(_) | Outcome::Starts(_) | Outcome::Nothing, _) => {}
+                (Outcome::Produced(_) | Outcome::GroupChanges(_) | Outcome::LogStart(_) | Outcome::Nothing, _) => {}
             }
         }
         if elected {

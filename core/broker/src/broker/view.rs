@@ -2,15 +2,15 @@
 
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::controller::answers::Leader;
 use crate::controller::image::Image;
+use crate::controller::responses::Leader;
 use crate::coordinator::groups::table::Groups;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::partition::state_machine::Fold;
+use crate::partition::state_machine::ReplicatedState;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, PartitionView, View};
 use crate::time::Timestamp;
@@ -59,7 +59,7 @@ impl View for BrokerView<'_> {
     }
 
     fn accepts_any_sequence(&self, group: RaftGroupId, batch: &Batch) -> bool {
-        self.replicas.get(group).is_some_and(|replica| replica.machine.begins_anywhere(batch))
+        self.replicas.get(group).is_some_and(|replica| replica.machine.starts_mid_sequence(batch))
     }
 
     fn groups(&self, group: RaftGroupId) -> Option<&Groups> {
@@ -71,9 +71,9 @@ impl View for BrokerView<'_> {
     }
 
     fn producers(&self, group: RaftGroupId) -> Option<&Producers> {
-        match &self.replicas.get(group)?.machine.fold {
-            Fold::Partition(partition) => Some(&partition.producers),
-            Fold::Controller(_) => None,
+        match &self.replicas.get(group)?.machine.replicated {
+            ReplicatedState::Partition(partition) => Some(&partition.producers),
+            ReplicatedState::Controller(_) => None,
         }
     }
 

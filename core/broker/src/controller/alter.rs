@@ -1,7 +1,9 @@
-//! AlterConfigs, IncrementalAlterConfigs and CreatePartitions: from requests to commands, and from what came of those to answers.
+//! Turns AlterConfigs, IncrementalAlterConfigs and CreatePartitions requests into controller commands, and their
+//! results into responses.
 //!
-//! Promises one result for each resource asked for, in the order of the request. What is wrong whatever the image says is answered at once, and
-//! nothing of a resource is changed unless all of what was asked for it can be. Only topics can be changed: a broker has what it was started with.
+//! Each requested resource gets one result, in request order. Errors that do not depend on the metadata image are
+//! returned without proposing a command. The changes to one resource are atomic. Only topics can be altered: broker
+//! settings are static.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,17 +19,17 @@ use crate::kafka::messages::{
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
 
-/// What to do for one part of a request.
+/// The next step for one resource of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Nothing: this came of it.
+    /// Respond with this result without proposing a command.
     Answer(Result<(), Rejection>),
-    /// Propose this, and answer with what comes of it.
+    /// Propose this command and respond with its result.
     Propose(Command),
 }
 
-/// What a request wants for one resource, whichever of the two APIs it uses.
-struct Asked<'a> {
+/// The changes requested for one resource, in a form common to AlterConfigs and IncrementalAlterConfigs.
+struct ResourceChanges<'a> {
     kind: i8,
     name: &'a str,
     changes: Vec<(&'a str, Result<Change, Rejection>)>,
@@ -38,26 +40,27 @@ fn invalid(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::InvalidRequest, message)
 }
 
-/// What to do for an AlterConfigs request. `mint` gives each command an origin of its own.
-pub fn alter_steps(image: &Image, request: &AlterConfigsRequest, mint: impl FnMut() -> Origin) -> Vec<Step> {
-    let asked = request.resources.iter().map(|resource| {
+/// Returns one step per resource of an AlterConfigs request. `next_origin` must return a unique origin on each call.
+pub fn alter_steps(image: &Image, request: &AlterConfigsRequest, next_origin: impl FnMut() -> Origin) -> Vec<Step> {
+    let requested = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| {
             let value = config.value.clone().map(Change::Set);
             (config.name.as_str(), value.ok_or_else(|| null_value(&config.name)))
         });
         let name = &resource.resource_name;
-        Asked { kind: resource.resource_type, name, changes: changes.collect(), replaces: true }
+        ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: true }
     });
-    steps(image, asked.collect(), request.validate_only, mint)
+    steps(image, requested.collect(), request.validate_only, next_origin)
 }
 
-/// What to do for an IncrementalAlterConfigs request (KIP-339). `mint` gives each command an origin of its own.
+/// Returns one step per resource of an IncrementalAlterConfigs request (KIP-339). `next_origin` must return a unique
+/// origin on each call.
 pub fn incremental_steps(
     image: &Image,
     request: &IncrementalAlterConfigsRequest,
-    mint: impl FnMut() -> Origin,
+    next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    let asked = request.resources.iter().map(|resource| {
+    let requested = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| {
             let value = || config.value.clone().ok_or_else(|| null_value(&config.name));
             let change = match config.config_operation {
@@ -70,9 +73,9 @@ pub fn incremental_steps(
             (config.name.as_str(), change)
         });
         let name = &resource.resource_name;
-        Asked { kind: resource.resource_type, name, changes: changes.collect(), replaces: false }
+        ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: false }
     });
-    steps(image, asked.collect(), request.validate_only, mint)
+    steps(image, requested.collect(), request.validate_only, next_origin)
 }
 
 fn null_value(name: &str) -> Rejection {
@@ -80,27 +83,32 @@ fn null_value(name: &str) -> Rejection {
     invalid(format!("Null value not supported for : {name}"))
 }
 
-fn steps(image: &Image, asked: Vec<Asked<'_>>, validate_only: bool, mut mint: impl FnMut() -> Origin) -> Vec<Step> {
-    let mut times: BTreeMap<(i8, &str), u32> = BTreeMap::new();
-    for one in &asked {
-        *times.entry((one.kind, one.name)).or_default() += 1;
+fn steps(
+    image: &Image,
+    requested: Vec<ResourceChanges<'_>>,
+    validate_only: bool,
+    mut next_origin: impl FnMut() -> Origin,
+) -> Vec<Step> {
+    let mut occurrences: BTreeMap<(i8, &str), u32> = BTreeMap::new();
+    for item in &requested {
+        *occurrences.entry((item.kind, item.name)).or_default() += 1;
     }
-    let step = |one: Asked<'_>| {
-        if times[&(one.kind, one.name)] > 1 {
+    let step = |item: ResourceChanges<'_>| {
+        if occurrences[&(item.kind, item.name)] > 1 {
             return Err(invalid("Each resource must appear at most once."));
         }
-        step(image, one, validate_only, &mut mint)
+        step(image, item, validate_only, &mut next_origin)
     };
-    asked.into_iter().map(step).map(|step| step.unwrap_or_else(|rejection| Step::Answer(Err(rejection)))).collect()
+    requested.into_iter().map(step).map(|step| step.unwrap_or_else(|rejection| Step::Answer(Err(rejection)))).collect()
 }
 
 fn step(
     image: &Image,
-    asked: Asked<'_>,
+    requested: ResourceChanges<'_>,
     validate_only: bool,
-    mint: &mut impl FnMut() -> Origin,
+    next_origin: &mut impl FnMut() -> Origin,
 ) -> Result<Step, Rejection> {
-    match asked.kind {
+    match requested.kind {
         TOPIC => {}
         BROKER => {
             return Err(invalid(
@@ -109,29 +117,31 @@ fn step(
         }
         other => return Err(invalid(format!("Unsupported resource type: {other}"))),
     }
-    names::validate(asked.name).map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
-    let distinct: BTreeSet<&str> = asked.changes.iter().map(|(name, _)| *name).collect();
-    if distinct.len() < asked.changes.len() {
+    names::validate(requested.name)
+        .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
+    let distinct: BTreeSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
+    if distinct.len() < requested.changes.len() {
         return Err(invalid("Error due to duplicate config keys"));
     }
-    let changes = asked.changes.into_iter().map(|(name, change)| Ok((name.to_owned(), change?)));
+    let changes = requested.changes.into_iter().map(|(name, change)| Ok((name.to_owned(), change?)));
     let changes = changes.collect::<Result<_, Rejection>>()?;
-    can_change(image, asked.name)?;
-    let alter = AlterConfigs { origin: mint(), topic: asked.name.to_owned(), changes, replaces: asked.replaces };
+    check_feature_level(image, requested.name)?;
+    let alter =
+        AlterConfigs { origin: next_origin(), topic: requested.name.to_owned(), changes, replaces: requested.replaces };
     if validate_only {
         return Ok(Step::Answer(image.altered_configs(&alter).map(drop)));
     }
     let command = Command::AlterConfigs(alter.clone());
     if command.encode().len() > COMMAND_BYTES_MAX {
-        // Mostly nonsense, and then it is better to say what is wrong with it.
+        // An oversized command is usually invalid as well, and the validation error is more useful.
         image.altered_configs(&alter)?;
         return Err(Rejection::new(ErrorCode::PolicyViolation, "The configuration is too large."));
     }
     Ok(Step::Propose(command))
 }
 
-/// Whether a topic can be changed at the feature level in force.
-fn can_change(image: &Image, topic: &str) -> Result<(), Rejection> {
+/// Fails if the cluster's feature level does not allow altering topics.
+fn check_feature_level(image: &Image, topic: &str) -> Result<(), Rejection> {
     let (level, needed) = (image.level(), FeatureLevel::RETENTION);
     if level >= needed {
         return Ok(());
@@ -140,7 +150,7 @@ fn can_change(image: &Image, topic: &str) -> Result<(), Rejection> {
     Err(Rejection::new(ErrorCode::UnsupportedVersion, level.too_low_for("Changes to topics", needed)))
 }
 
-/// The answer for one resource.
+/// Builds the response entry for one resource.
 pub fn alter_result(kind: i8, name: &str, result: &Result<(), Rejection>) -> AlterConfigsResourceResponse {
     let rejection = result.as_ref().err();
     AlterConfigsResourceResponse {
@@ -151,32 +161,33 @@ pub fn alter_result(kind: i8, name: &str, result: &Result<(), Rejection>) -> Alt
     }
 }
 
-/// What to do for a CreatePartitions request. `mint` gives each command an origin of its own.
+/// Returns one step per topic of a CreatePartitions request. `next_origin` must return a unique origin on each call.
 pub fn partition_steps(
     image: &Image,
     request: &CreatePartitionsRequest,
-    mut mint: impl FnMut() -> Origin,
+    mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
-    let mut times: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, u32> = BTreeMap::new();
     for topic in &request.topics {
-        *times.entry(&topic.name).or_default() += 1;
+        *occurrences.entry(&topic.name).or_default() += 1;
     }
     let added = |topic: &CreatePartitionsTopic| {
-        let there = image.topic_named(&topic.name).map_or(0, |topic| topic.partitions.len() as i64);
-        (i64::from(topic.count) - there).max(0)
+        let existing = image.topic_named(&topic.name).map_or(0, |topic| topic.partitions.len() as i64);
+        (i64::from(topic.count) - existing).max(0)
     };
     let excessive = request.topics.iter().map(added).sum::<i64>();
     let mut step = |topic: &CreatePartitionsTopic| {
-        if times[topic.name.as_str()] > 1 {
+        if occurrences[topic.name.as_str()] > 1 {
             return Err(invalid("Duplicate topic name."));
         }
         names::validate(&topic.name).map_err(|_| apply::unknown_topic_name())?;
-        can_change(image, &topic.name)?;
+        check_feature_level(image, &topic.name)?;
         if excessive > i64::from(TOPIC_PARTITIONS_MAX) {
             return Err(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE));
         }
-        let assignment = topic.assignments.iter().flatten().map(|one| one.broker_ids.clone()).collect();
-        let create = CreatePartitions { origin: mint(), topic: topic.name.clone(), count: topic.count, assignment };
+        let assignment = topic.assignments.iter().flatten().map(|item| item.broker_ids.clone()).collect();
+        let create =
+            CreatePartitions { origin: next_origin(), topic: topic.name.clone(), count: topic.count, assignment };
         let empty = topic.assignments.as_ref().is_some_and(Vec::is_empty);
         if request.validate_only
             || empty
@@ -194,11 +205,11 @@ pub fn partition_steps(
         }
         Ok(Step::Propose(Command::CreatePartitions(create)))
     };
-    let steps = request.topics.iter().map(|topic| step(topic).unwrap_or_else(|why| Step::Answer(Err(why))));
+    let steps = request.topics.iter().map(|topic| step(topic).unwrap_or_else(|rejection| Step::Answer(Err(rejection))));
     steps.collect()
 }
 
-/// The answer for one topic.
+/// Builds the CreatePartitions response entry for one topic.
 pub fn partition_result(name: &str, result: &Result<(), Rejection>) -> CreatePartitionsTopicResult {
     let rejection = result.as_ref().err();
     CreatePartitionsTopicResult {

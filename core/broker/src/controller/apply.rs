@@ -1,8 +1,11 @@
-//! How commands change the image: each is judged by what the log said before it, and by nothing else.
+//! Applies commands to the metadata image. The result of a command depends only on the preceding log entries.
 //!
-//! Promises that a command that was proposed twice is applied once: a broker numbers its commands, and of each boot the
-//! last [`ORIGIN_WINDOW`](super::ORIGIN_WINDOW) numbers are remembered. Errors and their texts are those of Kafka's KRaft
-//! controller, in the order in which it looks for them.
+//! A command that is proposed twice takes effect once: each broker numbers its commands, and the image keeps the last
+//! [`ORIGIN_WINDOW`](super::ORIGIN_WINDOW) sequence numbers of the broker's current incarnation. Where Kafka's KRaft
+//! controller has the same check, the error codes, the messages and the order of the checks match it.
+//!
+//! Rejection messages are hashed into [`Image::digest`], which is stored in snapshots. Rewording one makes the digest
+//! differ between broker versions.
 
 use super::command::{
     AdmitBroker, AllocateProducerIds, AlterConfigs, Command, CreatePartitions, CreateTopic, DeleteTopic, Origin,
@@ -23,31 +26,31 @@ use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
 
-/// How many former directories of a broker are remembered.
+/// The number of previous data directories tracked per broker.
 const RETIRED_DIRECTORIES_MAX: usize = 16;
 
-/// What a topic would look like: what CreateTopics answers before it is created.
+/// The dimensions of a topic, as reported in a CreateTopics response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicShape {
-    /// How many partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas of each (of the first, if an explicit assignment differs).
+    /// The number of replicas per partition.
     pub replication_factor: i16,
 }
 
-/// Where the replicas of a valid topic go.
+/// The replica placement of validated new partitions.
 pub(super) enum Layout {
-    /// Wherever we place them.
+    /// The controller chooses the brokers.
     Automatic { partitions: u32, replication_factor: usize },
-    /// Where the client says.
+    /// The client listed the brokers of each partition.
     Manual(Vec<Vec<NodeId>>),
 }
 
 impl Image {
-    /// Applies the command at `index`. The image is at `index` afterwards, whether or not the command was rejected.
+    /// Applies the command at `index`. The image advances to `index` even if the command is rejected.
     ///
     /// # Panics
-    /// If `index` was applied already: entries come in the order of the log, each once.
+    /// If `index` was already applied.
     pub fn apply(&mut self, index: Index, command: Command) -> Result<Applied, Rejection> {
         let digest = self.advance(index).bytes(&command.encode());
         let result = match command {
@@ -66,10 +69,10 @@ impl Image {
         result
     }
 
-    /// Passes over the entry at `index`, which holds no command: a leader's first, or a change of configuration.
+    /// Advances past an entry that holds no command: a new leader's no-op entry or a Raft configuration change.
     ///
     /// # Panics
-    /// If `index` was applied already.
+    /// If `index` was already applied.
     pub fn pass(&mut self, index: Index) {
         self.digest = self.advance(index).value();
     }
@@ -80,7 +83,7 @@ impl Image {
         Digest::chained(self.digest).u64(index.0)
     }
 
-    /// Adds what came of a command, with the record it touched.
+    /// Adds a command's result, and the broker or topic that it changed, to the digest.
     fn digest_of(&self, digest: Digest, result: &Result<Applied, Rejection>) -> Digest {
         match result {
             Err(rejection) => {
@@ -136,7 +139,7 @@ impl Image {
         }
         let (retired, window) = match self.brokers.get(&node) {
             None if self.brokers.len() >= BROKERS_MAX => return invalid("There are too many brokers."),
-            // It may have been admitted on another directory before it ever registered.
+            // The broker may have been admitted with a different directory before its first registration.
             None if self.controllers.get(&node).is_some_and(|member| member.directory != directory) => {
                 let bound = self.controllers[&node].directory;
                 return duplicate(format!(
@@ -154,14 +157,15 @@ impl Image {
                 let message = format!("Broker {node} has started again since boot {boot} of directory {directory}.");
                 return Err(Rejection::new(ErrorCode::StaleBrokerEpoch, message));
             }
-            // Replicas are bound to the directory: on another one they would have forgotten votes and acknowledged data.
+            // Replicas are bound to their directory. On a different one they would lack their votes and acknowledged
+            // entries.
             Some(former) if self.replicas_on(node).next().is_some() => {
                 return duplicate(format!(
                     "Broker {node} holds replicas on directory {}, and may not come back with {directory}.",
                     former.directory
                 ));
             }
-            // A member of the controller is bound to its directory in the same way.
+            // The same holds for the broker's controller replica.
             Some(former) if self.controllers.get(&node).is_some_and(|member| member.directory != directory) => {
                 return duplicate(format!(
                     "Broker {node} is a member of the controller on directory {}, and may not come back with {directory}.",
@@ -180,38 +184,38 @@ impl Image {
         Ok(Applied::BrokerRegistered { node, changed })
     }
 
-    /// Binds a broker to another directory, under new replica ids everywhere.
+    /// Binds a broker to a new data directory and gives it a new replica id in each of its Raft groups.
     fn admit_broker(&mut self, admit: &AdmitBroker) -> Result<Applied, Rejection> {
         let AdmitBroker { origin, node, directory } = *admit;
         let admitted = |repeated| Ok(Applied::BrokerAdmitted { node, directory, repeated });
         let bound = self.controllers.get(&node).map(|member| member.directory);
         let registered = self.brokers.get(&node).map(|broker| broker.directory);
-        // Its number is spent even if there is nothing to do: a late copy might find something.
+        // Consume the sequence number even if this is a no-op, because a delayed duplicate might not be one.
         let new = self.admit(origin);
         if bound == Some(directory) && registered.is_none_or(|registered| registered == directory) {
             return admitted(true);
         }
         new?;
-        let refuse = |message: String| Err(Rejection::new(ErrorCode::DuplicateVoter, message));
+        let reject = |message: String| Err(Rejection::new(ErrorCode::DuplicateVoter, message));
         if directory == DirectoryId::ZERO {
             return Err(Rejection::new(ErrorCode::InvalidRequest, "A broker runs on a formatted directory."));
         }
         let holder = self.brokers.iter().find(|(id, broker)| **id != node && broker.directory == directory);
         let member = self.controllers.iter().find(|(id, member)| **id != node && member.directory == directory);
         if let Some(other) = holder.map(|(id, _)| id).or(member.map(|(id, _)| id)) {
-            return refuse(format!("Broker {other} runs on directory {directory}: was a disk copied?"));
+            return reject(format!("Broker {other} runs on directory {directory}: was a disk copied?"));
         }
         if self.brokers.get(&node).is_some_and(|broker| broker.retired.contains(&directory)) {
-            return refuse(format!("Directory {directory} of broker {node} was replaced before: wipe it first."));
+            return reject(format!("Directory {directory} of broker {node} was replaced before: wipe it first."));
         }
         let known = self.brokers.contains_key(&node) || self.controllers.contains_key(&node);
-        // Members that never registered count as well: the controller's own group has room for so many.
+        // Members that never registered count too, because the limit also applies to the controller's Raft group.
         if !known && self.brokers.len().max(self.controllers.len()) >= BROKERS_MAX {
             return Err(Rejection::new(ErrorCode::InvalidRequest, "There are too many brokers."));
         }
         let replica = self.next_controller;
         self.next_controller = ReplicaId(replica.0 + 1);
-        // A broker that was a voter stays one; a new broker is a learner.
+        // A voter remains a voter. A new broker joins as a learner.
         let voter = self.controllers.get(&node).is_some_and(|member| member.voter);
         self.controllers.insert(node, Controller { replica, directory, voter, renewed: 0 });
         if let Some(broker) = self.brokers.get_mut(&node) {
@@ -223,7 +227,8 @@ impl Image {
         admitted(false)
     }
 
-    /// Gives a broker new replica ids in some groups, wherever the others are a majority and can make it again what it was.
+    /// Gives a broker new replica ids in the Raft groups whose state it lost, if the other replicas form a majority
+    /// that can rebuild it.
     fn renew_replicas(&mut self, renew: &RenewReplicas) -> Result<Applied, Rejection> {
         let RenewReplicas { origin, directory, lost, known } = renew;
         let node = origin.node;
@@ -235,7 +240,7 @@ impl Image {
         let (mut groups, mut unrecoverable) = (Vec::new(), Vec::new());
         for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
             let holds = partition.replicas.iter().any(|(holder, _)| *holder == node);
-            if !holds || !lost.covers(partition.group) || Self::came_to_be(partition.group) > *known {
+            if !holds || !lost.covers(partition.group) || Self::created_at(partition.group) > *known {
                 continue;
             }
             if partition.replicas.len() > 2 {
@@ -248,7 +253,7 @@ impl Image {
         Ok(Applied::ReplicasRenewed { node, groups, unrecoverable })
     }
 
-    /// Gives a member of the controller a new replica id, one for each of its lives that asks.
+    /// Gives a controller member a new replica id, at most once per incarnation.
     fn renew_controller(&mut self, renew: &RenewController) -> Result<Applied, Rejection> {
         let RenewController { node, directory, boot } = *renew;
         let replica = self.next_controller;
@@ -256,7 +261,7 @@ impl Image {
             let message = format!("Broker {node} is no member of the controller on directory {directory}.");
             return Err(Rejection::new(ErrorCode::VoterNotFound, message));
         };
-        // A broker that has registered was a member before: the command comes late.
+        // An incarnation that has registered already had a working controller replica, so the command is stale.
         let registered =
             self.brokers.get(&node).filter(|broker| broker.directory == directory).map(|broker| broker.boot);
         let repeated = boot <= member.renewed.max(registered.unwrap_or(0));
@@ -267,7 +272,7 @@ impl Image {
         Ok(Applied::ControllerRenewed { node, repeated })
     }
 
-    /// Another feature level is in force. Nothing takes it back: what was written since is not known to older versions.
+    /// Raises the feature level. It cannot be lowered, because older versions cannot read the newer formats.
     fn raise_level(&mut self, raise: &RaiseLevel) -> Result<Applied, Rejection> {
         self.admit(raise.origin)?;
         if raise.level < self.level {
@@ -275,7 +280,8 @@ impl Image {
             return Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         }
         if self.level < FeatureLevel::RETENTION && raise.level >= FeatureLevel::RETENTION {
-            // Whoever wrote there was told that nothing goes.
+            // Existing topics were created with unlimited retention. The 7-day default must not start deleting their
+            // data.
             for topic in self.topics.values_mut() {
                 topic.configs.entry("retention.ms".to_owned()).or_insert_with(|| "-1".to_owned());
             }
@@ -291,15 +297,15 @@ impl Image {
         Ok(Applied::TopicAltered { id })
     }
 
-    /// What a topic would have set, if that is allowed. Does not look at the origin of the command.
+    /// Validates `alter` and returns the topic's resulting config overrides. Ignores the command's origin.
     pub(super) fn altered_configs(&self, alter: &AlterConfigs) -> Result<(TopicId, Overrides), Rejection> {
         let topic = self.topic_named(&alter.topic).ok_or_else(unknown_topic_name)?;
         if topic.kind != TopicKind::Records {
             let message = format!("The topic '{}' belongs to the brokers, which set it up themselves.", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
-        let nothing = Overrides::new();
-        let before = if alter.replaces { &nothing } else { &topic.configs };
+        let empty = Overrides::new();
+        let before = if alter.replaces { &empty } else { &topic.configs };
         let configs = configs::changed(before, &alter.changes, self.level)
             .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.to_string()))?;
         Ok((topic.id, configs))
@@ -320,7 +326,7 @@ impl Image {
         Ok(Applied::TopicAltered { id })
     }
 
-    /// Where the partitions would go that a topic is to get, if it can. Does not look at the origin of the command.
+    /// Validates `create` and returns the placement of the new partitions. Ignores the command's origin.
     pub(super) fn added_partitions(&self, create: &CreatePartitions) -> Result<(TopicId, Layout), Rejection> {
         let topic = self.topic_named(&create.topic).ok_or_else(unknown_topic_name)?;
         if topic.kind != TopicKind::Records {
@@ -341,7 +347,7 @@ impl Image {
         if count > TOPIC_PARTITIONS_MAX {
             return Err(Rejection::new(ErrorCode::PolicyViolation, EXCESSIVE));
         }
-        self.has_room(added.into())?;
+        self.check_partition_limit(added.into())?;
         let replication_factor = topic.partitions[0].replicas.len();
         if create.assignment.is_empty() {
             return match self.brokers.len() < replication_factor {
@@ -360,8 +366,8 @@ impl Image {
         Ok((topic.id, Layout::Manual(nodes.collect::<Result<_, _>>()?)))
     }
 
-    /// Whether the cluster can hold so many partitions more.
-    fn has_room(&self, partitions: u64) -> Result<(), Rejection> {
+    /// Fails if adding `partitions` would exceed the cluster-wide partition limit.
+    fn check_partition_limit(&self, partitions: u64) -> Result<(), Rejection> {
         if self.partitions() as u64 + partitions > PARTITIONS_TOTAL_MAX {
             let message = format!(
                 "The cluster holds {} partitions; with {partitions} more it would hold more than {PARTITIONS_TOTAL_MAX}.",
@@ -372,7 +378,7 @@ impl Image {
         Ok(())
     }
 
-    /// The brokers that a client gives one partition, of which each is to have so many.
+    /// Validates the manual replica list of one partition. `factor` is the required length, if already known.
     fn assigned(&self, brokers: &[i32], factor: Option<usize>) -> Result<Vec<NodeId>, Rejection> {
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
         if brokers.is_empty() {
@@ -401,25 +407,26 @@ impl Image {
         }
     }
 
-    /// The planted bug: which commands were applied is not remembered.
+    /// For a planted bug: clears the deduplication windows.
     pub(crate) fn forget_commands(&mut self) {
         self.brokers.values_mut().for_each(|broker| broker.window = OriginWindow::default());
     }
 
-    /// Whether a command is new. It counts as applied from here on.
+    /// Records the command as applied. Fails if it is a duplicate or comes from a stale incarnation or directory.
     fn admit(&mut self, origin: Origin) -> Result<(), Rejection> {
         let Some(broker) = self.brokers.get_mut(&origin.node).filter(|broker| broker.boot == origin.boot) else {
             let message = format!("Boot {} of broker {} is not registered.", origin.boot, origin.node);
             return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, message));
         };
-        if broker.numbered_before(origin.sequence) {
+        if broker.is_from_retired_directory(origin.sequence) {
             let message = format!("Broker {} does not run on the directory of this command any more.", origin.node);
             return Err(Rejection::new(ErrorCode::StaleBrokerEpoch, message));
         }
         if broker.window.admit(origin.sequence) {
             return Ok(());
         }
-        // The command was answered when it was first applied. A client that still waits does not know the outcome.
+        // The result was delivered when the command was first applied. For a client that is still waiting, the outcome
+        // is unknown.
         Err(Rejection::new(ErrorCode::RequestTimedOut, "The command was received before; its outcome is not known."))
     }
 
@@ -455,7 +462,7 @@ impl Image {
         Ok(Applied::TopicCreated { id, repeated: false })
     }
 
-    /// Whether the topic could be created now. Does not look at the origin of the command.
+    /// Checks whether the topic could be created now. Ignores the command's origin.
     pub fn validate_create(&self, create: &CreateTopic) -> Result<TopicShape, Rejection> {
         let (partitions, replication_factor) = match self.layout(create)? {
             Layout::Automatic { partitions, replication_factor } => (partitions as usize, replication_factor),
@@ -489,7 +496,7 @@ impl Image {
         if partitions > TOPIC_PARTITIONS_MAX as u64 {
             return Err(Rejection::new(ErrorCode::PolicyViolation, EXCESSIVE));
         }
-        self.has_room(partitions)?;
+        self.check_partition_limit(partitions)?;
         Ok(layout)
     }
 
@@ -516,8 +523,8 @@ impl Image {
     }
 
     fn manual(&self, create: &CreateTopic) -> Result<Layout, Rejection> {
-        let request = |what: &str| {
-            let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
+        let request = |field: &str| {
+            let message = format!("A manual partition assignment was specified, but {field} was not set to -1.");
             Err(Rejection::new(ErrorCode::InvalidRequest, message))
         };
         if create.replication_factor != -1 {
@@ -599,15 +606,15 @@ fn unreachable_factor(replication_factor: usize, brokers: usize) -> Rejection {
     Rejection::new(ErrorCode::InvalidReplicationFactor, message)
 }
 
-/// What Kafka says of an unknown topic name.
+/// Returns Kafka's error for an unknown topic name.
 pub(super) fn unknown_topic_name() -> Rejection {
     Rejection::new(ErrorCode::UnknownTopicOrPartition, "This server does not host this topic-partition.")
 }
 
-/// What Kafka says of an unknown topic id.
+/// Returns Kafka's error for an unknown topic id.
 pub(super) fn unknown_topic_id() -> Rejection {
     Rejection::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
 }
 
-/// What Kafka says of more partitions than a request may create.
+/// Kafka's message for a request that creates too many partitions.
 pub(super) const EXCESSIVE: &str = "Excessively large number of partitions per request.";

@@ -1,11 +1,11 @@
 //! The commands in the controller's log, and their encoding.
 //!
-//! Each command is written in the first version that says what it says, so that what was asked under an older one means the same for
-//! ever, byte for byte. Which versions may be written is said by the feature level in force ([`crate::level`]).
+//! Each command is encoded in the lowest format version that can represent it, so existing commands keep their bytes
+//! and meaning when a version is added. The cluster's feature level determines which versions may be written
+//! ([`crate::level`]).
 //!
-//! Promises that decoding never panics, that what decodes is well formed (numbers in range, ids of the right length), and
-//! that a newer version is refused rather than misread. Does not judge whether a command makes sense: that is
-//! [`Image::apply`](super::image::Image::apply)'s.
+//! Decoding never panics, checks that numbers are in range and ids have the right length, and rejects newer versions.
+//! Semantic validation happens in [`Image::apply`](super::image::Image::apply).
 
 pub(super) mod wire;
 
@@ -18,20 +18,23 @@ use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
 use crate::rng::mix;
 
-/// Where a command comes from, so that one that was sent twice is applied once.
+/// Identifies a command, so that a retried command is applied only once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Origin {
-    /// The broker that proposed it.
+    /// The broker that proposed the command.
     pub node: NodeId,
-    /// The boot counter of that broker's life.
+    /// The broker's boot counter, which identifies its incarnation.
     pub boot: u64,
-    /// Ascending within that life, never given twice, and on another disk of the broker from another beginning.
+    /// Strictly increasing within the incarnation, starting above [`Origin::beginning`].
     pub sequence: u64,
 }
 
 impl Origin {
-    /// The number behind which the commands of each life on a disk begin. A broker on an empty disk counts its boots from one again and sees the whole
-    /// history: by their numbers its commands are told from those of its predecessor.
+    /// Returns the number above which every incarnation on `directory` starts its sequence numbers.
+    ///
+    /// After a disk replacement, a broker's boot counter restarts at 1 and the broker replays the whole controller log.
+    /// A different starting point per directory lets it distinguish its own commands from those made on the previous
+    /// disk.
     pub fn beginning(directory: DirectoryId) -> u64 {
         let half = |from: usize| u64::from_le_bytes(std::array::from_fn(|at| directory.0[from + at]));
         mix(half(0) ^ mix(half(8))) >> 16
@@ -41,75 +44,75 @@ impl Origin {
 /// One entry of the controller's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// A broker registers itself; at every start, and when its registration changes.
+    /// Register a broker. Proposed at every startup and whenever the registration changes.
     RegisterBroker(RegisterBroker),
     /// Create a topic.
     CreateTopic(CreateTopic),
     /// Delete a topic.
     DeleteTopic(DeleteTopic),
-    /// Allocate producer ids for a broker to give out.
+    /// Allocate a block of producer ids to a broker.
     AllocateProducerIds(AllocateProducerIds),
-    /// Admit a broker on a disk that was empty: a known broker, or a new one.
+    /// Admit a new broker, or a known broker whose disk was replaced.
     AdmitBroker(AdmitBroker),
-    /// Give a broker new replica ids in partitions: its journal was damaged.
+    /// Give a broker new replica ids in partitions after its journal was damaged.
     RenewReplicas(RenewReplicas),
-    /// Give a broker a new replica id in the controller's group: its journal was damaged.
+    /// Give a broker a new replica id in the controller's Raft group after its journal was damaged.
     RenewController(RenewController),
     /// Raise the feature level.
     RaiseLevel(RaiseLevel),
     /// Change the configs of a topic.
     AlterConfigs(AlterConfigs),
-    /// Give a topic more partitions.
+    /// Add partitions to a topic.
     CreatePartitions(CreatePartitions),
 }
 
-/// A broker registers itself: its id, its address and its data directory.
+/// Registers a broker's id, address and data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RegisterBroker {
-    /// Its id.
+    /// The broker id.
     pub node: NodeId,
-    /// Where clients reach it: a host name or address.
+    /// The advertised host name or IP address.
     pub host: String,
-    /// Where clients reach it: the port.
+    /// The advertised port.
     pub port: u16,
-    /// Its rack, if it has one.
+    /// The broker's rack, if configured.
     pub rack: Option<String>,
-    /// The data directory it runs on.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The boot counter of that directory.
+    /// The boot counter stored in that directory.
     pub boot: u64,
 }
 
-/// Create a topic. Counts and names are as the client sent them: they are checked when the command is applied.
+/// Creates a topic. The name and counts are unvalidated client input until the command is applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreateTopic {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; -1 for the default.
+    /// The number of partitions, or -1 for the default.
     pub partitions: i32,
-    /// How many replicas of each; -1 for the default.
+    /// The number of replicas per partition, or -1 for the default.
     pub replication_factor: i16,
-    /// Which brokers hold which partition, if the client says so; then both counts are -1. Empty: placed by us.
+    /// A manual replica assignment, which requires both counts to be -1. If empty, the controller places the replicas.
     pub assignment: Vec<Assigned>,
-    /// The configs that differ from the defaults, or are to stay when those change.
+    /// The topic's config overrides.
     pub configs: BTreeMap<String, String>,
-    /// What -1 means; part of the command, so that every broker reads the same.
+    /// The proposing broker's defaults. They are part of the command so that all brokers apply the same values.
     pub defaults: Defaults,
-    /// Whether producers of the former topic of this name may go on in this one, wherever they are in their sequences. What was
-    /// asked for before version 2 does not say so.
+    /// Whether producers of a deleted topic with the same name may continue their sequence numbers in this topic.
+    /// Always false in version 1 commands.
     pub heirs: bool,
-    /// What it is for. What was asked for below feature level 1 does not say it, and is for records.
+    /// The topic's purpose. `None` in commands written below feature level 1, where it means [`TopicKind::Records`].
     pub kind: Option<TopicKind>,
 }
 
-/// What a topic is for: fixed when it is created, and never told from its name.
+/// The purpose of a topic. It is fixed at creation and never inferred from the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TopicKind {
-    /// Records of clients.
+    /// An ordinary topic that stores client records.
     Records = 1,
-    /// Consumer groups: their generations and committed offsets.
+    /// The internal topic that stores consumer group metadata and committed offsets.
     Offsets = 2,
 }
 
@@ -123,21 +126,21 @@ impl TopicKind {
     }
 }
 
-/// One partition of an explicit assignment, as the client sent it.
+/// One partition of a manual replica assignment, as sent by the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assigned {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
     /// The brokers, the preferred leader first.
     pub brokers: Vec<i32>,
 }
 
-/// What -1 means in a [`CreateTopic`].
+/// The values used for counts of -1 in a [`CreateTopic`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Defaults {
     /// The number of partitions (Kafka: `num.partitions`).
     pub partitions: i32,
-    /// The number of replicas (Kafka: `default.replication.factor`); fewer if there are fewer brokers.
+    /// The number of replicas (Kafka: `default.replication.factor`), capped at the number of brokers.
     pub replication_factor: i16,
 }
 
@@ -147,67 +150,69 @@ impl Default for Defaults {
     }
 }
 
-/// Delete a topic.
+/// Deletes a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeleteTopic {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
-    /// Which one.
+    /// The topic to delete.
     pub topic: TopicRef,
 }
 
-/// A topic, as a client names it.
+/// A reference to a topic, by name or by id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TopicRef {
-    /// Whichever has this name now.
+    /// The topic that currently has this name.
     Name(String),
-    /// This one.
+    /// The topic with this id.
     Id(TopicId),
 }
 
-/// Allocate producer ids for a broker to give out.
+/// Allocates a block of producer ids to the proposing broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AllocateProducerIds {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
 }
 
-/// Admit a broker on a disk that was empty: a known broker, or a new one. It gets new replica ids wherever it had some, for it
-/// has forgotten what it promised under the old ones.
+/// Admits a broker that started on an empty disk: a new broker, or a known one whose disk was replaced.
+///
+/// A known broker gets new replica ids in all its Raft groups, because it has lost the votes and entries that it
+/// acknowledged under the old ids.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdmitBroker {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
-    /// The broker to be admitted.
+    /// The broker to admit.
     pub node: NodeId,
-    /// The data directory it runs on.
+    /// The id of the broker's new data directory.
     pub directory: DirectoryId,
 }
 
-/// Give a broker new replica ids in some groups: it lost a part of its journal, and with it what it had promised in those groups.
+/// Gives a broker new replica ids in the partitions whose votes and entries it may have lost to journal damage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RenewReplicas {
-    /// The broker, which asks for itself.
+    /// Identifies the command for deduplication. The proposing broker is the one whose replicas are renewed.
     pub origin: Origin,
-    /// The data directory it runs on.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// Where it has forgotten.
+    /// The affected Raft groups.
     pub lost: Lost,
-    /// How much of the controller's log it knew in this life: of a group that came to be later there was nothing to forget.
+    /// The last controller log index known to the broker. Raft groups created after it had no state to lose.
     pub known: Index,
 }
 
-/// Of which groups a broker has forgotten what it promised.
+/// The Raft groups in which a broker has lost state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lost {
-    /// Of these.
+    /// Only these groups.
     Only(BTreeSet<RaftGroupId>),
-    /// Of all that it holds but these.
+    /// All groups hosted by the broker except these.
     AllBut(BTreeSet<RaftGroupId>),
 }
 
 impl Lost {
-    /// Whether this group is one of them.
+    /// Returns whether `group` is affected.
     pub fn covers(&self, group: RaftGroupId) -> bool {
         match self {
             Self::Only(groups) => groups.contains(&group),
@@ -216,72 +221,74 @@ impl Lost {
     }
 }
 
-/// The same in the controller's own group. Any broker that learns of the damage may propose it: each life of a directory gets one
-/// new id.
+/// Gives a broker a new replica id in the controller's Raft group after journal damage.
+///
+/// Any broker that learns of the damage may propose it. Each incarnation of the damaged broker gets at most one new id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RenewController {
-    /// The broker.
+    /// The broker with the damaged journal.
     pub node: NodeId,
-    /// The data directory it runs on.
+    /// The id of its data directory.
     pub directory: DirectoryId,
-    /// Its boot counter: the life in which it asked.
+    /// The boot counter of the incarnation that requested the new id.
     pub boot: u64,
 }
 
-/// Raise the feature level: every registered broker knows the new one, as far as the leader of the controller has heard.
+/// Raises the feature level. The controller leader proposes it once every registered broker has reported support for
+/// the new level.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RaiseLevel {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
     /// The new level.
     pub level: FeatureLevel,
 }
 
-/// Change the configs of a topic. The changes are judged when the command is applied, by what the configs are then.
+/// Changes the configs of a topic. The changes are validated against the configs at the time the command is applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AlterConfigs {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
     /// The name of the topic.
     pub topic: String,
-    /// What happens to each config.
+    /// The change to each config, by config name.
     pub changes: BTreeMap<String, Change>,
-    /// Whether a config without a change gets its default.
+    /// Whether configs not listed in `changes` revert to their defaults, as in AlterConfigs.
     pub replaces: bool,
 }
 
-/// What happens to a config (KIP-339).
+/// An operation on one config (KIP-339).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// It gets this value.
+    /// Set the value.
     Set(String),
-    /// It gets its default.
+    /// Revert to the default.
     Delete,
-    /// These are added to a list.
+    /// Add these comma-separated items to a list.
     Append(String),
-    /// These are taken out of a list.
+    /// Remove these comma-separated items from a list.
     Subtract(String),
 }
 
-/// Give a topic more partitions.
+/// Adds partitions to a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatePartitions {
-    /// Where the command comes from.
+    /// Identifies the command for deduplication.
     pub origin: Origin,
     /// The name of the topic.
     pub topic: String,
-    /// How many it is to have in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// Which brokers hold each new one, the preferred leader first, if the client says so. Empty: placed by us.
+    /// The brokers of each new partition, preferred leader first. If empty, the controller places the replicas.
     pub assignment: Vec<Vec<i32>>,
 }
 
-/// Why bytes are no command.
+/// An error from decoding a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
-    /// Not protobuf, or not of this shape.
+    /// The bytes are not the expected protobuf message.
     Malformed(String),
-    /// Written by a newer broker.
+    /// The format version is not supported, usually because a newer broker wrote the command.
     Version(u32),
     /// A field is missing or outside its range.
     Field(&'static str),
@@ -290,7 +297,7 @@ pub enum CommandError {
 impl std::fmt::Display for CommandError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Malformed(why) => write!(f, "not a controller command: {why}"),
+            Self::Malformed(reason) => write!(f, "not a controller command: {reason}"),
             Self::Version(version) => {
                 write!(f, "controller command of version {version}, which this broker does not know")
             }
@@ -302,7 +309,7 @@ impl std::fmt::Display for CommandError {
 impl std::error::Error for CommandError {}
 
 impl Command {
-    /// Where the command comes from. `None` for commands that only report a state: they need no origin.
+    /// Returns the command's origin, or `None` for idempotent commands, which need no deduplication.
     pub fn origin(&self) -> Option<Origin> {
         match self {
             Self::RegisterBroker(_) | Self::RenewController(_) => None,
@@ -317,7 +324,7 @@ impl Command {
         }
     }
 
-    /// The first version of the format that says all of it.
+    /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
             Self::AlterConfigs(_) | Self::CreatePartitions(_) => 4,
@@ -334,7 +341,7 @@ impl Command {
         }
     }
 
-    /// The bytes of the command. [`Command::decode`] is the inverse.
+    /// Encodes the command. [`Command::decode`] is the inverse.
     pub fn encode(&self) -> Bytes {
         let kind = match self {
             Self::RegisterBroker(register) => wire::Kind::RegisterBroker(wire::Register {
@@ -353,7 +360,7 @@ impl Command {
                 assignment: create
                     .assignment
                     .iter()
-                    .map(|one| wire::Assigned { partition: one.partition, brokers: one.brokers.clone() })
+                    .map(|item| wire::Assigned { partition: item.partition, brokers: item.brokers.clone() })
                     .collect(),
                 configs: create.configs.clone(),
                 default_partitions: create.defaults.partitions,
@@ -403,10 +410,10 @@ impl Command {
         wire::Command { version: self.version(), kind: Some(kind) }.encode_to_vec().into()
     }
 
-    /// The command in `bytes`, for a broker that knows feature levels up to `newest`.
+    /// Decodes a command on a broker that supports feature levels up to `newest`.
     ///
     /// # Errors
-    /// If it is none, or of a newer version.
+    /// If the bytes are malformed or use a newer format.
     pub fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, CommandError> {
         let length = bytes.len();
         let command = wire::Command::decode(bytes).map_err(|error| CommandError::Malformed(error.to_string()))?;
@@ -414,7 +421,7 @@ impl Command {
         if version == 0 || version > newest.formats().command {
             return Err(CommandError::Version(version));
         }
-        // Protobuf passes over fields that it does not know.
+        // Protobuf skips unknown fields silently, so detect them by length.
         if command.encoded_len() < length {
             return Err(CommandError::Field("field, which this broker does not know"));
         }
@@ -422,7 +429,7 @@ impl Command {
         if matches!(&command, Self::RaiseLevel(raise) if raise.level > newest) {
             return Err(CommandError::Field("feature level, which this broker does not know"));
         }
-        // Written the one way there is.
+        // Accept only the canonical version.
         if command.version() == version { Ok(command) } else { Err(CommandError::Field("version")) }
     }
 
@@ -444,7 +451,7 @@ impl Command {
                 assignment: create
                     .assignment
                     .into_iter()
-                    .map(|one| Assigned { partition: one.partition, brokers: one.brokers })
+                    .map(|item| Assigned { partition: item.partition, brokers: item.brokers })
                     .collect(),
                 configs: create.configs,
                 defaults: Defaults {
@@ -537,7 +544,7 @@ impl TryFrom<wire::CreatePartitions> for CreatePartitions {
             origin: origin(create.origin)?,
             topic: create.topic,
             count: create.count,
-            assignment: create.assignment.into_iter().map(|one| one.brokers).collect(),
+            assignment: create.assignment.into_iter().map(|item| item.brokers).collect(),
         })
     }
 }

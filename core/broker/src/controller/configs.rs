@@ -1,12 +1,16 @@
-//! The configs a topic can have: Kafka's names and types, and what each of them does here.
+//! Topic configs: Kafka's names and types, their validation, and their effect in tidelog.
 //!
-//! Every topic config of Kafka 4.x is known. Some take effect ([`Standing::Effective`]); of others it does no harm if they do not
-//! ([`Standing::Given`]). The rest describes machinery that is not here yet, and is accepted only with the value that says what happens
-//! anyway: a client that asks for something else is told so, rather than left to find out. What DescribeConfigs reports is therefore true.
+//! Every topic config of Kafka 4.x is defined, in one of three classes:
 //!
-//! What a command may set is judged by the feature level in force, so that brokers of two versions agree on it.
+//! - [`Support::Effective`] configs work as in Kafka.
+//! - [`Support::Given`] configs are accepted and ignored, because ignoring them is harmless.
+//! - [`Support::Fixed`] configs belong to unsupported features. Only the default is accepted, so a client gets an error
+//!   instead of a setting that silently does nothing.
 //!
-//! Does not know configs of groups or clients, and of brokers only the defaults that topics take from them.
+//! Validation depends on the cluster's feature level, so that brokers of different versions agree on the result of a
+//! command.
+//!
+//! Group and client configs are not defined. Broker configs appear only as the source of topic defaults.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +23,20 @@ use crate::level::{FeatureLevel, UPGRADE_HINT};
 pub enum ConfigType {
     /// `true` or `false`.
     Boolean,
-    /// Text.
+    /// A string.
     String,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A fraction.
+    /// A decimal number.
     Double,
-    /// Texts with commas between them.
+    /// A comma-separated list of strings.
     List,
 }
 
 impl ConfigType {
-    /// The number DescribeConfigs answers with (KIP-569).
+    /// Returns the type's code in DescribeConfigs responses (KIP-569).
     pub const fn code(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -45,53 +49,57 @@ impl ConfigType {
     }
 }
 
-/// Which values Kafka allows.
+/// The values that Kafka allows for a config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Rule {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, ignoring case.
     Boolean,
-    /// One of these.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// A 32-bit number, this or more.
+    /// A 32-bit integer with this minimum.
     Int(i32),
-    /// A 32-bit number from the first to the second.
+    /// A 32-bit integer in this inclusive range.
     IntBetween(i32, i32),
-    /// A 64-bit number, this or more.
+    /// A 64-bit integer with this minimum.
     Long(i64),
     /// A decimal fraction from 0 to 1.
     Fraction,
-    /// A list of these.
+    /// A list whose items are among these strings.
     ListOf(&'static [&'static str]),
-    /// A list of anything.
+    /// A list of arbitrary strings.
     List,
 }
 
-/// What a config does here.
+/// How tidelog supports a config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
-    /// It takes effect.
+pub enum Support {
+    /// The config takes effect as in Kafka.
     Effective,
-    /// Whatever it asks for is given anyway, or nobody would notice that it is not: any value is accepted.
+    /// Any valid value is accepted and ignored. tidelog already gives the guarantee, or clients cannot observe the
+    /// difference.
     Given,
-    /// It has no effect yet; only its default, which says what happens anyway, is accepted.
+    /// The feature is not supported. Only the default, which describes tidelog's behaviour, is accepted.
     Fixed,
 }
 
-/// A topic config.
+#[doc(hidden)]
+pub use Support as Standing;
+
+/// The definition of a topic config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Definition {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
     /// The type of its value.
     pub kind: ConfigType,
     rule: Rule,
-    /// Its value where a topic does not say otherwise.
+    /// The default value.
     pub default: &'static str,
-    /// What it does here.
-    pub standing: Standing,
+    /// How tidelog supports the config.
+    pub standing: Support,
     /// The broker config that Kafka takes the default from; DescribeConfigs lists it as a synonym.
     pub broker_name: Option<&'static str>,
-    /// One line for people.
+    /// The one-line description returned by DescribeConfigs.
     pub doc: &'static str,
 }
 
@@ -102,7 +110,7 @@ pub const SEGMENT_BYTES_DEFAULT: i32 = 1_073_741_824;
 /// The default of `message.timestamp.after.max.ms`: an hour (KIP-937, KIP-1030).
 pub const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
-/// The least `segment.bytes` may be (KIP-1030).
+/// The minimum of `segment.bytes` (KIP-1030).
 pub const SEGMENT_BYTES_MIN: i32 = 1_048_576;
 
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
@@ -111,8 +119,8 @@ const FOREVER: &str = "9223372036854775807";
 /// Seven days, in milliseconds.
 const WEEK: &str = "604800000";
 
-/// What could not be set before old records went ([`FeatureLevel::RETENTION`]), and what was in force then.
-const ONCE_FIXED: &[(&str, &str)] = &[
+/// The configs that cannot be changed below [`FeatureLevel::RETENTION`], with their fixed values at those levels.
+const FIXED_BEFORE_RETENTION: &[(&str, &str)] = &[
     ("cleanup.policy", "delete"),
     ("compression.gzip.level", "-1"),
     ("compression.lz4.level", "9"),
@@ -134,13 +142,14 @@ const ONCE_FIXED: &[(&str, &str)] = &[
 ];
 
 impl Definition {
-    /// The one value that it can have at this feature level, if there is only one.
+    /// Returns the only value accepted at `level`, if the config is fixed at that level.
     fn only(&self, level: FeatureLevel) -> Option<&'static str> {
-        let once = ONCE_FIXED.iter().find(|(name, _)| *name == self.name && level < FeatureLevel::RETENTION);
-        once.map(|(_, value)| *value).or((self.standing == Standing::Fixed).then_some(self.default))
+        let legacy =
+            FIXED_BEFORE_RETENTION.iter().find(|(name, _)| *name == self.name && level < FeatureLevel::RETENTION);
+        legacy.map(|(_, value)| *value).or((self.standing == Support::Fixed).then_some(self.default))
     }
 
-    /// Its value at this feature level where neither the topic nor the broker says otherwise.
+    /// Returns the value at `level` when neither the topic nor the broker overrides it.
     pub fn default_at(&self, level: FeatureLevel) -> &'static str {
         self.only(level).unwrap_or(self.default)
     }
@@ -154,7 +163,7 @@ macro_rules! definitions {
             kind: ConfigType::$kind,
             rule: $rule,
             default: $default,
-            standing: Standing::$standing,
+            standing: Support::$standing,
             broker_name: $broker,
             doc: $doc,
         }),*];
@@ -230,34 +239,34 @@ definitions! {
         "Whether a replica that misses acknowledged records may lead: never.";
 }
 
-/// Why a config is refused. Its text is Kafka's, or says that tidelog lacks something.
+/// The reason a config is rejected. The message is Kafka's, except for features that tidelog lacks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConfigError {
     /// No topic config has this name.
     Unknown(String),
-    /// The value is not of the type, or not allowed.
+    /// The value has the wrong type or is out of range.
     Invalid {
-        /// The config.
+        /// The config name.
         name: &'static str,
-        /// What was asked for.
+        /// The rejected value.
         value: String,
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
-    /// Kafka would do this; tidelog cannot yet.
+    /// The value is valid in Kafka, but tidelog does not support it, or not at the current feature level.
     NoEffect {
-        /// The config.
+        /// The config name.
         name: &'static str,
-        /// What was asked for.
+        /// The rejected value.
         value: String,
         /// The only value that is accepted.
         only: &'static str,
     },
-    /// What is no list cannot be added to, nor taken out of.
+    /// APPEND or SUBTRACT was used on a config that is not a list.
     NoList {
-        /// The config.
+        /// The config name.
         name: String,
-        /// What was to be done, in Kafka's word.
+        /// `APPEND` or `SUBTRACT`.
         operation: &'static str,
     },
     /// Two configs contradict each other.
@@ -282,42 +291,42 @@ impl std::fmt::Display for ConfigError {
             Self::NoList { name, operation } => {
                 write!(f, "Can't {operation} to key {name} because its type is not LIST.")
             }
-            Self::Conflict(what) => f.write_str(what),
+            Self::Conflict(message) => f.write_str(message),
         }
     }
 }
 
 impl std::error::Error for ConfigError {}
 
-/// The config with this name.
+/// Looks up a topic config by name.
 pub fn definition(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.binary_search_by(|definition| definition.name.cmp(name)).ok().map(|at| &DEFINITIONS[at])
 }
 
-/// What topics have set, or take from their broker, by the names of topic configs.
+/// Config values set on a topic, or on a broker as topic defaults, keyed by topic config name.
 pub type Overrides = BTreeMap<String, String>;
 
-/// Whether a topic may have all of these set at this feature level.
+/// Validates a topic's complete set of overrides at `level`.
 ///
 /// # Errors
 ///
-/// What is wrong with the first that it may not, or with two of them together.
+/// Returns the first invalid config, or a conflict between two configs.
 pub fn validate_all(configs: &Overrides, level: FeatureLevel) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|(name, value)| validate(name, value, level))?;
     let lag = |name: &str| configs.get(name).and_then(|value| value.trim().parse::<i64>().ok());
     match (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms")) {
-        (Some(least), Some(most)) if least > most => Err(ConfigError::Conflict(format!(
-            "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
+        (Some(min), Some(max)) if min > max => Err(ConfigError::Conflict(format!(
+            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ))),
         _ => Ok(()),
     }
 }
 
-/// What a topic that has `configs` set has set after changes (KIP-339).
+/// Returns the overrides that result from applying `changes` to `configs` (KIP-339).
 ///
 /// # Errors
 ///
-/// If it may not have that.
+/// If a change or the result is invalid at `level`.
 pub fn changed(
     configs: &Overrides,
     changes: &BTreeMap<String, Change>,
@@ -331,7 +340,7 @@ pub fn changed(
                 Ok(items(value).into_iter().map(str::to_owned).collect::<Vec<_>>())
             }
             Some(_) => Err(ConfigError::NoList { name: name.clone(), operation }),
-            None => Err(ConfigError::Unknown(short(name))),
+            None => Err(ConfigError::Unknown(truncated(name))),
         };
         let value = match change {
             Change::Set(value) => value.clone(),
@@ -342,7 +351,7 @@ pub fn changed(
             Change::Append(value) => {
                 let mut list = list("APPEND")?;
                 for item in items(value) {
-                    if !list.iter().any(|known| known == item) {
+                    if !list.iter().any(|existing| existing == item) {
                         list.push(item.to_owned());
                     }
                 }
@@ -350,7 +359,7 @@ pub fn changed(
             }
             Change::Subtract(value) => {
                 let mut list = list("SUBTRACT")?;
-                list.retain(|known| !items(value).contains(&known.as_str()));
+                list.retain(|existing| !items(value).contains(&existing.as_str()));
                 list.join(",")
             }
         };
@@ -360,53 +369,53 @@ pub fn changed(
     Ok(configs)
 }
 
-/// Names and values may be as long as a request: megabytes are not sent back.
-fn short(text: &str) -> String {
+/// Truncates a name or value for an error message. Client input can be megabytes long.
+fn truncated(text: &str) -> String {
     text.chars().take(CONFIG_VALUE_BYTES_MAX).collect()
 }
 
-/// Whether a topic may have `name` set to `value` at this feature level.
+/// Validates one config value at `level`.
 ///
 /// # Errors
 ///
-/// Why not.
+/// If the name is unknown, or the value is invalid or unsupported.
 pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), ConfigError> {
-    let definition = definition(name).ok_or_else(|| ConfigError::Unknown(short(name)))?;
-    let invalid = |why: String| ConfigError::Invalid { name: definition.name, value: short(value), why };
+    let definition = definition(name).ok_or_else(|| ConfigError::Unknown(truncated(name)))?;
+    let invalid = |why: String| ConfigError::Invalid { name: definition.name, value: truncated(value), why };
     if value.len() > CONFIG_VALUE_BYTES_MAX {
         return Err(invalid(format!("Value must be no longer than {CONFIG_VALUE_BYTES_MAX} bytes")));
     }
-    obeys(definition.rule, value).map_err(invalid)?;
+    check_rule(definition.rule, value).map_err(invalid)?;
     match definition.only(level) {
-        Some(only) if !means_the_same(definition.rule, value, only) => {
-            Err(ConfigError::NoEffect { name: definition.name, value: short(value), only })
+        Some(only) if !equivalent(definition.rule, value, only) => {
+            Err(ConfigError::NoEffect { name: definition.name, value: truncated(value), only })
         }
         Some(_) | None => Ok(()),
     }
 }
 
-fn at_least<T: PartialOrd + std::fmt::Display>(value: T, least: T) -> Result<(), String> {
-    if value < least { Err(format!("Value must be at least {least}")) } else { Ok(()) }
+fn at_least<T: PartialOrd + std::fmt::Display>(value: T, min: T) -> Result<(), String> {
+    if value < min { Err(format!("Value must be at least {min}")) } else { Ok(()) }
 }
 
 fn one_of(value: &str, allowed: &[&str]) -> Result<(), String> {
     if allowed.contains(&value) { Ok(()) } else { Err(format!("String must be one of: {}", allowed.join(", "))) }
 }
 
-fn obeys(rule: Rule, value: &str) -> Result<(), String> {
+fn check_rule(rule: Rule, value: &str) -> Result<(), String> {
     let value = value.trim();
     let int = || value.parse::<i32>().map_err(|_| "Not a number of type INT".to_owned());
     match rule {
         Rule::Boolean if is_true(value) || value.eq_ignore_ascii_case("false") => Ok(()),
         Rule::Boolean => Err("Expected value to be either true or false".to_owned()),
         Rule::OneOf(allowed) => one_of(value, allowed),
-        Rule::Int(least) => at_least(int()?, least),
-        Rule::IntBetween(least, most) => {
+        Rule::Int(min) => at_least(int()?, min),
+        Rule::IntBetween(min, max) => {
             let value = int()?;
-            at_least(value, least)?;
-            if value > most { Err(format!("Value must be no more than {most}")) } else { Ok(()) }
+            at_least(value, min)?;
+            if value > max { Err(format!("Value must be no more than {max}")) } else { Ok(()) }
         }
-        Rule::Long(least) => at_least(value.parse::<i64>().map_err(|_| "Not a number of type LONG".to_owned())?, least),
+        Rule::Long(min) => at_least(value.parse::<i64>().map_err(|_| "Not a number of type LONG".to_owned())?, min),
         Rule::Fraction => fraction(value).map(|_| ()),
         Rule::ListOf(allowed) => items(value).into_iter().try_for_each(|item| one_of(item, allowed)),
         Rule::List => Ok(()),
@@ -417,7 +426,8 @@ fn is_true(value: &str) -> bool {
     value.eq_ignore_ascii_case("true")
 }
 
-/// A decimal fraction between 0 and 1, without a sign or exponent: its whole part, and its decimals without trailing zeros.
+/// Parses a decimal from 0 to 1 without sign or exponent. Returns whether it equals 1, and its decimal digits without
+/// trailing zeros.
 fn fraction(value: &str) -> Result<(bool, &str), String> {
     let (whole, decimals) = value.split_once('.').unwrap_or((value, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -432,7 +442,7 @@ fn fraction(value: &str) -> Result<(bool, &str), String> {
     }
 }
 
-/// How many parts of [`WHOLE`] a fraction is.
+/// Converts a fraction to fixed point, where [`WHOLE`] is 1.
 fn parts(value: &str) -> Result<u64, String> {
     let (whole, decimals) = fraction(value)?;
     let digits = decimals.bytes().map(|digit| u64::from(digit - b'0')).chain(std::iter::repeat(0));
@@ -443,8 +453,8 @@ fn items(value: &str) -> Vec<&str> {
     value.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
 }
 
-/// Whether two allowed values of a config say the same.
-fn means_the_same(rule: Rule, left: &str, right: &str) -> bool {
+/// Returns whether two valid values of a config have the same meaning.
+fn equivalent(rule: Rule, left: &str, right: &str) -> bool {
     let (left, right) = (left.trim(), right.trim());
     match rule {
         Rule::Boolean => is_true(left) == is_true(right),
@@ -465,51 +475,51 @@ fn means_the_same(rule: Rule, left: &str, right: &str) -> bool {
     }
 }
 
-/// Whose time a topic's records carry.
+/// The source of record timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer sets the timestamp.
     CreateTime,
-    /// The leader's.
+    /// The leader sets the timestamp.
     LogAppendTime,
 }
 
-/// The configs that take effect, as partitions use them.
+/// The parsed values of the configs that take effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicConfig {
     /// The largest record batch accepted, in bytes.
     pub max_message_bytes: i32,
-    /// Whose time records carry.
+    /// The source of record timestamps.
     pub timestamp_type: TimestampType,
-    /// How many replicas must hold a batch before `acks=all` is answered.
+    /// The number of replicas that must store a batch before an `acks=all` request succeeds.
     pub min_insync_replicas: i32,
-    /// How many bytes a segment may hold.
+    /// The maximum size of a segment, in bytes.
     pub segment_bytes: i32,
     /// How far a record's timestamp may be behind the leader's clock, in milliseconds.
     pub timestamp_before_max_ms: i64,
     /// How far a record's timestamp may be ahead of the leader's clock, in milliseconds.
     pub timestamp_after_max_ms: i64,
-    /// How long a segment grows, in milliseconds.
+    /// The age at which the active segment is rolled, in milliseconds.
     pub segment_ms: i64,
-    /// How long records are kept, in milliseconds; for ever if negative.
+    /// How long records are retained, in milliseconds. Negative means unlimited.
     pub retention_ms: i64,
-    /// How many bytes are kept; all if negative.
+    /// How many bytes are retained per partition. Negative means unlimited.
     pub retention_bytes: i64,
-    /// Whether old records go.
+    /// Whether `cleanup.policy` includes `delete`.
     pub deletes: bool,
-    /// Whether records go that newer ones of the same keys replaced.
+    /// Whether `cleanup.policy` includes `compact`.
     pub compacts: bool,
-    /// How long tombstones stay at least, in milliseconds.
+    /// The minimum time that tombstones are retained, in milliseconds.
     pub delete_retention_ms: i64,
-    /// How much of a log must be new before it is compacted again, of [`WHOLE`].
+    /// The uncompacted share of a log that triggers compaction, in fixed point where [`WHOLE`] is 1.
     pub min_cleanable_dirty_ratio: u64,
-    /// How long a record stays uncompacted at least, in milliseconds.
+    /// The minimum time that a record stays uncompacted, in milliseconds.
     pub min_compaction_lag_ms: i64,
-    /// How long a record may stay uncompacted, in milliseconds.
+    /// The maximum time that a record stays uncompacted, in milliseconds.
     pub max_compaction_lag_ms: i64,
 }
 
-/// All of something, of which a fraction is counted in parts.
+/// The fixed-point value of 1. Ratios are stored in millionths, because the core does not use floating point.
 pub const WHOLE: u64 = 1_000_000;
 
 impl Default for TopicConfig {
@@ -535,10 +545,11 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// The configs of a topic that has these set, on a broker that has those set for topics that do not.
+    /// Resolves a topic's configs. Topic overrides take precedence over the broker's, which take precedence over the
+    /// defaults.
     ///
     /// # Panics
-    /// If one of them was not [`validate`]d: no image holds such a topic, and no broker begins with such a default.
+    /// If a value does not parse. The image and the broker's startup [`validate`] all overrides.
     pub fn of(topic: &Overrides, broker: &Overrides) -> Self {
         let value = |name: &str| topic.get(name).or_else(|| broker.get(name)).map(|value| value.trim());
         let int = |name: &str, default: i32| {

@@ -1,4 +1,4 @@
-//! The table of topic configs is sound, and refusals are in Kafka's words.
+//! Tests of the topic config table and its validation.
 
 use super::*;
 
@@ -77,9 +77,9 @@ fn overrides_reach_partitions() {
 }
 
 #[test]
-fn refusals_are_in_kafkas_words() {
-    // Each was asked of Apache Kafka 4.3.1.
-    let refused = [
+fn error_messages_match_kafka() {
+    // Each message was checked against Apache Kafka 4.3.1.
+    let rejected = [
         ("segment.bytes", "1048575", "Value must be at least 1048576"),
         ("segment.bytes", "abc", "Not a number of type INT"),
         ("segment.bytes", "99999999999", "Not a number of type INT"),
@@ -101,8 +101,8 @@ fn refusals_are_in_kafkas_words() {
         ("message.timestamp.after.max.ms", "-1", "Value must be at least 0"),
         ("message.timestamp.before.max.ms", "1h", "Not a number of type LONG"),
     ];
-    for (name, value, why) in refused {
-        assert_eq!(text(name, value), format!("Invalid value {value} for configuration {name}: {why}"));
+    for (name, value, reason) in rejected {
+        assert_eq!(text(name, value), format!("Invalid value {value} for configuration {name}: {reason}"));
     }
     for name in ["foo", "", "message.format.version", "message.downconversion.enable"] {
         assert_eq!(text(name, "1"), format!("Unknown topic config name: {name}"));
@@ -110,13 +110,13 @@ fn refusals_are_in_kafkas_words() {
 }
 
 #[test]
-fn what_is_not_here_yet_is_refused_unless_it_asks_for_what_happens() {
-    let refused = [
+fn unsupported_configs_accept_only_their_default() {
+    let rejected = [
         ("compression.type", "zstd"),
         ("unclean.leader.election.enable", "true"),
         ("leader.replication.throttled.replicas", "*"),
     ];
-    for (name, value) in refused {
+    for (name, value) in rejected {
         let only = definition(name).expect("known").default;
         let expected = format!("{name}={value} would have no effect yet: this broker only accepts {name}={only}");
         assert_eq!(text(name, value), expected);
@@ -135,25 +135,26 @@ fn what_is_not_here_yet_is_refused_unless_it_asks_for_what_happens() {
     }
 }
 
-/// Brokers of two versions judge the same command: what the older one refuses is refused until the level is raised.
+/// Brokers of different versions apply the same commands, so a value that the older version rejects must be rejected
+/// until the feature level is raised.
 #[test]
-fn what_could_not_be_set_once_is_refused_at_the_level_of_then() {
+fn retention_configs_are_fixed_below_the_retention_feature_level() {
     let before = FeatureLevel(FeatureLevel::RETENTION.0 - 1);
-    for (name, once) in ONCE_FIXED {
+    for (name, legacy) in FIXED_BEFORE_RETENTION {
         let definition = definition(name).expect("known");
-        assert_eq!(definition.default_at(before), *once);
+        assert_eq!(definition.default_at(before), *legacy);
         assert_eq!(definition.default_at(NEWEST), definition.default);
-        assert_eq!(validate(name, once, before), Ok(()));
+        assert_eq!(validate(name, legacy, before), Ok(()));
     }
-    let refused = validate("retention.ms", "604800000", before).expect_err("nothing goes yet").to_string();
-    let why = "retention.ms=604800000 needs feature level 4; below it, only retention.ms=-1 is accepted. \
+    let rejected = validate("retention.ms", "604800000", before).expect_err("nothing goes yet").to_string();
+    let reason = "retention.ms=604800000 needs feature level 4; below it, only retention.ms=-1 is accepted. \
                Run `tidelog cluster upgrade` once all brokers run this version.";
-    assert_eq!(refused, why);
+    assert_eq!(rejected, reason);
     assert_eq!(validate("retention.ms", "604800000", NEWEST), Ok(()));
 }
 
 #[test]
-fn lists_grow_and_shrink_and_nothing_else_does() {
+fn append_and_subtract_apply_only_to_lists() {
     let text = |text: &str| text.to_owned();
     let change = |name: &str, change: Change| {
         let set = Overrides::from([(text("segment.bytes"), text("2000000"))]);
@@ -165,18 +166,18 @@ fn lists_grow_and_shrink_and_nothing_else_does() {
     assert_eq!(change("cleanup.policy", Change::Append(text("delete"))), Ok(policy("delete")));
     assert_eq!(change("cleanup.policy", Change::Append(text("compact"))), Ok(policy("delete,compact")));
     assert_eq!(change("segment.bytes", Change::Delete), Ok(Overrides::new()));
-    for (change_of, word) in [(Change::Append(text("1")), "APPEND"), (Change::Subtract(text("1")), "SUBTRACT")] {
-        let expected = format!("Can't {word} to key segment.bytes because its type is not LIST.");
+    for (change_of, operation) in [(Change::Append(text("1")), "APPEND"), (Change::Subtract(text("1")), "SUBTRACT")] {
+        let expected = format!("Can't {operation} to key segment.bytes because its type is not LIST.");
         assert_eq!(change("segment.bytes", change_of), Err(expected));
     }
     let lags =
         [("min.compaction.lag.ms", "2"), ("max.compaction.lag.ms", "1")].map(|(name, value)| (text(name), text(value)));
-    let why = "conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)";
-    assert_eq!(validate_all(&lags.into(), NEWEST).map_err(|error| error.to_string()), Err(text(why)));
+    let reason = "conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)";
+    assert_eq!(validate_all(&lags.into(), NEWEST).map_err(|error| error.to_string()), Err(text(reason)));
 }
 
 #[test]
-fn long_names_and_values_are_neither_kept_nor_echoed_whole() {
+fn long_names_and_values_are_rejected_and_truncated_in_errors() {
     let long = "7".repeat(1_000_000);
     assert!(text("follower.replication.throttled.replicas", &long).len() < 2_000);
     assert!(text(&long, "1").len() < 2_000);

@@ -1,8 +1,7 @@
-//! DescribeConfigs, answered from an image and the table of topic configs.
+//! Builds DescribeConfigs responses from a metadata image and the table of topic configs.
 //!
-//! Promises that what is reported is what happens: nothing is listed that this broker does not have. Brokers report only
-//! what is asked of them themselves, as clients ask each broker for its own. Does not know how a broker was configured: the
-//! few settings it needs are given.
+//! Every reported value describes the broker's actual behaviour. As in Kafka, a broker describes only its own broker
+//! configs. The caller supplies them in [`BrokerSettings`].
 
 use super::command::Defaults;
 use super::configs::{self, ConfigType, Definition, Overrides};
@@ -16,29 +15,29 @@ use crate::kafka::messages::{
 };
 use crate::level::FeatureLevel;
 
-/// Where a value comes from (`ConfigSource`).
+/// Values of Kafka's `ConfigSource`.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER_FILE: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
 
-/// What kind of thing has configs (`ConfigResource.Type`).
+/// Values of Kafka's `ConfigResource.Type`.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 
-/// What a broker reports of itself beyond what the image says.
+/// The broker settings that DescribeConfigs reports and that are not in the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerSettings {
-    /// Its id.
+    /// The broker id.
     pub node: NodeId,
-    /// Whether it creates topics that clients ask Metadata for.
+    /// Whether Metadata requests auto-create topics.
     pub auto_create_topics: bool,
-    /// What new topics get when the client does not say.
+    /// The default partition count and replication factor of new topics.
     pub defaults: Defaults,
-    /// What it has set for topics that have it not, by the names of topic configs.
+    /// The broker's defaults for topic configs, keyed by topic config name.
     pub topics: Overrides,
 }
 
-/// Answers DescribeConfigs.
+/// Handles a DescribeConfigs request.
 pub fn describe_configs(
     image: &Image,
     settings: &BrokerSettings,
@@ -88,7 +87,7 @@ fn describe(
             };
             Ok(configs::DEFINITIONS.iter().map(entry).collect())
         }
-        // The defaults that were set for all brokers while they run: there are none.
+        // An empty name selects the cluster-wide dynamic defaults, which tidelog does not have.
         BROKER if name.is_empty() => Ok(Vec::new()),
         BROKER => {
             let invalid = |message: String| Rejection::new(ErrorCode::InvalidRequest, message);
@@ -105,7 +104,7 @@ fn describe(
     }
 }
 
-/// The source of a value that the topic, or else the broker, may have set.
+/// Returns the `ConfigSource` of a value, given the topic's and the broker's override.
 fn source(topic: Option<&String>, broker: Option<&String>) -> i8 {
     match (topic, broker) {
         (Some(_), _) => FROM_TOPIC,
@@ -152,7 +151,7 @@ fn broker_entries(
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             value,
-            // Nothing of a broker can be changed while it runs.
+            // Broker configs cannot be changed at runtime.
             read_only: true,
             config_source: source,
             is_sensitive: false,
@@ -215,7 +214,7 @@ fn broker_entries(
     entries
 }
 
-/// All configs of a topic that has these set, on a broker that has those set for topics, as CreateTopics answers them.
+/// Returns all configs of a new topic for a CreateTopics response, given the topic's and the broker's overrides.
 pub(crate) fn created_configs(
     topic: &Overrides,
     broker: &Overrides,

@@ -1,4 +1,4 @@
-//! What clients learn of configs.
+//! Tests of the DescribeConfigs responses.
 
 use super::*;
 use crate::controller::command::{Command, CreateTopic, Origin, RegisterBroker};
@@ -30,7 +30,7 @@ fn image() -> Image {
     image
 }
 
-fn ask(resource_type: i8, name: &str, keys: Option<&[&str]>, everything: bool) -> DescribeConfigsResult {
+fn describe_resource(resource_type: i8, name: &str, keys: Option<&[&str]>, everything: bool) -> DescribeConfigsResult {
     let settings = BrokerSettings {
         node: NodeId(1),
         auto_create_topics: true,
@@ -57,18 +57,18 @@ fn ask(resource_type: i8, name: &str, keys: Option<&[&str]>, everything: bool) -
 #[test]
 fn no_list_or_an_empty_one_is_all_configs() {
     for keys in [None, Some([].as_slice())] {
-        let result = ask(TOPIC, "a", keys, false);
+        let result = describe_resource(TOPIC, "a", keys, false);
         assert_eq!((result.error_code, result.error_message), (0, None));
         assert_eq!(result.configs.len(), configs::DEFINITIONS.len());
     }
-    let result = ask(TOPIC, "a", Some(&["retention.ms", "nonsense"]), false);
+    let result = describe_resource(TOPIC, "a", Some(&["retention.ms", "nonsense"]), false);
     assert_eq!(result.configs.len(), 1);
     assert_eq!(result.configs[0].value.as_deref(), Some("-1"), "nothing is deleted yet");
 }
 
 #[test]
-fn an_override_is_told_with_the_default_behind_it() {
-    let config = ask(TOPIC, "a", Some(&["segment.bytes"]), true).configs.remove(0);
+fn override_lists_the_default_as_a_synonym() {
+    let config = describe_resource(TOPIC, "a", Some(&["segment.bytes"]), true).configs.remove(0);
     assert_eq!(config.value.as_deref(), Some("1048576"));
     assert_eq!((config.config_source, config.config_type, config.read_only, config.is_sensitive), (1, 3, false, false));
     assert!(config.documentation.is_some());
@@ -82,15 +82,15 @@ fn an_override_is_told_with_the_default_behind_it() {
 }
 
 #[test]
-fn a_default_is_told_as_such_and_nothing_unasked() {
-    let config = ask(TOPIC, "a", Some(&["max.message.bytes"]), false).configs.remove(0);
+fn default_omits_synonyms_and_documentation_unless_requested() {
+    let config = describe_resource(TOPIC, "a", Some(&["max.message.bytes"]), false).configs.remove(0);
     assert_eq!((config.config_source, config.value.as_deref()), (5, Some("1048588")));
     assert!(config.synonyms.is_empty() && config.documentation.is_none());
 }
 
 #[test]
-fn a_broker_tells_of_itself_only() {
-    let result = ask(BROKER, "1", None, true);
+fn broker_describes_only_its_own_configs() {
+    let result = describe_resource(BROKER, "1", None, true);
     assert_eq!(result.error_code, 0);
     assert!(result.configs.windows(2).all(|pair| pair[0].name < pair[1].name), "each once, in order");
     assert!(result.configs.iter().all(|config| config.read_only));
@@ -103,24 +103,24 @@ fn a_broker_tells_of_itself_only() {
     assert_eq!(value("broker.rack"), None);
     assert_eq!(value("log.retention.ms"), Some("-1"));
     assert_eq!(value("message.max.bytes"), Some("1048588"));
-    assert!(ask(BROKER, "", None, true).configs.is_empty(), "nothing was set for all brokers");
+    assert!(describe_resource(BROKER, "", None, true).configs.is_empty(), "nothing was set for all brokers");
 }
 
 #[test]
-fn refusals_are_in_kafkas_words() {
-    let refused = |resource_type, name| {
-        let result = ask(resource_type, name, None, true);
+fn error_messages_match_kafka() {
+    let rejected = |resource_type, name| {
+        let result = describe_resource(resource_type, name, None, true);
         assert!(result.configs.is_empty());
         let error = ErrorCode::from_code(result.error_code).expect("an error");
         (error, result.error_message.expect("a text"))
     };
     let unknown = "This server does not host this topic-partition.".to_owned();
-    assert_eq!(refused(TOPIC, "nope"), (ErrorCode::UnknownTopicOrPartition, unknown));
+    assert_eq!(rejected(TOPIC, "nope"), (ErrorCode::UnknownTopicOrPartition, unknown));
     let empty = "Topic name is invalid: the empty string is not allowed".to_owned();
-    assert_eq!(refused(TOPIC, ""), (ErrorCode::InvalidTopicException, empty));
+    assert_eq!(rejected(TOPIC, ""), (ErrorCode::InvalidTopicException, empty));
     let text = "Broker id must be an integer, but it is: abc".to_owned();
-    assert_eq!(refused(BROKER, "abc"), (ErrorCode::InvalidRequest, text));
+    assert_eq!(rejected(BROKER, "abc"), (ErrorCode::InvalidRequest, text));
     let text = "Unexpected broker id, expected 1 or empty string, but received 7".to_owned();
-    assert_eq!(refused(BROKER, "7"), (ErrorCode::InvalidRequest, text));
-    assert_eq!(refused(32, "g").0, ErrorCode::InvalidRequest);
+    assert_eq!(rejected(BROKER, "7"), (ErrorCode::InvalidRequest, text));
+    assert_eq!(rejected(32, "g").0, ErrorCode::InvalidRequest);
 }

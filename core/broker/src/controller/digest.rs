@@ -1,6 +1,6 @@
-//! A digest of bytes that is the same in every build: FNV-1a, 64 bits. Tells images apart; resists no adversary.
+//! A 64-bit FNV-1a hash that is stable across builds. It detects diverged images and is not cryptographic.
 
-/// A digest in the making.
+/// The running state of the hash.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Digest(u64);
 
@@ -22,13 +22,12 @@ impl Digest {
         Self(state)
     }
 
-    /// Adds bytes, and how many they are.
+    /// Adds the bytes and their length.
     pub(super) fn bytes(self, bytes: &[u8]) -> Self {
         let state = bytes.iter().fold(self.0, |state, byte| (state ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3));
         Self(state).u64(bytes.len() as u64)
     }
 
-    /// The digest.
     pub(super) const fn value(self) -> u64 {
         self.0
     }

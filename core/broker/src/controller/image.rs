@@ -1,12 +1,12 @@
-//! The metadata image: what the controller's log says of brokers, topics and their partitions.
+//! The metadata image: the brokers, topics and partitions that result from applying the controller's log.
 //!
-//! Promises that its indexes agree with its contents, and that ids of topics and groups are never given twice, as they are
-//! minted from the log index. The commands that change it are in `apply.rs`. Does not know which broker leads a partition:
-//! leaders announce themselves, and routes are kept elsewhere.
+//! Topic ids and Raft group ids are derived from log indexes, so they are never reused. The commands that change the
+//! image are applied in `apply.rs`. The image does not track partition leaders: each partition's Raft group elects one,
+//! and leaders announce themselves to the other brokers.
 //!
-//! **Tombstones.** A deleted topic leaves one, naming its groups, so that brokers remove files because a topic *was deleted*,
-//! never because the image lacks it. The oldest go when all together name more than [`TOMBSTONE_GROUPS_MAX`] groups: a broker
-//! that was away for longer keeps files that are not needed.
+//! A deleted topic leaves a tombstone that lists its Raft groups. Brokers delete a replica's files because of a
+//! tombstone, never because a topic is absent from the image. The oldest tombstones are dropped once all of them list
+//! more than [`TOMBSTONE_GROUPS_MAX`] groups, so a broker that was offline for that long keeps some unneeded files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,35 +22,37 @@ use crate::rng::mix;
 /// A registered broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerInfo {
-    /// Where clients reach it: a host name or address.
+    /// The advertised host name or IP address.
     pub host: String,
-    /// Where clients reach it: the port.
+    /// The advertised port.
     pub port: u16,
-    /// Its rack, if it has one.
+    /// The broker's rack, if configured.
     pub rack: Option<String>,
-    /// The data directory it runs on.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The boot counter of that directory.
+    /// The boot counter stored in that directory.
     pub boot: u64,
-    /// Directories it ran on before, the latest last: a registration of one of these comes late.
+    /// The broker's previous directories, oldest first. A registration from one of them is stale.
     pub(super) retired: Vec<DirectoryId>,
-    /// The newest commands of this boot that were applied.
+    /// The most recently applied commands of this incarnation.
     pub(super) window: OriginWindow,
 }
 
 impl BrokerInfo {
-    /// Whether it ran on this directory before, and does so no more.
+    /// Returns whether `directory` is one of the broker's previous data directories.
     pub fn has_retired(&self, directory: DirectoryId) -> bool {
         self.retired.contains(&directory)
     }
 
-    /// Whether a command of this number was made on a directory that it ran on before: the beginning of that one is the nearest below.
-    pub(super) fn numbered_before(&self, sequence: u64) -> bool {
-        let begun = |directory: &DirectoryId| Some(Origin::beginning(*directory)).filter(|first| *first < sequence);
-        self.retired.iter().any(|retired| begun(retired) > begun(&self.directory))
+    /// Returns whether `sequence` was issued on a retired directory. A sequence number belongs to the directory with
+    /// the nearest [`Origin::beginning`] below it.
+    pub(super) fn is_from_retired_directory(&self, sequence: u64) -> bool {
+        let first_sequence =
+            |directory: &DirectoryId| Some(Origin::beginning(*directory)).filter(|first| *first < sequence);
+        self.retired.iter().any(|retired| first_sequence(retired) > first_sequence(&self.directory))
     }
 
-    /// Goes over to another directory, whose first life is still to come.
+    /// Retires the current directory and switches to `directory`, which has not registered yet.
     pub(super) fn retire(&mut self, directory: DirectoryId, retired_max: usize) {
         self.retired.push(std::mem::replace(&mut self.directory, directory));
         let excess = self.retired.len().saturating_sub(retired_max);
@@ -60,14 +62,15 @@ impl BrokerInfo {
     }
 }
 
-/// Which commands of one boot of a broker were applied: all up to `newest - ORIGIN_WINDOW` count as such.
+/// The sequence numbers of the applied commands of one broker incarnation. All numbers up to `newest - ORIGIN_WINDOW`
+/// count as applied.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct OriginWindow {
     pub(super) applied: BTreeSet<u64>,
 }
 
 impl OriginWindow {
-    /// Notes that `sequence` is applied; false if it was before, or may have been.
+    /// Records `sequence` as applied. Returns false if it is a duplicate or below the window.
     pub(super) fn admit(&mut self, sequence: u64) -> bool {
         if self.is_below(sequence) || !self.applied.insert(sequence) {
             return false;
@@ -89,48 +92,57 @@ impl OriginWindow {
 /// A topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicInfo {
-    /// Its id, never given to another.
+    /// The topic id, which is never reused.
     pub id: TopicId,
-    /// Its name, until it is deleted.
+    /// The topic name, which can be reused after the topic is deleted.
     pub name: String,
-    /// What it is for.
+    /// The topic's purpose.
     pub kind: TopicKind,
-    /// The configs that do not follow the defaults. Every one was validated.
+    /// The topic's validated config overrides.
     pub configs: BTreeMap<String, String>,
     /// The log index of its creation.
     pub created_index: Index,
-    /// The log index at which the last topic was deleted that had its name before, if its producers may go on in this one and the
-    /// deletion was remembered when this one was created. It never changes: a replica judges batches by it.
+    /// The log index at which the previous topic with this name was deleted.
+    ///
+    /// Set only if that topic's producers may continue in this one, and its tombstone still existed when this topic was
+    /// created. It never changes, because replicas use it to validate producer sequences.
     pub former_deleted: Option<Index>,
-    /// Where the command that created it comes from.
+    /// The origin of the command that created the topic.
     pub origin: Origin,
-    /// Its partitions; the position is the partition's number.
+    /// The partitions, in partition index order.
     pub partitions: Vec<PartitionInfo>,
 }
 
 impl TopicInfo {
-    /// The configs that take effect on a broker that has these set for topics that do not.
+    /// Resolves the topic's configs, given the broker's defaults.
     pub fn config(&self, broker: &Overrides) -> TopicConfig {
         TopicConfig::of(&self.configs, broker)
     }
 
-    /// Producers with an id below this may be older than the deletion of the former topic of its name: they go on here wherever they
-    /// are in their sequences. Zero, below which no id is, if there was none.
-    pub fn heirs_below(&self) -> ProducerId {
+    /// Returns the bound below which a producer id may predate the deletion of the previous topic with this name.
+    ///
+    /// Such producers may start at any sequence number in this topic. The bound is 0 if there was no previous topic.
+    pub fn inherited_producers_below(&self) -> ProducerId {
         self.former_deleted.map_or(ProducerId(0), first_producer_id)
     }
 
-    /// The planted bug: every producer that is older than the topic may continue in mid-sequence.
-    pub(crate) fn older_below(&self) -> ProducerId {
+    #[doc(hidden)]
+    #[deprecated(note = "use `inherited_producers_below`")]
+    pub fn heirs_below(&self) -> ProducerId {
+        self.inherited_producers_below()
+    }
+
+    /// For a planted bug: a bound that lets every producer older than the topic start at any sequence number.
+    pub(crate) fn producers_older_than_topic(&self) -> ProducerId {
         first_producer_id(self.created_index)
     }
 
-    /// How many replicas the first partition has; what Kafka answers as the topic's replication factor.
+    /// Returns the number of replicas of the first partition, which Kafka reports as the topic's replication factor.
     pub fn replication_factor(&self) -> i16 {
         i16::try_from(self.partitions[0].replicas.len()).expect("no more replicas than brokers")
     }
 
-    /// How many partitions there are.
+    /// Returns the number of partitions.
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).expect("no more partitions than TOPIC_PARTITIONS_MAX")
     }
@@ -139,134 +151,133 @@ impl TopicInfo {
 /// A partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionInfo {
-    /// The Raft group that holds its log, never given to another.
+    /// The Raft group that replicates the partition. Its id is never reused.
     pub group: RaftGroupId,
-    /// Its replicas as they shall be, the preferred leader first; the group follows by changes of its configuration.
+    /// The target replicas, preferred leader first. The Raft group converges on them through configuration changes.
     pub replicas: Vec<(NodeId, ReplicaId)>,
-    /// The replicas it began with: the configuration at the beginning of the group's log.
+    /// The initial replicas: the Raft configuration at the start of the group's log.
     pub founding: Vec<(NodeId, ReplicaId)>,
     /// The id the next replica will get.
     pub next_replica: ReplicaId,
 }
 
 impl PartitionInfo {
-    /// A partition that begins on these brokers.
+    /// Creates a partition with one replica on each of `nodes`.
     pub(super) fn new(group: RaftGroupId, nodes: Vec<NodeId>) -> Self {
         let next_replica = ReplicaId(nodes.len() as u64 + 1);
         let replicas: Vec<_> = nodes.into_iter().zip((1..).map(ReplicaId)).collect();
         Self { group, founding: replicas.clone(), replicas, next_replica }
     }
 
-    /// Gives the replica of a broker another id, if it has one here.
+    /// Gives the replica on `node`, if there is one, a new id.
     pub(super) fn renew(&mut self, node: NodeId) {
-        for place in self.replicas.iter_mut().filter(|place| place.0 == node) {
-            place.1 = self.next_replica;
+        for replica in self.replicas.iter_mut().filter(|replica| replica.0 == node) {
+            replica.1 = self.next_replica;
             self.next_replica = ReplicaId(self.next_replica.0 + 1);
         }
     }
 }
 
-/// A member of the controller's own group.
+/// A member of the controller's Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Controller {
-    /// Its replica of the group.
+    /// The member's replica id.
     pub replica: ReplicaId,
     /// The data directory that replica is bound to.
     pub directory: DirectoryId,
-    /// Whether it votes; the others only listen.
+    /// Whether the member is a voter rather than a learner.
     pub voter: bool,
-    /// The life of the directory (its boot counter) in which it asked for this replica, as its journal was damaged; zero if
-    /// it did not.
+    /// The boot counter of the incarnation that requested this replica id after journal damage, or 0.
     pub renewed: u64,
 }
 
-/// What is left of a deleted topic.
+/// The record of a deleted topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tombstone {
-    /// The topic.
+    /// The topic id.
     pub id: TopicId,
-    /// The name it had.
+    /// The topic name.
     pub name: String,
-    /// The groups of its partitions, whose files may be removed.
+    /// The Raft groups of its partitions, whose files may be deleted.
     pub groups: Vec<RaftGroupId>,
-    /// Where the command that deleted it comes from.
+    /// The origin of the command that deleted the topic.
     pub origin: Origin,
 }
 
-/// What a command did.
+/// The result of a successful command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Applied {
     /// The broker is registered.
     BrokerRegistered {
-        /// Which one.
+        /// The broker id.
         node: NodeId,
-        /// Whether this changed what the image says of it.
+        /// Whether the registration differs from the previous one.
         changed: bool,
     },
-    /// The topic is there.
+    /// The topic was created.
     TopicCreated {
-        /// Its id; the rest is in the image.
+        /// The topic id.
         id: TopicId,
-        /// Whether it was there already, created by the same command.
+        /// Whether this command is a duplicate of the one that created the topic.
         repeated: bool,
     },
-    /// The topic is gone.
+    /// The topic was deleted.
     TopicDeleted {
-        /// The id it had.
+        /// The topic id.
         id: TopicId,
-        /// The name it had.
+        /// The topic name.
         name: String,
-        /// The groups that are no more.
+        /// The Raft groups of its partitions.
         groups: Vec<RaftGroupId>,
-        /// Whether it was gone already, deleted by the same command.
+        /// Whether this command is a duplicate of the one that deleted the topic.
         repeated: bool,
     },
     /// The broker is admitted.
     BrokerAdmitted {
-        /// Which one.
+        /// The broker id.
         node: NodeId,
         /// The data directory it is bound to now.
         directory: DirectoryId,
-        /// Whether it was already.
+        /// Whether the broker was already bound to this directory.
         repeated: bool,
     },
-    /// The broker is to be other replicas of partitions.
+    /// The broker got new replica ids in partitions.
     ReplicasRenewed {
-        /// Which one.
+        /// The broker id.
         node: NodeId,
-        /// The groups in which it has a new id.
+        /// The Raft groups in which it has a new replica id.
         groups: Vec<RaftGroupId>,
-        /// The groups where it keeps its id, for without it there is no majority to make a new one from.
+        /// The Raft groups in which it keeps its id, because the other replicas do not form a majority.
         unrecoverable: Vec<RaftGroupId>,
     },
-    /// The broker is to be another replica of the controller.
+    /// The broker got a new replica id in the controller's Raft group.
     ControllerRenewed {
-        /// Which one.
+        /// The broker id.
         node: NodeId,
-        /// Whether it was already, for the same life or a later one.
+        /// Whether the id was left unchanged, because this incarnation or a later one already has its own.
         repeated: bool,
     },
-    /// The topic has other configs, or more partitions.
+    /// The topic's configs changed, or partitions were added.
     TopicAltered {
-        /// Its id; the rest is in the image.
+        /// The topic id.
         id: TopicId,
     },
-    /// The feature level is in force.
+    /// The feature level was raised.
     LevelRaised {
-        /// The level.
+        /// The new level.
         level: FeatureLevel,
     },
-    /// A block of producer ids belongs to the broker that asked.
+    /// A block of producer ids was allocated to the proposing broker.
     ProducerIds {
-        /// The first.
+        /// The first id of the block.
         first: i64,
-        /// How many.
+        /// The number of ids in the block.
         count: u32,
     },
 }
 
 impl Applied {
-    /// Whether a broker may hold other replicas than before, or the same with other configs.
+    /// Returns whether the command may have changed a broker's set of replicas or their configs.
     pub fn concerns_replicas(&self) -> bool {
         match self {
             Self::TopicCreated { .. }
@@ -275,24 +286,24 @@ impl Applied {
             | Self::ReplicasRenewed { .. }
             | Self::ControllerRenewed { .. }
             | Self::TopicAltered { .. }
-            // What a config says may depend on it.
+            // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
             Self::BrokerRegistered { .. } | Self::ProducerIds { .. } => false,
         }
     }
 }
 
-/// Why a command did nothing: what to tell the client.
+/// The reason a command was rejected, for the response to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rejection {
-    /// The error a real Kafka gives.
+    /// The error code that Kafka returns in the same situation.
     pub error: ErrorCode,
-    /// What to show to people.
+    /// The human-readable error message.
     pub message: String,
 }
 
 impl Rejection {
-    /// A rejection.
+    /// Creates a rejection.
     pub fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self { error, message: message.into() }
     }
@@ -308,12 +319,14 @@ impl std::error::Error for Rejection {}
 
 /// The metadata of a cluster.
 ///
-/// - A name belongs to one topic; names that differ only in `.` and `_` count as one.
-/// - Every topic has a partition, every partition a replica; replicas are on distinct registered brokers, under distinct
-///   ids below `next_replica`.
-/// - A group belongs to one partition; no group of a tombstone is in use.
-/// - Ids come from indexes that were applied.
-/// - A topic came to be after the former topic of its name was deleted.
+/// # Invariants
+///
+/// - Topic names are unique, treating `.` and `_` as equal.
+/// - Every topic has a partition and every partition has a replica. A partition's replicas are on distinct registered
+///   brokers and have distinct ids below `next_replica`.
+/// - Each Raft group belongs to one partition. No group listed in a tombstone is in use.
+/// - Ids are derived from applied log indexes.
+/// - A topic was created after the previous topic with its name was deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Image {
     pub(super) cluster: ClusterId,
@@ -321,28 +334,28 @@ pub struct Image {
     pub(super) digest: u64,
     pub(super) brokers: BTreeMap<NodeId, BrokerInfo>,
     pub(super) topics: BTreeMap<TopicId, TopicInfo>,
-    /// By the index of the deletion.
+    /// Keyed by the log index of the deletion.
     pub(super) tombstones: BTreeMap<Index, Tombstone>,
-    /// The members of the controller's group as they shall be.
+    /// The target members of the controller's Raft group.
     pub(super) controllers: BTreeMap<NodeId, Controller>,
-    /// The id its next member will get.
+    /// The replica id of the next controller member.
     pub(super) next_controller: ReplicaId,
-    /// The feature level in force.
+    /// The cluster's feature level.
     pub(super) level: FeatureLevel,
-    // The rest follows from the above.
+    // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
     groups: BTreeMap<RaftGroupId, (TopicId, i32)>,
-    buried: BTreeMap<TopicId, Index>,
-    /// The last deletion of a topic of this name.
-    buried_names: BTreeMap<String, Index>,
-    buried_groups: u64,
+    tombstone_index: BTreeMap<TopicId, Index>,
+    /// The log index of the last deletion of each topic name.
+    last_deletions: BTreeMap<String, Index>,
+    tombstone_groups: u64,
 }
 
-/// The first producer id of the block that would be given out at `index`: ids given out before are below it.
+/// Returns the first producer id of a block allocated at `index`. All ids allocated earlier are lower.
 ///
 /// # Panics
-/// If the log is longer than there are ids.
+/// If the id overflows.
 pub(super) fn first_producer_id(index: Index) -> ProducerId {
     let first = i64::try_from(index.0).ok().and_then(|index| index.checked_mul(i64::from(PRODUCER_IDS_PER_BLOCK)));
     ProducerId(first.expect("log indexes exhausted"))
@@ -364,18 +377,22 @@ impl Image {
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),
-            buried: BTreeMap::new(),
-            buried_names: BTreeMap::new(),
-            buried_groups: 0,
+            tombstone_index: BTreeMap::new(),
+            last_deletions: BTreeMap::new(),
+            tombstone_groups: 0,
         }
     }
 
-    /// The same, at the feature level at which the cluster was founded, with the members the controller's group began with.
+    /// Sets the feature level and the controller members that the cluster was bootstrapped with.
     ///
     /// # Panics
-    /// If there are any already.
+    /// If the image already has controller members.
     #[must_use]
-    pub fn founded_by(mut self, level: FeatureLevel, members: impl IntoIterator<Item = (NodeId, Controller)>) -> Self {
+    pub fn with_initial_members(
+        mut self,
+        level: FeatureLevel,
+        members: impl IntoIterator<Item = (NodeId, Controller)>,
+    ) -> Self {
         assert!(self.controllers.is_empty(), "a cluster is founded once");
         self.level = level;
         self.controllers.extend(members);
@@ -384,22 +401,28 @@ impl Image {
         self
     }
 
-    /// The members of the controller's group as they shall be.
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_initial_members`")]
+    pub fn founded_by(self, level: FeatureLevel, members: impl IntoIterator<Item = (NodeId, Controller)>) -> Self {
+        self.with_initial_members(level, members)
+    }
+
+    /// Returns the target members of the controller's Raft group.
     pub fn controllers(&self) -> &BTreeMap<NodeId, Controller> {
         &self.controllers
     }
 
-    /// The feature level in force.
+    /// Returns the cluster's feature level.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
-    /// What a command says of the kind of a topic that it creates: below feature level 1 that can not be said.
-    pub(crate) fn kind_to_say(&self, kind: TopicKind) -> Option<TopicKind> {
+    /// Returns the `kind` field for a CreateTopic command. Commands below feature level 1 cannot encode it.
+    pub(crate) fn encodable_kind(&self, kind: TopicKind) -> Option<TopicKind> {
         (self.level > FeatureLevel::FIRST).then_some(kind)
     }
 
-    /// The cluster it describes.
+    /// Returns the cluster id.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -409,8 +432,8 @@ impl Image {
         self.applied
     }
 
-    /// A digest chained over every index applied, what was asked there and what came of it: equal on brokers that applied
-    /// the same log.
+    /// Returns a hash chained over every applied index, command and result. It is equal on brokers that applied the
+    /// same log.
     pub fn digest(&self) -> u64 {
         self.digest
     }
@@ -435,12 +458,12 @@ impl Image {
         self.topics.get(&id)
     }
 
-    /// The topic that has this name now.
+    /// The topic that currently has this name.
     pub fn topic_named(&self, name: &str) -> Option<&TopicInfo> {
         self.names.get(name).map(|id| &self.topics[id])
     }
 
-    /// The topic a client means.
+    /// Looks up a topic by name or id.
     pub fn find(&self, topic: &TopicRef) -> Option<&TopicInfo> {
         match topic {
             TopicRef::Name(name) => self.topic_named(name),
@@ -448,24 +471,24 @@ impl Image {
         }
     }
 
-    /// The topic whose name cannot be told from `name` by Kafka's metrics.
+    /// Returns the topic whose name equals `name` when `.` and `_` are treated as equal.
     pub(super) fn collision(&self, name: &str) -> Option<&TopicInfo> {
         self.unified.get(&names::unified(name)).map(|id| &self.topics[id])
     }
 
-    /// The topic and partition a group holds.
+    /// Returns the topic, partition index and partition that a Raft group replicates.
     pub fn partition_of(&self, group: RaftGroupId) -> Option<(&TopicInfo, i32, &PartitionInfo)> {
         let (id, partition) = self.groups.get(&group)?;
         let topic = &self.topics[id];
         Some((topic, *partition, &topic.partitions[usize::try_from(*partition).expect("not negative")]))
     }
 
-    /// How many partitions there are, over all topics.
+    /// Returns the total number of partitions in the cluster.
     pub fn partitions(&self) -> usize {
         self.groups.len()
     }
 
-    /// The replicas a broker holds, ascending by group.
+    /// Returns the replicas assigned to a broker, ordered by Raft group.
     pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = (RaftGroupId, ReplicaId)> {
         self.groups.keys().filter_map(move |group| {
             let (_, _, partition) = self.partition_of(*group)?;
@@ -475,21 +498,21 @@ impl Image {
 
     /// The tombstone of a deleted topic, while it is kept.
     pub fn tombstone(&self, id: TopicId) -> Option<&Tombstone> {
-        self.buried.get(&id).map(|index| &self.tombstones[index])
+        self.tombstone_index.get(&id).map(|index| &self.tombstones[index])
     }
 
     /// The index at which the last topic of this name was deleted, while its tombstone is kept.
     pub fn last_deletion(&self, name: &str) -> Option<Index> {
-        self.buried_names.get(name).copied()
+        self.last_deletions.get(name).copied()
     }
 
-    /// The tombstones kept, by the index of the deletion.
+    /// The retained tombstones, keyed by the log index of the deletion.
     pub fn tombstones(&self) -> &BTreeMap<Index, Tombstone> {
         &self.tombstones
     }
 
-    /// The id of the topic created at `index`: a UUID of version 8 (RFC 9562) that no other topic of any cluster has, as
-    /// far as 64 bits of the cluster's id tell clusters apart. Its text never begins with a dash, as Kafka prefers.
+    /// Returns the id of the topic created at `index`: a version 8 UUID (RFC 9562) built from the index and 64 bits of
+    /// the cluster id. As in Kafka, its text form never starts with a dash.
     pub(super) fn topic_id(&self, index: Index) -> TopicId {
         assert!(index.0 < 1 << 62, "log indexes exhausted");
         let cluster = u64::from_be_bytes(std::array::from_fn(|at| self.cluster.0[at]));
@@ -501,13 +524,17 @@ impl Image {
         TopicId(id)
     }
 
-    /// Whether a topic is known to be deleted. One that is not here may also be newer than this image: its id ends with the index at which it came to be.
+    /// Returns whether the topic is known to be deleted.
+    ///
+    /// An absent topic may instead be newer than this image. The creation index at the end of the id distinguishes the
+    /// two cases.
     pub fn has_deleted(&self, id: TopicId) -> bool {
         let created = u64::from_be_bytes(std::array::from_fn(|at| id.0[8 + at])) & (u64::MAX >> 2);
         id != TopicId::ZERO && created <= self.applied.0 && self.topic(id).is_none()
     }
 
-    /// The group of a partition that came to be at `index`. Never the controller's, as indexes begin at one.
+    /// Returns the Raft group id of a partition created at `index`. It is never the controller's id 0, because log
+    /// indexes start at 1.
     pub(super) fn group_id(index: Index, partition: u32) -> RaftGroupId {
         const { assert!(TOPIC_PARTITIONS_MAX <= 1 << GROUP_PARTITION_BITS) };
         assert!(index.0 >= 1 && index.0 < 1 << (64 - GROUP_PARTITION_BITS), "log indexes exhausted");
@@ -515,12 +542,12 @@ impl Image {
         RaftGroupId((index.0 << GROUP_PARTITION_BITS) | u64::from(partition))
     }
 
-    /// The index that a group came to be at.
-    pub(super) fn came_to_be(group: RaftGroupId) -> Index {
+    /// Returns the log index at which a Raft group was created.
+    pub(super) fn created_at(group: RaftGroupId) -> Index {
         Index(group.0 >> GROUP_PARTITION_BITS)
     }
 
-    /// Adds a topic to the contents and the indexes.
+    /// Adds a topic and updates the lookup maps.
     pub(super) fn insert_topic(&mut self, topic: TopicInfo) {
         for (partition, info) in (0..).zip(&topic.partitions) {
             let former = self.groups.insert(info.group, (topic.id, partition));
@@ -541,7 +568,7 @@ impl Image {
         }
     }
 
-    /// Takes a topic out of the contents and the indexes.
+    /// Removes a topic and updates the lookup maps.
     pub(super) fn remove_topic(&mut self, id: TopicId) -> TopicInfo {
         let topic = self.topics.remove(&id).expect("the caller has found it");
         self.names.remove(&topic.name);
@@ -554,24 +581,24 @@ impl Image {
 
     /// Adds a tombstone, and drops the oldest while there are too many.
     pub(super) fn add_tombstone(&mut self, index: Index, tombstone: Tombstone) {
-        self.buried_groups += tombstone.groups.len() as u64;
-        assert!(self.buried.insert(tombstone.id, index).is_none(), "a topic is deleted once");
-        self.buried_names.insert(tombstone.name.clone(), index);
+        self.tombstone_groups += tombstone.groups.len() as u64;
+        assert!(self.tombstone_index.insert(tombstone.id, index).is_none(), "a topic is deleted once");
+        self.last_deletions.insert(tombstone.name.clone(), index);
         assert!(self.tombstones.insert(index, tombstone).is_none(), "an index is applied once");
-        while self.buried_groups > TOMBSTONE_GROUPS_MAX && self.tombstones.len() > 1 {
+        while self.tombstone_groups > TOMBSTONE_GROUPS_MAX && self.tombstones.len() > 1 {
             let (index, oldest) = self.tombstones.pop_first().expect("there are several");
-            self.buried_groups -= oldest.groups.len() as u64;
-            self.buried.remove(&oldest.id);
-            if self.buried_names.get(&oldest.name) == Some(&index) {
-                self.buried_names.remove(&oldest.name);
+            self.tombstone_groups -= oldest.groups.len() as u64;
+            self.tombstone_index.remove(&oldest.id);
+            if self.last_deletions.get(&oldest.name) == Some(&index) {
+                self.last_deletions.remove(&oldest.name);
             }
         }
     }
 
-    /// Asserts what is promised on the type.
+    /// Asserts the invariants of [`Image`].
     ///
     /// # Panics
-    /// If a promise is broken.
+    /// If an invariant is violated.
     pub fn check(&self) {
         assert_eq!(self.names.len(), self.topics.len(), "a name belongs to one topic");
         assert_eq!(self.unified.len(), self.topics.len(), "names that differ only in . and _ count as one");
@@ -592,10 +619,10 @@ impl Image {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 partitions += 1;
                 assert_eq!(self.groups.get(&partition.group), Some(&(*id, number)), "a group belongs to one partition");
-                assert!((Index(1)..=self.applied).contains(&Self::came_to_be(partition.group)));
+                assert!((Index(1)..=self.applied).contains(&Self::created_at(partition.group)));
                 let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
-                let given = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
-                assert_eq!(given.count(), partition.founding.len(), "a group begins with distinct replicas");
+                let assigned = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
+                assert_eq!(assigned.count(), partition.founding.len(), "a group begins with distinct replicas");
                 assert!(!partition.replicas.is_empty(), "every partition has a replica");
                 assert!(!partition.founding.is_empty(), "every group begins with a replica");
                 let mut nodes = BTreeSet::new();
@@ -614,23 +641,24 @@ impl Image {
         let mut members: Vec<ReplicaId> = self.controllers.values().map(|member| member.replica).collect();
         members.sort_unstable();
         assert!(members.windows(2).all(|pair| pair[0] < pair[1]), "members of the controller are distinct");
-        let given = ReplicaId(1)..self.next_controller;
-        assert!(members.iter().all(|member| given.contains(member)), "replica ids are below the next");
+        let assigned = ReplicaId(1)..self.next_controller;
+        assert!(members.iter().all(|member| assigned.contains(member)), "replica ids are below the next");
         assert_eq!(self.groups.len(), partitions);
-        assert_eq!(self.buried.len(), self.tombstones.len());
+        assert_eq!(self.tombstone_index.len(), self.tombstones.len());
         for (index, tombstone) in &self.tombstones {
             assert!(*index <= self.applied);
-            assert_eq!(self.buried.get(&tombstone.id), Some(index));
+            assert_eq!(self.tombstone_index.get(&tombstone.id), Some(index));
             assert!(!self.topics.contains_key(&tombstone.id), "a deleted topic is not there");
             assert!(tombstone.groups.iter().all(|group| !self.groups.contains_key(group)), "its groups are not in use");
         }
-        let buried: u64 = self.tombstones.values().map(|tombstone| tombstone.groups.len() as u64).sum();
-        assert_eq!(self.buried_groups, buried);
+        let tombstone_index: u64 = self.tombstones.values().map(|tombstone| tombstone.groups.len() as u64).sum();
+        assert_eq!(self.tombstone_groups, tombstone_index);
         let last: BTreeMap<&str, Index> =
             self.tombstones.iter().map(|(index, tombstone)| (tombstone.name.as_str(), *index)).collect();
-        assert!(last.into_iter().eq(self.buried_names.iter().map(|(name, index)| (name.as_str(), *index))));
+        assert!(last.into_iter().eq(self.last_deletions.iter().map(|(name, index)| (name.as_str(), *index))));
     }
 }
 
-/// How many of a group id's low bits are the partition's number; the others are the log index it was minted from.
+/// The number of low bits of a Raft group id that number the partitions created by one command. The high bits hold that
+/// command's log index.
 pub(super) const GROUP_PARTITION_BITS: u32 = 20;

@@ -1,16 +1,25 @@
-//! The controller: the metadata of the cluster, as the state machine of Raft group 0.
+//! The controller: the cluster's metadata, kept as the replicated state machine of Raft group 0.
 //!
-//! - [`command`]: what may be written into that log, and its bytes.
-//! - [`image`]: what the log folds into: brokers, topics, partitions and their replicas, ids.
-//! - [`snapshot`]: the image as bytes.
-//! - [`names`], [`configs`], [`placement`]: the rules that a command is judged by.
-//! - [`alter`], [`answers`], [`describe`], [`topics`]: Kafka's requests about metadata, answered from an image.
+//! The design follows Kafka's KRaft mode. Every change to the metadata, such as registering a broker or creating a
+//! topic, is a [`command`] in the log of Raft group 0. Every broker replicates that log, as a voter or a learner, and
+//! applies it to its own copy of the metadata [`image`]. A [`snapshot`] of the image is stored with each checkpoint and
+//! sent to brokers that are too far behind.
 //!
-//! Promises that the same log gives the same image, the same answers and the same digest on every broker. Does not know
-//! Raft, time, connections, or which broker it runs on.
+//! Unlike in KRaft, commands are validated when they are applied, not before they are appended. Applying is
+//! deterministic, so all brokers compute the same image and the same result for each command. The broker that proposed
+//! a command reads the result from its own state machine and responds to the client. Until then it retries the command,
+//! and each command's origin lets the image discard the duplicates.
+//!
+//! The controller assigns replicas to brokers, but does not choose partition leaders. Each partition is a separate Raft
+//! group that elects its own.
+//!
+//! - [`names`], [`configs`] and [`placement`] hold the rules for topic names, topic configs and replica placement.
+//! - [`topics`] and [`alter`] turn admin requests into commands, and command results into responses.
+//! - [`responses`] and [`describe`] serve read-only requests from an image.
+//!
+//! Nothing in this module depends on Raft, time or connections.
 
 pub mod alter;
-pub mod answers;
 mod apply;
 pub mod command;
 pub mod configs;
@@ -19,24 +28,29 @@ mod digest;
 pub mod image;
 pub mod names;
 pub mod placement;
+pub mod responses;
 pub mod snapshot;
 pub mod topics;
 
 pub use apply::TopicShape;
+#[doc(hidden)]
+pub use responses as answers;
 
-/// The most partitions of all topics together.
+/// The maximum number of partitions in the cluster.
 pub const PARTITIONS_TOTAL_MAX: u64 = 200_000;
-/// The most brokers that may be registered.
+/// The maximum number of registered brokers.
 pub const BROKERS_MAX: usize = 1_000;
-/// The longest host or rack name a broker may register.
+/// The maximum length of a broker's host or rack name, in bytes.
 pub const BROKER_NAME_BYTES_MAX: usize = 255;
-/// The longest value of a topic config.
+/// The maximum length of a topic config value, in bytes.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 1_024;
-/// How many sequences behind its newest a broker's command may arrive and still be told from one that was applied.
+/// The size of the deduplication window. A command this many sequence numbers or more behind its broker's newest is
+/// treated as a duplicate.
 pub const ORIGIN_WINDOW: u64 = 1_024;
-/// How many groups all tombstones together may name; past it the oldest tombstones go (the newest always stays).
+/// The maximum number of Raft groups listed in all tombstones. Above it the oldest tombstones are dropped, but the
+/// newest is always kept.
 pub const TOMBSTONE_GROUPS_MAX: u64 = 200_000;
-/// The largest command a client's request may become, in bytes.
+/// The maximum encoded size of a command built from a client request, in bytes.
 pub const COMMAND_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How many producer ids one [`command::Command::AllocateProducerIds`] gives out.
+/// The number of producer ids allocated by one [`command::Command::AllocateProducerIds`].
 pub const PRODUCER_IDS_PER_BLOCK: u32 = 1_000;

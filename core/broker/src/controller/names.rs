@@ -1,19 +1,19 @@
-//! Which topic names Kafka allows, in Kafka's words.
+//! Validates topic names with Kafka's rules and error messages.
 //!
-//! Promises nothing about a name being free: that is the image's to say.
+//! The metadata image checks whether a name is already in use.
 
 use crate::limits::TOPIC_NAME_BYTES_MAX;
 
-/// Why a topic name is not allowed. Its text is what Kafka's clients are used to.
+/// The reason a topic name is invalid. The message matches Kafka's.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NameError {
-    /// No characters at all.
+    /// The name is empty.
     Empty,
-    /// `.` or `..`, which mean something to file systems.
+    /// The name is `.` or `..`, which are special in file systems.
     Dots(String),
-    /// More than [`TOPIC_NAME_BYTES_MAX`] characters.
+    /// The name is longer than [`TOPIC_NAME_BYTES_MAX`] bytes.
     TooLong(String),
-    /// Something other than ASCII letters, digits, `.`, `_` and `-`.
+    /// The name contains a character other than ASCII letters, digits, `.`, `_` and `-`.
     Character(String),
 }
 
@@ -35,7 +35,7 @@ impl std::fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
-/// Whether a topic may be called `name`.
+/// Checks that `name` is a legal topic name.
 pub fn validate(name: &str) -> Result<(), NameError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.is_empty() {
@@ -43,7 +43,7 @@ pub fn validate(name: &str) -> Result<(), NameError> {
     } else if name == "." || name == ".." {
         Err(NameError::Dots(name.to_owned()))
     } else if name.len() > TOPIC_NAME_BYTES_MAX {
-        // A name may be as long as a request: do not send megabytes back.
+        // Client input can be megabytes long, so truncate it for the error message.
         Err(NameError::TooLong(name.chars().take(TOPIC_NAME_BYTES_MAX + 1).collect()))
     } else if !name.bytes().all(allowed) {
         Err(NameError::Character(name.to_owned()))
@@ -52,8 +52,8 @@ pub fn validate(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// What two names have in common when they differ only in `.` and `_`: Kafka's metric names cannot tell these apart,
-/// and so it allows only one of them.
+/// Normalizes a name by replacing `.` with `_`. Kafka's metric names do not distinguish the two, so topics with the
+/// same normalized name cannot coexist.
 pub fn unified(name: &str) -> String {
     name.replace('.', "_")
 }
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_in_kafkas_words() {
+    fn error_messages_match_kafka() {
         let text = |name: &str| validate(name).expect_err("refused").to_string();
         assert_eq!(text(""), "Topic name is invalid: the empty string is not allowed");
         assert_eq!(text("."), "Topic name is invalid: '.' is not allowed");
@@ -86,12 +86,12 @@ mod tests {
     }
 
     #[test]
-    fn a_very_long_name_is_not_echoed_whole() {
+    fn long_name_is_truncated_in_the_error() {
         assert!(validate(&"é".repeat(1_000_000)).expect_err("refused").to_string().len() < 1_000);
     }
 
     #[test]
-    fn dots_and_underscores_are_the_same_to_metrics() {
+    fn dots_and_underscores_collide() {
         assert_eq!(unified("a.b_c"), unified("a_b.c"));
         assert_ne!(unified("a.b"), unified("a-b"));
     }

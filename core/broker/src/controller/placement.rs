@@ -1,17 +1,17 @@
-//! Which brokers get the replicas of a new topic.
+//! Assigns the replicas of new partitions to brokers.
 //!
-//! Promises that preferred leaders and replicas are spread evenly over the brokers, and that the followers of one broker's
-//! partitions are not all on the same other broker. Does not know racks, disks, or what else the brokers hold.
+//! Preferred leaders and replicas are spread evenly over the brokers, and the partitions led by one broker have their
+//! followers on different brokers. Placement ignores racks, disk usage and existing partitions.
 
 use crate::id::NodeId;
 use crate::rng::mix;
 
-/// The brokers of each partition, the preferred leader first.
+/// Returns the brokers of each partition, preferred leader first.
 ///
-/// `seed` says where the round begins, so that many small topics do not all begin at the same broker.
+/// `seed` selects the first broker of the round-robin, so that small topics do not all start on the same one.
 ///
 /// # Panics
-/// If there are fewer brokers than replicas, or no replicas: the caller has validated both.
+/// If `replication_factor` is 0 or exceeds the number of brokers.
 pub fn place(brokers: &[NodeId], partitions: u32, replication_factor: usize, seed: u64) -> Vec<Vec<NodeId>> {
     assert!(replication_factor >= 1, "a partition has a replica");
     assert!(replication_factor <= brokers.len(), "a broker holds at most one replica of a partition");
@@ -20,12 +20,12 @@ pub fn place(brokers: &[NodeId], partitions: u32, replication_factor: usize, see
     (0..u64::from(partitions))
         .map(|partition| {
             let leader = (start + partition) % count;
-            // After each round over the brokers the followers move one further away from their leader.
+            // Each round over the brokers shifts the followers by one more position from their leader.
             let round = partition / count;
             (0..replication_factor as u64)
                 .map(|replica| {
-                    let away = if replica == 0 { 0 } else { 1 + (round + replica - 1) % (count - 1) };
-                    brokers[((leader + away) % count) as usize]
+                    let distance = if replica == 0 { 0 } else { 1 + (round + replica - 1) % (count - 1) };
+                    brokers[((leader + distance) % count) as usize]
                 })
                 .collect()
         })
@@ -62,7 +62,7 @@ mod tests {
             }
             let at_most = |held: &BTreeMap<NodeId, u32>, most: u32| held.values().all(|n| *n <= most);
             prop_assert!(at_most(&leads, partitions.div_ceil(count)));
-            // Within one round over the brokers every position is a permutation: only the last round may be uneven.
+            // A full round puts each replica position on every broker once, so only the last round can be uneven.
             prop_assert!(at_most(&holds, (partitions.div_ceil(count)) * factor as u32));
         }
     }

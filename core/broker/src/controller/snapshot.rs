@@ -1,9 +1,10 @@
-//! The metadata image as bytes: for checkpoints of the controller's group, and for brokers that are too far behind.
+//! Encodes the metadata image for checkpoints of the controller's Raft group and for snapshot transfers.
 //!
-//! Promises that what decodes is an image that could have come from a log, that encoding it again gives the same bytes if they
-//! are of the version of its feature level, and that a newer one is refused rather than misread. Version 1 did not know of
-//! `former_deleted`, version 2 not of feature levels and kinds of topics.
-//! Does not check for damage: the code that stores or sends the bytes does.
+//! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
+//! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
+//! feature level and topic kinds.
+//!
+//! Snapshots have no checksum. The code that stores or sends them adds one.
 
 use std::collections::BTreeMap;
 
@@ -18,21 +19,21 @@ use super::{ORIGIN_WINDOW, configs, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
 
-/// Why bytes are no snapshot.
+/// An error from decoding a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SnapshotError {
-    /// Not protobuf, or not of this shape.
+    /// The bytes are not the expected protobuf message.
     Malformed(String),
-    /// Written by a newer broker.
+    /// The format version is not supported, usually because a newer broker wrote the snapshot.
     Version(u32),
-    /// Something is missing, outside its range, or contradicts the rest.
+    /// A field is missing, out of range or inconsistent with other fields.
     Field(&'static str),
 }
 
 impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Malformed(why) => write!(f, "not a controller snapshot: {why}"),
+            Self::Malformed(reason) => write!(f, "not a controller snapshot: {reason}"),
             Self::Version(version) => {
                 write!(f, "controller snapshot of version {version}, which this broker does not know")
             }
@@ -46,7 +47,7 @@ impl std::error::Error for SnapshotError {}
 impl From<CommandError> for SnapshotError {
     fn from(error: CommandError) -> Self {
         match error {
-            CommandError::Malformed(why) => Self::Malformed(why),
+            CommandError::Malformed(reason) => Self::Malformed(reason),
             CommandError::Version(version) => Self::Version(version),
             CommandError::Field(field) => Self::Field(field),
         }
@@ -54,23 +55,23 @@ impl From<CommandError> for SnapshotError {
 }
 
 impl Image {
-    /// The version of the snapshot: that of the feature level in force.
+    /// Returns the snapshot format version of the image's feature level.
     pub(crate) fn version(&self) -> u32 {
         self.level.formats().image
     }
 
-    /// The image as bytes. [`Image::decode`] is the inverse.
+    /// Encodes the image. [`Image::decode`] is the inverse.
     pub fn encode(&self) -> Bytes {
         self.snapshot().encode_to_vec().into()
     }
 
-    /// Panics if a snapshot would lose something of the image.
+    /// Asserts that the image survives an encoding round trip.
     pub(crate) fn check_snapshot(&self) {
         let read = Self::decode(self.encode(), self.level);
         assert!(read.as_ref().is_ok_and(|read| read == self), "an image is read as it was written: {read:?}");
     }
 
-    /// The planted bug: no topic was ever deleted.
+    /// For a planted bug: encodes the image without its tombstones.
     pub(crate) fn encode_without_tombstones(&self) -> Bytes {
         Snapshot { tombstones: Vec::new(), ..self.snapshot() }.encode_to_vec().into()
     }
@@ -83,24 +84,28 @@ impl Image {
             digest: self.digest,
             brokers: self.brokers.iter().map(|(node, info)| Broker::from_info(*node, info)).collect(),
             topics: self.topics.values().map(|topic| Topic::from_info(topic, self.level)).collect(),
-            tombstones: self.tombstones.iter().map(|(index, stone)| Buried::from_stone(*index, stone)).collect(),
+            tombstones: self
+                .tombstones
+                .iter()
+                .map(|(index, tombstone)| TombstoneRecord::from_tombstone(*index, tombstone))
+                .collect(),
             controllers: self.controllers.iter().map(|(node, member)| Member::from_info(*node, member)).collect(),
             controllers_ever: self.next_controller.0 - 1,
             level: self.level.0,
         }
     }
 
-    /// The image in `bytes`, for a broker that knows feature levels up to `newest`.
+    /// Decodes an image on a broker that supports feature levels up to `newest`.
     ///
     /// # Errors
-    /// If they hold none, or a newer version wrote it.
+    /// If the bytes are malformed or use a newer format.
     pub fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, SnapshotError> {
         let length = bytes.len();
         let snapshot = Snapshot::decode(bytes).map_err(|error| SnapshotError::Malformed(error.to_string()))?;
         if snapshot.version == 0 || snapshot.version > newest.formats().image {
             return Err(SnapshotError::Version(snapshot.version));
         }
-        // Protobuf passes over fields that it does not know.
+        // Protobuf skips unknown fields silently, so detect them by length.
         if snapshot.encoded_len() < length || snapshot.level > newest.0 {
             return Err(SnapshotError::Field("field, which this broker does not know"));
         }
@@ -141,12 +146,12 @@ impl Image {
             }
             image.insert_topic(topic);
         }
-        for buried in snapshot.tombstones {
-            let (index, tombstone) = buried.into_stone()?;
+        for record in snapshot.tombstones {
+            let (index, tombstone) = record.into_tombstone()?;
             ascending(image.tombstones.last_key_value().map(|(last, _)| *last), index, "tombstone")?;
-            let lives = image.topic(tombstone.id).is_some() || image.tombstone(tombstone.id).is_some();
+            let exists = image.topic(tombstone.id).is_some() || image.tombstone(tombstone.id).is_some();
             let used = tombstone.groups.iter().any(|group| image.partition_of(*group).is_some());
-            if index > image.applied || lives || used {
+            if index > image.applied || exists || used {
                 return Err(SnapshotError::Field("tombstone"));
             }
             image.add_tombstone(index, tombstone);
@@ -256,7 +261,7 @@ impl Topic {
             return Err(SnapshotError::Field("config"));
         }
         let partitions: Vec<PartitionInfo> =
-            self.partitions.into_iter().map(|one| one.into_info(image)).collect::<Result<_, _>>()?;
+            self.partitions.into_iter().map(|item| item.into_info(image)).collect::<Result<_, _>>()?;
         if partitions.is_empty() || partitions.len() > crate::limits::TOPIC_PARTITIONS_MAX as usize {
             return Err(SnapshotError::Field("partitions"));
         }
@@ -280,7 +285,7 @@ impl Topic {
 
 impl Partition {
     fn from_info(info: &PartitionInfo) -> Self {
-        // Nearly always the replicas of today: then nothing is written.
+        // The initial replicas almost always equal the current ones, and are omitted in that case.
         let founding = if info.founding == info.replicas { &[][..] } else { &info.founding };
         Self {
             group: info.group.0,
@@ -293,8 +298,8 @@ impl Partition {
     }
 
     fn into_info(self, image: &Image) -> Result<PartitionInfo, SnapshotError> {
-        let minted = self.group >> GROUP_PARTITION_BITS;
-        if minted == 0 || minted > image.applied.0 {
+        let created_at = self.group >> GROUP_PARTITION_BITS;
+        if created_at == 0 || created_at > image.applied.0 {
             return Err(SnapshotError::Field("group"));
         }
         let distinct = |numbers: &[u64]| {
@@ -302,7 +307,7 @@ impl Partition {
             set.len() == numbers.len()
         };
         let nodes: Vec<u64> = self.nodes.iter().copied().map(u64::from).collect();
-        let sound = !nodes.is_empty()
+        let valid = !nodes.is_empty()
             && nodes.len() == self.replicas.len()
             && distinct(&nodes)
             && distinct(&self.replicas)
@@ -311,7 +316,7 @@ impl Partition {
             && self.founding_nodes.len() == self.founding_replicas.len()
             && distinct(&self.founding_replicas)
             && self.founding_replicas.iter().all(|replica| (1..self.next_replica).contains(replica));
-        if !sound {
+        if !valid {
             return Err(SnapshotError::Field("replicas"));
         }
         let pairs = |nodes: Vec<u32>, replicas: Vec<u64>| -> Vec<(NodeId, ReplicaId)> {
@@ -319,7 +324,7 @@ impl Partition {
         };
         let replicas = pairs(self.nodes, self.replicas);
         let founding = pairs(self.founding_nodes, self.founding_replicas);
-        // Written the one way there is, or not at all.
+        // Accept only the canonical encoding, which omits initial replicas that equal the current ones.
         if founding == replicas {
             return Err(SnapshotError::Field("replicas"));
         }
@@ -332,18 +337,18 @@ impl Partition {
     }
 }
 
-impl Buried {
-    fn from_stone(index: Index, stone: &Tombstone) -> Self {
+impl TombstoneRecord {
+    fn from_tombstone(index: Index, tombstone: &Tombstone) -> Self {
         Self {
             index: index.0,
-            id: Bytes::copy_from_slice(&stone.id.0),
-            name: stone.name.clone(),
-            groups: stone.groups.iter().map(|group| group.0).collect(),
-            origin: Some(stone.origin.into()),
+            id: Bytes::copy_from_slice(&tombstone.id.0),
+            name: tombstone.name.clone(),
+            groups: tombstone.groups.iter().map(|group| group.0).collect(),
+            origin: Some(tombstone.origin.into()),
         }
     }
 
-    fn into_stone(self) -> Result<(Index, Tombstone), SnapshotError> {
+    fn into_tombstone(self) -> Result<(Index, Tombstone), SnapshotError> {
         let tombstone = Tombstone {
             id: TopicId(command::uuid(&self.id, "topic id")?),
             name: self.name,
@@ -354,7 +359,7 @@ impl Buried {
     }
 }
 
-// The messages as they are written. A tag is never given twice.
+// The protobuf messages. Field tags must never be reused.
 
 #[derive(Clone, PartialEq, Message)]
 struct Snapshot {
@@ -371,12 +376,12 @@ struct Snapshot {
     #[prost(message, repeated, tag = "6")]
     topics: Vec<Topic>,
     #[prost(message, repeated, tag = "7")]
-    tombstones: Vec<Buried>,
+    tombstones: Vec<TombstoneRecord>,
     #[prost(message, repeated, tag = "8")]
     controllers: Vec<Member>,
     #[prost(uint64, tag = "9")]
     controllers_ever: u64,
-    /// From version 3 on.
+    /// Since version 3.
     #[prost(uint32, tag = "10")]
     level: u32,
 }
@@ -431,7 +436,7 @@ struct Topic {
     partitions: Vec<Partition>,
     #[prost(uint64, optional, tag = "7")]
     former_deleted: Option<u64>,
-    /// From version 3 on.
+    /// Since version 3.
     #[prost(uint32, tag = "8")]
     kind: u32,
 }
@@ -453,7 +458,7 @@ struct Partition {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Buried {
+struct TombstoneRecord {
     #[prost(uint64, tag = "1")]
     index: u64,
     #[prost(bytes = "bytes", tag = "2")]
@@ -470,7 +475,7 @@ struct Buried {
 mod tests {
     use super::*;
 
-    /// Two controllers, two brokers, two topics and two that were deleted.
+    /// Returns a valid snapshot with two controllers, two brokers, two topics and two tombstones.
     fn snapshot() -> Snapshot {
         let image = Image::new(ClusterId([7; 16]));
         let id = |index| Bytes::copy_from_slice(&image.topic_id(Index(index)).0);
@@ -501,7 +506,7 @@ mod tests {
             partitions: (0..2).map(|at| partition(index << GROUP_PARTITION_BITS | at)).collect(),
             ..Topic::default()
         };
-        let buried = |index: u64| Buried {
+        let record = |index: u64| TombstoneRecord {
             index,
             id: id(index - 5),
             name: "t".into(),
@@ -509,7 +514,7 @@ mod tests {
             origin: origin.clone(),
         };
         let mut topics = vec![topic(5), topic(9)];
-        topics.sort_by(|one, other| one.id.cmp(&other.id));
+        topics.sort_by(|item, other| item.id.cmp(&other.id));
         topics[0].partitions[1].founding_nodes = vec![1, 2];
         topics[0].partitions[1].founding_replicas = vec![1, 2];
         Snapshot {
@@ -518,7 +523,7 @@ mod tests {
             controllers_ever: 2,
             brokers: vec![broker(1), broker(2)],
             topics,
-            tombstones: vec![buried(8), buried(9)],
+            tombstones: vec![record(8), record(9)],
             ..image.snapshot()
         }
     }
@@ -528,67 +533,67 @@ mod tests {
     }
 
     #[track_caller]
-    fn refused(field: &'static str, spoil: fn(&mut Snapshot)) {
+    fn assert_rejected(field: &'static str, corrupt: fn(&mut Snapshot)) {
         let mut snapshot = snapshot();
-        spoil(&mut snapshot);
+        corrupt(&mut snapshot);
         assert_eq!(read(&snapshot).err(), Some(SnapshotError::Field(field)));
     }
 
     #[test]
-    fn what_is_spoiled_below_is_sound() {
+    fn unmodified_snapshot_round_trips() {
         assert_eq!(read(&snapshot()).map(|image| image.snapshot()), Ok(snapshot()));
     }
 
     #[test]
-    fn brokers_and_controllers_are_each_there_once() {
-        refused("controller", |it| it.controllers.reverse());
-        refused("controller", |it| it.controllers[1].node = 1);
-        refused("controller", |it| it.controllers[1].replica = 0);
-        refused("controller", |it| it.controllers[1].replica = 1);
-        refused("controller", |it| it.controllers[1].replica = 3);
-        refused("broker", |it| it.brokers.reverse());
-        refused("sequences", |it| it.brokers[0].sequences = vec![1, ORIGIN_WINDOW + 1]);
-        refused("sequences", |it| it.brokers[0].sequences = vec![1, 1]);
-        refused("port", |it| it.brokers[0].port = 1 << 16);
+    fn invalid_brokers_and_controllers_are_rejected() {
+        assert_rejected("controller", |it| it.controllers.reverse());
+        assert_rejected("controller", |it| it.controllers[1].node = 1);
+        assert_rejected("controller", |it| it.controllers[1].replica = 0);
+        assert_rejected("controller", |it| it.controllers[1].replica = 1);
+        assert_rejected("controller", |it| it.controllers[1].replica = 3);
+        assert_rejected("broker", |it| it.brokers.reverse());
+        assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, ORIGIN_WINDOW + 1]);
+        assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, 1]);
+        assert_rejected("port", |it| it.brokers[0].port = 1 << 16);
     }
 
     #[test]
-    fn topics_and_tombstones_are_of_entries_that_were_applied() {
-        refused("feature level", |it| it.version = 3);
-        refused("former deletion", |it| it.version = 1);
-        refused("topic", |it| it.topics.reverse());
-        refused("topic id", |it| it.applied = 8);
-        refused("topic id", |it| it.topics[0].created_index = 4);
-        refused("former deletion", |it| it.topics[0].former_deleted = Some(0));
-        refused("former deletion", |it| it.topics[0].former_deleted = Some(it.topics[0].created_index));
-        refused("topic name", |it| it.topics[0].name.clear());
-        refused("config", |it| it.topics[0].configs = [("no.such".into(), "1".into())].into());
-        refused("tombstone", |it| it.tombstones.reverse());
-        refused("tombstone", |it| it.tombstones[1].index = 10);
-        refused("tombstone", |it| it.tombstones[1].id = it.topics[0].id.clone());
-        refused("tombstone", |it| it.tombstones[1].id = it.tombstones[0].id.clone());
-        refused("tombstone", |it| it.tombstones[1].groups = vec![it.topics[0].partitions[0].group]);
+    fn invalid_topics_and_tombstones_are_rejected() {
+        assert_rejected("feature level", |it| it.version = 3);
+        assert_rejected("former deletion", |it| it.version = 1);
+        assert_rejected("topic", |it| it.topics.reverse());
+        assert_rejected("topic id", |it| it.applied = 8);
+        assert_rejected("topic id", |it| it.topics[0].created_index = 4);
+        assert_rejected("former deletion", |it| it.topics[0].former_deleted = Some(0));
+        assert_rejected("former deletion", |it| it.topics[0].former_deleted = Some(it.topics[0].created_index));
+        assert_rejected("topic name", |it| it.topics[0].name.clear());
+        assert_rejected("config", |it| it.topics[0].configs = [("no.such".into(), "1".into())].into());
+        assert_rejected("tombstone", |it| it.tombstones.reverse());
+        assert_rejected("tombstone", |it| it.tombstones[1].index = 10);
+        assert_rejected("tombstone", |it| it.tombstones[1].id = it.topics[0].id.clone());
+        assert_rejected("tombstone", |it| it.tombstones[1].id = it.tombstones[0].id.clone());
+        assert_rejected("tombstone", |it| it.tombstones[1].groups = vec![it.topics[0].partitions[0].group]);
     }
 
     #[test]
-    fn each_partition_has_a_group_and_replicas_of_its_own() {
+    fn invalid_partitions_are_rejected() {
         fn last(snapshot: &mut Snapshot) -> &mut Partition {
             &mut snapshot.topics[0].partitions[1]
         }
-        refused("partitions", |it| it.topics[0].partitions.clear());
-        refused("group", |it| last(it).group -= 1);
-        refused("group", |it| last(it).group = it.topics[1].partitions[0].group);
-        refused("group", |it| last(it).group = 1);
-        refused("group", |it| last(it).group = 10 << GROUP_PARTITION_BITS);
-        refused("replicas", |it| (last(it).nodes, last(it).replicas) = (vec![], vec![]));
-        refused("replicas", |it| last(it).nodes = vec![1]);
-        refused("replicas", |it| last(it).nodes = vec![1, 1]);
-        refused("replicas", |it| last(it).nodes = vec![1, 3]);
-        refused("replicas", |it| last(it).replicas = vec![1, 1]);
-        refused("replicas", |it| last(it).replicas = vec![1, 4]);
-        refused("replicas", |it| last(it).founding_replicas = vec![1]);
-        refused("replicas", |it| last(it).founding_replicas = vec![1, 1]);
-        refused("replicas", |it| last(it).founding_replicas = vec![1, 3]);
-        refused("replicas", |it| last(it).founding_replicas = vec![1, 4]);
+        assert_rejected("partitions", |it| it.topics[0].partitions.clear());
+        assert_rejected("group", |it| last(it).group -= 1);
+        assert_rejected("group", |it| last(it).group = it.topics[1].partitions[0].group);
+        assert_rejected("group", |it| last(it).group = 1);
+        assert_rejected("group", |it| last(it).group = 10 << GROUP_PARTITION_BITS);
+        assert_rejected("replicas", |it| (last(it).nodes, last(it).replicas) = (vec![], vec![]));
+        assert_rejected("replicas", |it| last(it).nodes = vec![1]);
+        assert_rejected("replicas", |it| last(it).nodes = vec![1, 1]);
+        assert_rejected("replicas", |it| last(it).nodes = vec![1, 3]);
+        assert_rejected("replicas", |it| last(it).replicas = vec![1, 1]);
+        assert_rejected("replicas", |it| last(it).replicas = vec![1, 4]);
+        assert_rejected("replicas", |it| last(it).founding_replicas = vec![1]);
+        assert_rejected("replicas", |it| last(it).founding_replicas = vec![1, 1]);
+        assert_rejected("replicas", |it| last(it).founding_replicas = vec![1, 3]);
+        assert_rejected("replicas", |it| last(it).founding_replicas = vec![1, 4]);
     }
 }

@@ -1,16 +1,16 @@
-//! CreateTopics and DeleteTopics: from requests to commands, and from what came of those to answers.
+//! Turns CreateTopics and DeleteTopics requests into controller commands, and their results into responses.
 //!
-//! Promises one result for each topic asked for, in the order of the request; one that is asked for twice gets one, which
-//! says so. Only what is wrong whatever the image says is answered at once: whether a topic exists is judged where the
-//! command is applied, as the image at hand may be old. Does not know how commands reach the log.
+//! Each requested topic gets one result, in request order. A topic that is listed twice gets a single error. Errors
+//! that do not depend on the metadata image are returned without proposing a command. Whether a topic exists is checked
+//! when the command is applied, because the local image may be stale. The caller proposes the commands.
 
 use std::collections::BTreeMap;
 
-use super::answers::is_internal;
 use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
 use super::configs::Overrides;
 use super::image::{Applied, Image, Rejection};
+use super::responses::is_internal;
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
 use crate::id::TopicId;
 use crate::kafka::errors::ErrorCode;
@@ -20,31 +20,33 @@ use crate::kafka::messages::{
 };
 use crate::limits::TOPIC_PARTITIONS_MAX;
 
-/// What to do for one topic of a CreateTopics request.
+/// The next step for one topic of a CreateTopics request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum CreateStep {
-    /// Nothing: this is the result.
+    /// Respond with this result without proposing a command.
     Answer(CreatableTopicResult),
-    /// Propose this, and answer with [`create_result`] when it is applied.
+    /// Propose this command, and respond with [`create_result`] once it is applied.
     Propose(CreateTopic),
 }
 
-/// What to do for one topic of a DeleteTopics request.
+/// The next step for one topic of a DeleteTopics request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum DeleteStep {
-    /// Nothing: this is the result.
+    /// Respond with this result without proposing a command.
     Answer(DeletableTopicResult),
-    /// Propose this, and answer with [`delete_result`] when it is applied.
+    /// Propose this command, and respond with [`delete_result`] once it is applied.
     Propose(DeleteTopic),
 }
 
-/// What to do for a CreateTopics request, on a broker that has these defaults, and that set for topics. `mint` gives each command an origin of
-/// its own.
+/// Returns one step per distinct topic of a CreateTopics request.
+///
+/// `defaults` and `broker` are this broker's defaults for topic sizes and topic configs. `next_origin` must return a
+/// unique origin on each call.
 pub fn create_steps(
     image: &Image,
     (defaults, broker): (Defaults, &Overrides),
     request: &CreateTopicsRequest,
-    mut mint: impl FnMut() -> Origin,
+    mut next_origin: impl FnMut() -> Origin,
 ) -> Vec<CreateStep> {
     let partitions = request.topics.iter().map(|topic| {
         if topic.assignments.is_empty() {
@@ -54,24 +56,24 @@ pub fn create_steps(
         }
     });
     let excessive = partitions.sum::<i64>() > i64::from(TOPIC_PARTITIONS_MAX);
-    let mut asked: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut requested: BTreeMap<&str, u32> = BTreeMap::new();
     for topic in &request.topics {
-        *asked.entry(&topic.name).or_default() += 1;
+        *requested.entry(&topic.name).or_default() += 1;
     }
     let mut steps = Vec::new();
     for topic in &request.topics {
-        // The first of several answers for all of them.
-        let Some(times) = asked.remove(topic.name.as_str()) else {
+        // Only the first occurrence of a duplicate name gets a result.
+        let Some(occurrences) = requested.remove(topic.name.as_str()) else {
             continue;
         };
-        let refuse = |rejection: Rejection| CreateStep::Answer(refused_create(topic.name.clone(), &rejection));
-        if times > 1 {
-            steps.push(refuse(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name.")));
+        let reject = |rejection: Rejection| CreateStep::Answer(create_error(topic.name.clone(), &rejection));
+        if occurrences > 1 {
+            steps.push(reject(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name.")));
         } else if excessive {
-            steps.push(refuse(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE)));
+            steps.push(reject(Rejection::new(ErrorCode::PolicyViolation, apply::EXCESSIVE)));
         } else {
-            let step = create_step(image, (defaults, broker), topic, request.validate_only, &mut mint);
-            steps.push(step.unwrap_or_else(refuse));
+            let step = create_step(image, (defaults, broker), topic, request.validate_only, &mut next_origin);
+            steps.push(step.unwrap_or_else(reject));
         }
     }
     steps
@@ -82,7 +84,7 @@ fn create_step(
     (defaults, broker): (Defaults, &Overrides),
     topic: &CreatableTopic,
     validate_only: bool,
-    mint: &mut impl FnMut() -> Origin,
+    next_origin: &mut impl FnMut() -> Origin,
 ) -> Result<CreateStep, Rejection> {
     names::validate(&topic.name)
         .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
@@ -97,19 +99,19 @@ fn create_step(
     }
     let configs = topic.configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
     let create = CreateTopic {
-        origin: mint(),
+        origin: next_origin(),
         name: topic.name.clone(),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignment: topic
             .assignments
             .iter()
-            .map(|one| Assigned { partition: one.partition_index, brokers: one.broker_ids.clone() })
+            .map(|item| Assigned { partition: item.partition_index, brokers: item.broker_ids.clone() })
             .collect(),
         configs: configs.collect(),
         defaults,
         heirs: true,
-        kind: image.kind_to_say(TopicKind::Records),
+        kind: image.encodable_kind(TopicKind::Records),
     };
     if validate_only {
         let shape = image.validate_create(&create)?;
@@ -117,14 +119,14 @@ fn create_step(
         return Ok(CreateStep::Answer(created(create.name, TopicId::ZERO, shape, configs)));
     }
     if Command::CreateTopic(create.clone()).encode().len() > COMMAND_BYTES_MAX {
-        // Mostly nonsense, and then it is better to say what is wrong with it.
+        // An oversized command is usually invalid as well, and the validation error is more useful.
         image.validate_create(&create)?;
         return Err(Rejection::new(ErrorCode::PolicyViolation, "The description of the topic is too large."));
     }
     Ok(CreateStep::Propose(create))
 }
 
-/// The result of a topic whose command was just applied to `image`.
+/// Builds the response entry for a CreateTopic command that was just applied to `image`.
 pub fn create_result(
     image: &Image,
     broker: &Overrides,
@@ -132,7 +134,7 @@ pub fn create_result(
     applied: &Result<Applied, Rejection>,
 ) -> CreatableTopicResult {
     match applied {
-        Err(rejection) => refused_create(name.to_owned(), rejection),
+        Err(rejection) => create_error(name.to_owned(), rejection),
         Ok(Applied::TopicCreated { id, .. }) => match image.topic(*id) {
             Some(topic) => {
                 let shape =
@@ -140,8 +142,8 @@ pub fn create_result(
                 let configs = describe::created_configs(&topic.configs, broker, image.level());
                 created(topic.name.clone(), topic.id, shape, configs)
             }
-            // Deleted meanwhile: it was created, and is unknown now.
-            None => refused_create(name.to_owned(), &apply::unknown_topic_name()),
+            // The topic was created and has since been deleted.
+            None => create_error(name.to_owned(), &apply::unknown_topic_name()),
         },
         Ok(other) => panic!("{other:?} does not come of CreateTopic"),
     }
@@ -165,7 +167,7 @@ fn created(
     }
 }
 
-fn refused_create(name: String, rejection: &Rejection) -> CreatableTopicResult {
+fn create_error(name: String, rejection: &Rejection) -> CreatableTopicResult {
     CreatableTopicResult {
         name,
         topic_id: TopicId::ZERO,
@@ -173,53 +175,56 @@ fn refused_create(name: String, rejection: &Rejection) -> CreatableTopicResult {
         error_message: Some(rejection.message.clone()),
         num_partitions: -1,
         replication_factor: -1,
-        // Kafka's clients take null for "not allowed to see them".
+        // Kafka clients interpret null as "not authorized to describe the configs".
         configs: Some(Vec::new()),
         topic_config_error_code: ErrorCode::None.code(),
     }
 }
 
-/// What to do for a DeleteTopics request of any version. `mint` gives each command an origin of its own.
-pub fn delete_steps(request: &DeleteTopicsRequest, mut mint: impl FnMut() -> Origin) -> Vec<DeleteStep> {
+/// Returns one step per distinct topic of a DeleteTopics request of any version. `next_origin` must return a unique
+/// origin on each call.
+pub fn delete_steps(request: &DeleteTopicsRequest, mut next_origin: impl FnMut() -> Origin) -> Vec<DeleteStep> {
     let by_name = request.topic_names.iter().map(|name| (Some(name), TopicId::ZERO));
     let by_either = request.topics.iter().map(|topic| (topic.name.as_ref(), topic.topic_id));
-    let asked: Vec<(Option<&String>, TopicId)> = by_name.chain(by_either).collect();
-    let mut times: BTreeMap<(Option<&String>, TopicId), u32> = BTreeMap::new();
-    for topic in &asked {
-        *times.entry(*topic).or_default() += 1;
+    let requested: Vec<(Option<&String>, TopicId)> = by_name.chain(by_either).collect();
+    let mut occurrences: BTreeMap<(Option<&String>, TopicId), u32> = BTreeMap::new();
+    for topic in &requested {
+        *occurrences.entry(*topic).or_default() += 1;
     }
     let mut steps = Vec::new();
-    for (name, id) in asked {
-        let Some(times) = times.remove(&(name, id)) else {
+    for (name, id) in requested {
+        let Some(occurrences) = occurrences.remove(&(name, id)) else {
             continue;
         };
-        let refuse = |message: &str| {
+        let reject = |message: &str| {
             let rejection = Rejection::new(ErrorCode::InvalidRequest, message);
-            DeleteStep::Answer(refused_delete(name.cloned(), id, &rejection))
+            DeleteStep::Answer(delete_error(name.cloned(), id, &rejection))
         };
         steps.push(match (name, id) {
-            (None, TopicId::ZERO) => refuse("Neither topic name nor id were specified."),
-            (Some(_), id) if id != TopicId::ZERO => refuse("You may not specify both topic name and topic id."),
-            (Some(_), _) if times > 1 => refuse("Duplicate topic name."),
-            (None, _) if times > 1 => refuse("Duplicate topic id."),
-            // No topic has such a name, and it need not be carried through the log to say so.
+            (None, TopicId::ZERO) => reject("Neither topic name nor id were specified."),
+            (Some(_), id) if id != TopicId::ZERO => reject("You may not specify both topic name and topic id."),
+            (Some(_), _) if occurrences > 1 => reject("Duplicate topic name."),
+            (None, _) if occurrences > 1 => reject("Duplicate topic id."),
+            // No topic can have an invalid name, so no command is needed.
             (Some(name), _) if names::validate(name).is_err() => {
                 let name = Some(name.clone());
-                DeleteStep::Answer(refused_delete(name, id, &apply::unknown_topic_name()))
+                DeleteStep::Answer(delete_error(name, id, &apply::unknown_topic_name()))
             }
-            (Some(name), _) => DeleteStep::Propose(DeleteTopic { origin: mint(), topic: TopicRef::Name(name.clone()) }),
-            (None, id) => DeleteStep::Propose(DeleteTopic { origin: mint(), topic: TopicRef::Id(id) }),
+            (Some(name), _) => {
+                DeleteStep::Propose(DeleteTopic { origin: next_origin(), topic: TopicRef::Name(name.clone()) })
+            }
+            (None, id) => DeleteStep::Propose(DeleteTopic { origin: next_origin(), topic: TopicRef::Id(id) }),
         });
     }
     steps
 }
 
-/// The result of a topic whose command was just applied.
+/// Builds the response entry for a DeleteTopic command that was just applied.
 pub fn delete_result(topic: &TopicRef, applied: &Result<Applied, Rejection>) -> DeletableTopicResult {
     match applied {
         Err(rejection) => match topic {
-            TopicRef::Name(name) => refused_delete(Some(name.clone()), TopicId::ZERO, rejection),
-            TopicRef::Id(id) => refused_delete(None, *id, rejection),
+            TopicRef::Name(name) => delete_error(Some(name.clone()), TopicId::ZERO, rejection),
+            TopicRef::Id(id) => delete_error(None, *id, rejection),
         },
         Ok(Applied::TopicDeleted { id, name, .. }) => DeletableTopicResult {
             name: Some(name.clone()),
@@ -231,7 +236,7 @@ pub fn delete_result(topic: &TopicRef, applied: &Result<Applied, Rejection>) -> 
     }
 }
 
-fn refused_delete(name: Option<String>, topic_id: TopicId, rejection: &Rejection) -> DeletableTopicResult {
+fn delete_error(name: Option<String>, topic_id: TopicId, rejection: &Rejection) -> DeletableTopicResult {
     let error_message = Some(rejection.message.clone());
     DeletableTopicResult { name, topic_id, error_code: rejection.error.code(), error_message }
 }

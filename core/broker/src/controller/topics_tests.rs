@@ -1,4 +1,4 @@
-//! Requests become commands, and what came of those becomes answers.
+//! Tests of the CreateTopics and DeleteTopics handling.
 
 use super::*;
 use crate::controller::command::RegisterBroker;
@@ -19,7 +19,7 @@ fn image() -> Image {
     image
 }
 
-fn minting() -> impl FnMut() -> Origin {
+fn origins() -> impl FnMut() -> Origin {
     let mut sequence = 0;
     move || {
         sequence += 1;
@@ -33,10 +33,10 @@ fn topic(name: &str, partitions: i32) -> CreatableTopic {
 
 fn steps(topics: Vec<CreatableTopic>, validate_only: bool) -> Vec<CreateStep> {
     let request = CreateTopicsRequest { topics, validate_only, ..Default::default() };
-    create_steps(&image(), (Defaults::default(), &Overrides::new()), &request, minting())
+    create_steps(&image(), (Defaults::default(), &Overrides::new()), &request, origins())
 }
 
-fn answers(steps: &[CreateStep]) -> Vec<(&str, i16, Option<&str>)> {
+fn immediate_results(steps: &[CreateStep]) -> Vec<(&str, i16, Option<&str>)> {
     let mut results = Vec::new();
     for step in steps {
         match step {
@@ -50,11 +50,12 @@ fn answers(steps: &[CreateStep]) -> Vec<(&str, i16, Option<&str>)> {
 }
 
 #[test]
-fn a_topic_becomes_a_command_and_its_outcome_an_answer() {
+fn create_request_becomes_a_command_and_its_result_a_response() {
     let mut image = image();
-    let mut asked = topic("a", 3);
-    asked.configs = vec![CreatableTopicConfig { name: "segment.bytes".to_owned(), value: Some("1048576".to_owned()) }];
-    let steps = steps(vec![asked], false);
+    let mut requested = topic("a", 3);
+    requested.configs =
+        vec![CreatableTopicConfig { name: "segment.bytes".to_owned(), value: Some("1048576".to_owned()) }];
+    let steps = steps(vec![requested], false);
     let [CreateStep::Propose(create)] = &steps[..] else { panic!("{steps:?}") };
     assert_eq!(create.origin.sequence, 1);
     let applied = image.apply(image.applied().next(), Command::CreateTopic(create.clone()));
@@ -64,8 +65,8 @@ fn a_topic_becomes_a_command_and_its_outcome_an_answer() {
     assert_eq!((result.num_partitions, result.replication_factor), (3, 1));
     let configs = result.configs.expect("told");
     assert_eq!(configs.len(), crate::controller::configs::DEFINITIONS.len());
-    let told = configs.iter().find(|config| config.name == "segment.bytes").expect("listed");
-    assert_eq!((told.value.as_deref(), told.config_source), (Some("1048576"), 1));
+    let config = configs.iter().find(|config| config.name == "segment.bytes").expect("listed");
+    assert_eq!((config.value.as_deref(), config.config_source), (Some("1048576"), 1));
 
     let mut again = create.clone();
     again.origin.sequence = 2;
@@ -78,20 +79,20 @@ fn a_topic_becomes_a_command_and_its_outcome_an_answer() {
 }
 
 #[test]
-fn a_name_asked_for_twice_is_refused_once() {
+fn duplicate_name_gets_one_error() {
     let steps = steps(vec![topic("a", 1), topic("b", 1), topic("a", 2)], false);
     assert_eq!(steps.len(), 2);
     let duplicate = ("a", ErrorCode::InvalidRequest.code(), Some("Duplicate topic name."));
-    assert_eq!(answers(&steps[..1]), [duplicate]);
+    assert_eq!(immediate_results(&steps[..1]), [duplicate]);
     assert!(matches!(&steps[1], CreateStep::Propose(create) if create.name == "b"));
 }
 
 #[test]
-fn validating_creates_nothing_and_says_what_creating_would() {
+fn validate_only_returns_results_without_proposing() {
     let all = steps(vec![topic("a", -1), topic("b", 0), topic("a b", 1)], true);
     let invalid = ErrorCode::InvalidPartitions.code();
     assert_eq!(
-        answers(&all),
+        immediate_results(&all),
         [
             ("a", 0, None),
             ("b", invalid, Some("Number of partitions was set to an invalid non-positive value.")),
@@ -110,41 +111,44 @@ fn validating_creates_nothing_and_says_what_creating_would() {
 }
 
 #[test]
-fn null_values_are_refused_as_kafka_does() {
-    let mut asked = topic("a", 1);
-    asked.configs = vec![CreatableTopicConfig { name: "segment.bytes".to_owned(), value: None }];
+fn null_config_values_are_rejected_as_in_kafka() {
+    let mut requested = topic("a", 1);
+    requested.configs = vec![CreatableTopicConfig { name: "segment.bytes".to_owned(), value: None }];
     let text = "Null value not supported for topic configs: segment.bytes";
-    assert_eq!(answers(&steps(vec![asked], false)), [("a", ErrorCode::InvalidConfig.code(), Some(text))]);
+    assert_eq!(immediate_results(&steps(vec![requested], false)), [("a", ErrorCode::InvalidConfig.code(), Some(text))]);
 }
 
 #[test]
-fn a_request_may_not_ask_for_too_many_partitions() {
+fn request_with_too_many_partitions_is_rejected() {
     let text = "Excessively large number of partitions per request.";
     let code = ErrorCode::PolicyViolation.code();
     let all = steps(vec![topic("a", 5_000), topic("b", 5_001)], false);
-    assert_eq!(answers(&all), [("a", code, Some(text)), ("b", code, Some(text))]);
+    assert_eq!(immediate_results(&all), [("a", code, Some(text)), ("b", code, Some(text))]);
     assert!(matches!(
         steps(vec![topic("a", 5_000), topic("b", 5_000)], false)[..],
         [CreateStep::Propose(_), CreateStep::Propose(_)]
     ));
-    assert_eq!(answers(&steps(vec![topic("a", i32::MAX), topic("b", i32::MAX)], true)).len(), 2);
+    assert_eq!(immediate_results(&steps(vec![topic("a", i32::MAX), topic("b", i32::MAX)], true)).len(), 2);
 }
 
 #[test]
-fn a_huge_description_never_reaches_the_log() {
-    let mut asked = topic("a", -1);
-    asked.replication_factor = -1;
-    asked.assignments =
+fn oversized_command_is_not_proposed() {
+    let mut requested = topic("a", -1);
+    requested.replication_factor = -1;
+    requested.assignments =
         vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1; COMMAND_BYTES_MAX + 1] }];
     let text = "The manual partition assignment includes the broker 1 more than once.";
-    assert_eq!(answers(&steps(vec![asked], false)), [("a", ErrorCode::InvalidReplicaAssignment.code(), Some(text))]);
+    assert_eq!(
+        immediate_results(&steps(vec![requested], false)),
+        [("a", ErrorCode::InvalidReplicaAssignment.code(), Some(text))]
+    );
 }
 
 fn deleting(topics: Vec<(Option<&str>, TopicId)>) -> Vec<DeleteStep> {
     let state =
         |(name, topic_id): (Option<&str>, TopicId)| DeleteTopicState { name: name.map(str::to_owned), topic_id };
     let request = DeleteTopicsRequest { topics: topics.into_iter().map(state).collect(), ..Default::default() };
-    delete_steps(&request, minting())
+    delete_steps(&request, origins())
 }
 
 #[test]
@@ -160,13 +164,13 @@ fn topics_are_deleted_by_name_or_by_id() {
         .collect();
     assert_eq!(refs, [&TopicRef::Name("a".to_owned()), &TopicRef::Id(id)]);
     let names = DeleteTopicsRequest { topic_names: vec!["a".to_owned()], ..Default::default() };
-    assert_eq!(delete_steps(&names, minting()), all[..1]);
+    assert_eq!(delete_steps(&names, origins()), all[..1]);
 }
 
 #[test]
-fn a_deletion_names_one_topic_once() {
+fn delete_rejects_ambiguous_and_duplicate_topics() {
     let id = TopicId([5; 16]);
-    let refused = |topics| -> Vec<(Option<String>, TopicId, i16, Option<String>)> {
+    let rejected = |topics| -> Vec<(Option<String>, TopicId, i16, Option<String>)> {
         let results = deleting(topics).into_iter().map(|step| match step {
             DeleteStep::Answer(result) => (result.name, result.topic_id, result.error_code, result.error_message),
             DeleteStep::Propose(delete) => panic!("{delete:?}"),
@@ -174,15 +178,16 @@ fn a_deletion_names_one_topic_once() {
         results.collect()
     };
     let code = ErrorCode::InvalidRequest.code();
-    let answer = |name: Option<&str>, id, text: &str| vec![(name.map(str::to_owned), id, code, Some(text.to_owned()))];
-    let neither = answer(None, TopicId::ZERO, "Neither topic name nor id were specified.");
-    assert_eq!(refused(vec![(None, TopicId::ZERO)]), neither);
-    let both = answer(Some("a"), id, "You may not specify both topic name and topic id.");
-    assert_eq!(refused(vec![(Some("a"), id)]), both);
-    let twice = answer(Some("a"), TopicId::ZERO, "Duplicate topic name.");
-    assert_eq!(refused(vec![(Some("a"), TopicId::ZERO), (Some("a"), TopicId::ZERO)]), twice);
-    assert_eq!(refused(vec![(None, id), (None, id)]), answer(None, id, "Duplicate topic id."));
-    assert_eq!(refused(vec![(Some("a b"), TopicId::ZERO)])[0].2, ErrorCode::UnknownTopicOrPartition.code());
+    let expected =
+        |name: Option<&str>, id, text: &str| vec![(name.map(str::to_owned), id, code, Some(text.to_owned()))];
+    let neither = expected(None, TopicId::ZERO, "Neither topic name nor id were specified.");
+    assert_eq!(rejected(vec![(None, TopicId::ZERO)]), neither);
+    let both = expected(Some("a"), id, "You may not specify both topic name and topic id.");
+    assert_eq!(rejected(vec![(Some("a"), id)]), both);
+    let twice = expected(Some("a"), TopicId::ZERO, "Duplicate topic name.");
+    assert_eq!(rejected(vec![(Some("a"), TopicId::ZERO), (Some("a"), TopicId::ZERO)]), twice);
+    assert_eq!(rejected(vec![(None, id), (None, id)]), expected(None, id, "Duplicate topic id."));
+    assert_eq!(rejected(vec![(Some("a b"), TopicId::ZERO)])[0].2, ErrorCode::UnknownTopicOrPartition.code());
 }
 
 #[test]

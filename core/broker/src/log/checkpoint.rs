@@ -1,7 +1,14 @@
-//! The steps of a checkpoint: capture, write, sync, store the blob, hand out the manifest, wait until it is marked.
+//! Checkpoints: durable snapshots of a log's file list and its owner's state.
 //!
-//! One at a time. What was captured stays as it was: appends go on behind it. Only segments that are over leave it again, for a full disk may
-//! have no room for a checkpoint until their files are gone.
+//! A checkpoint goes through these steps:
+//!
+//! 1. Capture the log's current state.
+//! 2. Wait until the captured segments and their indexes are written, then sync them.
+//! 3. Write the state blob durably.
+//! 4. Return the manifest to the owner, and wait until the owner has recorded it in the journal.
+//!
+//! One checkpoint runs at a time, and appends continue without affecting the captured state. Expired segments are still
+//! dropped from it, because a full disk may have no space for the state blob until their files are removed.
 
 use std::collections::BTreeSet;
 
@@ -16,39 +23,39 @@ use crate::id::{FileId, FileIds, FileKind, Offset};
 
 #[derive(Debug)]
 pub(super) enum Checkpoint {
-    /// None is wanted.
+    /// No checkpoint is in progress.
     Idle,
-    /// Waiting until what was captured is written, index files included.
+    /// Waiting for the captured segments and their indexes to be written.
     Gathering(Capture),
-    /// Waiting until it is durable.
+    /// Waiting for those files to be synced.
     Syncing(Capture),
-    /// On the way to a durable blob.
-    Storing { step: Store, blob: Bytes, named: Marked, appended_bytes: u64 },
-    /// The owner has the manifest.
-    Ready { named: Marked, appended_bytes: u64 },
+    /// Allocating and writing the state blob.
+    Storing { step: Store, blob: Bytes, pending: Recorded, appended_bytes: u64 },
+    /// Waiting for the owner to record the manifest.
+    Ready { pending: Recorded, appended_bytes: u64 },
 }
 
-/// A checkpoint that a mark names, or will name.
+/// The files of a checkpoint that is recorded in the journal, or about to be.
 #[derive(Clone, Debug)]
-pub(super) struct Marked {
+pub(super) struct Recorded {
     pub(super) manifest: Manifest,
     compacted: Compacted,
-    /// The segments that it names: where each ends, and its files. They stay until another checkpoint is marked, or the same without them.
+    /// The end offset and files of each segment. The files are retained until a later checkpoint record no longer
+    /// references them.
     pub(super) segments: Vec<(Offset, Box<[FileId]>)>,
 }
 
-impl Marked {
+impl Recorded {
     pub(super) fn new(manifest: Manifest, state: &State) -> Self {
         let segments = state.segments.iter().map(|segment| (segment.next, segment.files().collect()));
         Self { manifest, compacted: state.compacted, segments: segments.collect() }
     }
 
-    /// The files of its segments.
     pub(super) fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         self.segments.iter().flat_map(|(_, files)| files.iter().copied())
     }
 
-    /// Leaves out the segments that end at or below this offset.
+    /// Drops the segments that end at or below `below`.
     fn remove_below(&mut self, below: Offset) {
         let below = below.min(self.manifest.next_offset);
         self.segments.retain(|(end, _)| *end > below);
@@ -64,7 +71,7 @@ pub(super) enum Store {
     Writing,
 }
 
-/// The log as it was when the checkpoint was begun. Segments lack what only comes with writing them: their files.
+/// The log's state when the checkpoint started. The segments' file ids are filled in once they are written.
 #[derive(Debug)]
 pub(super) struct Capture {
     state: State,
@@ -75,21 +82,23 @@ impl Checkpoint {
     pub(super) fn file(&self) -> Option<FileId> {
         match self {
             Self::Idle | Self::Gathering(_) | Self::Syncing(_) => None,
-            Self::Storing { named, .. } | Self::Ready { named, .. } => Some(named.manifest.state),
+            Self::Storing { pending, .. } | Self::Ready { pending, .. } => Some(pending.manifest.state),
         }
     }
 }
 
 impl Log {
-    /// Begins a checkpoint of the log as it is now, with `extra` as what the owner wants back at [`Done::Restored`].
-    /// [`Done::CheckpointReady`] follows. `version` is the format that segments are described in
-    /// ([`Formats::log`](crate::level::Formats::log)), unless they were described in a newer one before.
+    /// Starts a checkpoint of the current log. [`Done::CheckpointReady`] reports its completion.
     ///
-    /// Panics if one is in progress ([`Log::is_checkpointing`]).
+    /// `extra` is the owner's state, which [`Done::Restored`] returns after a restart. `version` is the format of the
+    /// state blob ([`Formats::log`](crate::level::Formats::log)). A log that has already used a newer format keeps it.
+    ///
+    /// # Panics
+    /// If the log is not usable, or a checkpoint is in progress ([`Log::is_checkpointing`]).
     pub fn checkpoint(&mut self, extra: Bytes, version: u32) {
         assert!(self.is_usable(), "a checkpoint of a log that is not restored");
         assert!(!self.is_checkpointing(), "one checkpoint at a time");
-        self.drop_dead_segments();
+        self.drop_expired_segments();
         self.version = self.version.max(version);
         self.replaced = false;
         let state = State {
@@ -105,58 +114,80 @@ impl Log {
         self.flush();
     }
 
-    /// Whether a checkpoint was begun that is not marked yet.
+    /// Returns whether a checkpoint has started and is not yet recorded.
     pub fn is_checkpointing(&self) -> bool {
         !matches!(self.checkpoint, Checkpoint::Idle)
     }
 
-    /// The mark with the last ready manifest is durable: what only its predecessor named can go.
+    /// Notifies the log that the manifest from [`Done::CheckpointReady`] is durable in the journal. Files that only the
+    /// previous checkpoint referenced can then be removed.
     ///
-    /// Panics if no manifest is ready.
-    pub fn checkpoint_marked(&mut self) {
-        let Checkpoint::Ready { named, appended_bytes } = std::mem::replace(&mut self.checkpoint, Checkpoint::Idle)
+    /// # Panics
+    /// If no manifest is waiting to be recorded.
+    pub fn checkpoint_recorded(&mut self) {
+        let Checkpoint::Ready { pending, appended_bytes } = std::mem::replace(&mut self.checkpoint, Checkpoint::Idle)
         else {
             panic!("no manifest was ready to be marked");
         };
-        self.removable.extend(self.marked.replace(named).map(|before| before.manifest.state));
-        self.remove_doomed();
-        self.marked_bytes = appended_bytes;
+        self.removable.extend(self.recorded.replace(pending).map(|before| before.manifest.state));
+        self.release_obsolete();
+        self.recorded_bytes = appended_bytes;
     }
 
-    /// How far the log of the marked checkpoint is compacted: what a crash leaves.
+    #[doc(hidden)]
+    #[deprecated(note = "use `checkpoint_recorded`")]
+    pub fn checkpoint_marked(&mut self) {
+        self.checkpoint_recorded();
+    }
+
+    /// Returns the compaction progress of the recorded checkpoint, which is what survives a crash.
+    pub fn recorded_compaction(&self) -> Compacted {
+        self.recorded.as_ref().map_or(Compacted::default(), |recorded| recorded.compacted)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `recorded_compaction`")]
     pub fn marked_compacted(&self) -> Compacted {
-        self.marked.as_ref().map_or(Compacted::default(), |marked| marked.compacted)
+        self.recorded_compaction()
     }
 
-    /// The manifest of the marked checkpoint without the segments that are over since, if it names any. To be put into a mark of the same
-    /// state, then said to be durable with [`Log::removal_marked`]: that gives their files back, and needs no room on the disk.
+    /// Returns the recorded checkpoint's manifest, updated to exclude the segments that have expired since.
     ///
-    /// None while another manifest waits for its mark.
+    /// The owner writes it to a checkpoint record for the same state and then calls [`Log::removal_recorded`]. This
+    /// frees the segments' files without a new state blob, so it works on a full disk.
+    ///
+    /// Returns `None` if no segment has expired, or while another manifest is waiting to be recorded.
     pub fn removal(&self) -> Option<Manifest> {
-        let marked = self.marked.as_ref().filter(|_| !matches!(self.checkpoint, Checkpoint::Ready { .. }))?;
-        let (end, _) = marked.segments.first()?;
-        let below = self.first_base().min(marked.manifest.next_offset);
-        (*end <= below).then(|| Manifest { removed_below: below, ..marked.manifest.clone() })
+        let recorded = self.recorded.as_ref().filter(|_| !matches!(self.checkpoint, Checkpoint::Ready { .. }))?;
+        let (end, _) = recorded.segments.first()?;
+        let below = self.first_base().min(recorded.manifest.next_offset);
+        (*end <= below).then(|| Manifest { removed_below: below, ..recorded.manifest.clone() })
     }
 
-    /// The mark with this manifest, which [`Log::removal`] gave, is durable.
-    pub fn removal_marked(&mut self, manifest: &Manifest) {
-        if let Some(marked) = self.marked.as_mut().filter(|marked| marked.manifest.state == manifest.state) {
-            marked.remove_below(manifest.removed_below);
-            self.remove_doomed();
+    /// Notifies the log that a manifest from [`Log::removal`] is durable in the journal.
+    pub fn removal_recorded(&mut self, manifest: &Manifest) {
+        if let Some(recorded) = self.recorded.as_mut().filter(|recorded| recorded.manifest.state == manifest.state) {
+            recorded.remove_below(manifest.removed_below);
+            self.release_obsolete();
         }
     }
 
-    /// Forgets segments that end at or below the log start, whether they are written or not. Their files go as soon as no checkpoint names
-    /// them. A segment with a command outstanding waits for its end.
-    pub(super) fn drop_dead_segments(&mut self) {
+    #[doc(hidden)]
+    #[deprecated(note = "use `removal_recorded`")]
+    pub fn removal_marked(&mut self, manifest: &Manifest) {
+        self.removal_recorded(manifest);
+    }
+
+    /// Drops the segments that end at or below the log start offset, even unwritten ones. A segment with a command in
+    /// flight is dropped later. Files are removed once no checkpoint references them.
+    pub(super) fn drop_expired_segments(&mut self) {
         let before = self.segments.len();
-        while self.has_dead_segment() {
+        while self.has_expired_segment() {
             let first = self.segments.pop_front().expect("there is one");
             self.unwritten_bytes -= first.len - first.written;
             self.written = self.written.max(first.next);
             let index = self.forget_index(first.base);
-            self.doomed.extend(first.files().chain(index));
+            self.obsolete.extend(first.files().chain(index));
         }
         if self.segments.len() == before {
             return;
@@ -164,13 +195,13 @@ impl Log {
         let first_base = self.first_base();
         match &mut self.checkpoint {
             Checkpoint::Gathering(capture) => capture.state.segments.retain(|segment| segment.base >= first_base),
-            Checkpoint::Storing { named, .. } => named.remove_below(first_base),
+            Checkpoint::Storing { pending, .. } => pending.remove_below(first_base),
             Checkpoint::Idle | Checkpoint::Syncing(_) | Checkpoint::Ready { .. } => {}
         }
-        self.remove_doomed();
+        self.release_obsolete();
     }
 
-    fn has_dead_segment(&self) -> bool {
+    fn has_expired_segment(&self) -> bool {
         let Some(first) = self.segments.front().filter(|first| first.sealed && first.next <= self.log_start) else {
             return false;
         };
@@ -180,31 +211,31 @@ impl Log {
         !busy && !matches!(self.checkpoint, Checkpoint::Syncing(_))
     }
 
-    /// Where the first segment begins, or the next will.
+    /// Returns the base offset of the first segment, or the log end offset if there is none.
     pub(super) fn first_base(&self) -> Offset {
         self.segments.front().map_or(self.next_offset, |first| first.base)
     }
 
-    /// Removes the files of dropped segments that neither the marked checkpoint names nor the one under way.
-    fn remove_doomed(&mut self) {
-        if self.doomed.is_empty() {
+    /// Makes obsolete files removable unless the recorded or the in-progress checkpoint references them.
+    fn release_obsolete(&mut self) {
+        if self.obsolete.is_empty() {
             return;
         }
-        let under_way = match &self.checkpoint {
-            Checkpoint::Storing { named, .. } | Checkpoint::Ready { named, .. } => Some(named),
+        let in_progress = match &self.checkpoint {
+            Checkpoint::Storing { pending, .. } | Checkpoint::Ready { pending, .. } => Some(pending),
             Checkpoint::Idle | Checkpoint::Gathering(_) | Checkpoint::Syncing(_) => None,
         };
-        let named: BTreeSet<FileId> = self.marked.iter().chain(under_way).flat_map(Marked::files).collect();
-        self.removable.extend(self.doomed.extract_if(.., |file| !named.contains(file)));
+        let pending: BTreeSet<FileId> = self.recorded.iter().chain(in_progress).flat_map(Recorded::files).collect();
+        self.removable.extend(self.obsolete.extract_if(.., |file| !pending.contains(file)));
     }
 
-    /// Moves the checkpoint as far as it goes without waiting.
-    pub(super) fn want_checkpoint(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+    /// Advances the checkpoint as far as possible without waiting.
+    pub(super) fn poll_checkpoint(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         match std::mem::replace(&mut self.checkpoint, Checkpoint::Idle) {
             Checkpoint::Gathering(capture) if self.is_gathered(&capture) => self.sync(capture, ids, out),
-            Checkpoint::Storing { step, blob, named, appended_bytes } => {
-                let step = self.store(step, &blob, &named.manifest, out);
-                self.checkpoint = Checkpoint::Storing { step, blob, named, appended_bytes };
+            Checkpoint::Storing { step, blob, pending, appended_bytes } => {
+                let step = self.store(step, &blob, &pending.manifest, out);
+                self.checkpoint = Checkpoint::Storing { step, blob, pending, appended_bytes };
             }
             waiting @ (Checkpoint::Idle
             | Checkpoint::Gathering(_)
@@ -241,14 +272,14 @@ impl Log {
         }
         if files.is_empty() {
             self.begin_store(capture, ids);
-            self.want_checkpoint(ids, out);
+            self.poll_checkpoint(ids, out);
         } else {
             self.checkpoint = Checkpoint::Syncing(capture);
             self.issue(Op::Sync { segments }, DiskCommand::Sync { files }, out);
         }
     }
 
-    /// The files of what was captured are durable; `segments` is how far each was written when the sync was asked for.
+    /// Handles a completed sync. `segments` holds the bytes written to each segment when the sync was issued.
     pub(super) fn synced(&mut self, segments: &[(Offset, u64)]) {
         for (base, written) in segments {
             let segment = self.segment_mut(*base);
@@ -260,7 +291,7 @@ impl Log {
         for captured in capture.state.segments.iter().filter(|captured| captured.sealed) {
             self.segment_mut(captured.base).companions_mut().for_each(|companion| companion.synced = true);
         }
-        // Nothing is left to sync, so the next round of commands goes on with the blob.
+        // Nothing is left to sync, so the next poll proceeds to the state blob.
         self.checkpoint = Checkpoint::Gathering(capture);
     }
 
@@ -284,8 +315,8 @@ impl Log {
             removed_below: if first_base > capture.state.log_start { first_base } else { Offset(0) },
         };
         let appended_bytes = capture.appended_bytes;
-        let named = Marked::new(manifest, &capture.state);
-        self.checkpoint = Checkpoint::Storing { step: Store::Allocate, blob, named, appended_bytes };
+        let pending = Recorded::new(manifest, &capture.state);
+        self.checkpoint = Checkpoint::Storing { step: Store::Allocate, blob, pending, appended_bytes };
     }
 
     fn store(&mut self, step: Store, blob: &Bytes, manifest: &Manifest, out: &mut Vec<(u64, DiskCommand)>) -> Store {
@@ -305,43 +336,43 @@ impl Log {
         }
     }
 
-    /// How long the blob is that is being stored; zero if there is none.
+    /// Returns the length of the state blob being stored, or 0.
     pub(super) fn state_bytes(&self) -> u64 {
         match &self.checkpoint {
-            Checkpoint::Storing { named, .. } | Checkpoint::Ready { named, .. } => named.manifest.state_len,
+            Checkpoint::Storing { pending, .. } | Checkpoint::Ready { pending, .. } => pending.manifest.state_len,
             Checkpoint::Idle | Checkpoint::Gathering(_) | Checkpoint::Syncing(_) => 0,
         }
     }
 
-    /// The blob's allocation ended: with space, or not.
+    /// Handles the result of allocating the state blob. `allocated` is false if the disk was full.
     pub(super) fn state_allocated(&mut self, allocated: bool) {
         let Checkpoint::Storing { step, .. } = &mut self.checkpoint else { panic!("no blob is being stored") };
         *step = if allocated { Store::Write } else { Store::Allocate };
     }
 
-    /// The blob is durable.
+    /// Handles the completed write of the state blob.
     pub(super) fn state_written(&mut self) -> Done {
-        let Checkpoint::Storing { named, appended_bytes, .. } =
+        let Checkpoint::Storing { pending, appended_bytes, .. } =
             std::mem::replace(&mut self.checkpoint, Checkpoint::Idle)
         else {
             panic!("no blob is being stored");
         };
-        let manifest = named.manifest.clone();
-        self.checkpoint = Checkpoint::Ready { named, appended_bytes };
+        let manifest = pending.manifest.clone();
+        self.checkpoint = Checkpoint::Ready { pending, appended_bytes };
         Done::CheckpointReady(manifest)
     }
 
-    /// The blob of a restored log was read.
+    /// Finishes restoring the log from its state blob.
     pub(super) fn restored(&mut self, blob: Bytes) -> Done {
         let Condition::Restoring { manifest, .. } = self.condition.clone() else { panic!("the log is restored") };
         let state = match State::decode(blob, &manifest) {
             Ok(state) => state,
-            Err(what) => {
+            Err(reason) => {
                 self.condition = Condition::Failed;
-                return Done::Corrupt(what.into());
+                return Done::Corrupt(reason.into());
             }
         };
-        self.marked = Some(Marked::new(manifest, &state));
+        self.recorded = Some(Recorded::new(manifest, &state));
         self.version = state.version;
         self.epochs = state.epochs;
         self.compacted = state.compacted;
@@ -353,8 +384,8 @@ impl Log {
     }
 }
 
-/// What a blob says of a segment, but for what is known only when it is written. The index of an active one is needed as it
-/// is now; a sealed one is in a file then, and is not copied.
+/// Copies a segment's metadata for a checkpoint. The active segment's index is stored in the state blob, so it is
+/// copied. A sealed segment's index will be in its own file.
 fn captured(segment: &Segment) -> Segment {
     let index = match &segment.index {
         Index::Memory(_) if segment.sealed => Index::Memory(Vec::new()),

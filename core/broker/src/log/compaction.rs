@@ -1,11 +1,16 @@
-//! Compaction: of each key only the newest record stays (Kafka: `cleanup.policy=compact`), while the log is used as ever.
+//! Log compaction (`cleanup.policy=compact`): keeps only the latest record of each key, while appends and reads
+//! continue.
 //!
-//! Sealed segments are read twice: the new ones, to learn which record of each key is the last, and then all, to write what is left of them into new
-//! files. A new file answers for the offsets of the segments that it came of, whatever is left of them. It takes their places between two checkpoints;
-//! the next names it, and the old files go when that is marked. So one segment's room is needed at a time, and a crash leaves the old segments or the
-//! new one: either is right, since what replaced a record stands behind it.
+//! Compaction makes two passes over the sealed segments. The first reads the uncompacted segments and maps each key to
+//! its latest offset. The second reads all segments and writes the surviving records to new files. The next chunk is
+//! read while the current one is processed or written.
 //!
-//! While a piece is computed or written, the next is read. Does not decide how far a log is compacted: that is an entry of its group, the same for every replica.
+//! A new segment covers the whole offset range of its inputs. It replaces them between two checkpoints, and their files
+//! are removed once the next checkpoint is recorded. Compaction therefore needs free space for only one segment at a
+//! time. After a crash the log has either the old segments or the new one. Both are correct, because a record is
+//! removed only if a later record supersedes it.
+//!
+//! How far to compact is decided by an entry in the partition's Raft log, so it is the same on every replica.
 
 use std::sync::Arc;
 
@@ -23,75 +28,76 @@ use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::kafka::batch::{Check, Damage, Header, LastOffsets, Survivors, views};
 use crate::mutants::Mutant;
 
-/// Why a log cannot be compacted now.
+/// The reason [`Log::compact`] did not start a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NotNow {
-    /// It is that far, or on its way.
+pub enum CompactionNotStarted {
+    /// There is nothing to start: the goal is reached, a compaction is running, or the log cannot write.
     Done,
-    /// Some of the segments are not sealed, not written to their end or not whole.
+    /// An input segment is the last one, is not fully written and indexed, or is damaged.
     NotReady,
 }
 
-/// What is known of the keys.
+/// The map from each key to its latest offset.
 #[derive(Debug)]
 enum Keys {
-    /// The new segments are read.
+    /// First pass. `None` while a job owns the map.
     Gathering(Option<LastOffsets>),
     Known(Arc<LastOffsets>),
 }
 
-/// The piece that is next.
+/// The state of the next input chunk.
 #[derive(Debug)]
-enum Ahead {
+enum ReadAhead {
     Unread,
-    /// It is being read; `void` if it is of no use any more.
+    /// A read is in flight. If `discard` is set, its result is no longer needed.
     Reading {
-        void: bool,
+        discard: bool,
     },
-    /// Whole batches, and the offset behind them.
+    /// Complete batches, and the offset after the last one.
     Read(Bytes, Offset),
 }
 
 #[derive(Debug)]
 enum Step {
-    /// The next piece is to be dealt with.
+    /// Ready for the next chunk.
     Next,
-    /// Whole batches that were read.
+    /// These batches were read and need a compute job.
     Compute(Bytes),
-    /// Whole batches that are to be written.
+    /// These batches must be written to the output.
     Write(Bytes),
-    /// A computation is out, or a command for the output.
+    /// A job or an output command is in flight. Holds the batches that wait for an allocation.
     Waiting(Option<Bytes>),
-    /// The output is written.
+    /// The output is complete and can replace its inputs.
     Written,
 }
 
-/// A log being compacted.
+/// The state of a running compaction.
 #[derive(Debug)]
 pub(super) struct Compaction {
-    /// How far the log is compacted in the end.
+    /// The log's compaction progress once this compaction finishes.
     goal: Compacted,
-    /// Up to where keys were looked at.
+    /// The offset up to which batches have been passed to jobs.
     reached: Offset,
-    /// How large an output may become, if it holds several segments.
+    /// The size limit for merging several inputs into one output.
     segment_bytes: u64,
-    /// Where the segments begin that are read.
+    /// The base offsets of the input segments.
     inputs: Vec<Offset>,
-    /// The one that is read, and how many bytes of it were.
+    /// The index of the current input, and the read position in it.
     input: usize,
     at: u64,
-    /// The CRC-32C of those bytes, and the offset behind them. That of a batch does not cover its offset and its epoch: what has changed
-    /// there would go into the new file, under a new checksum.
-    so_far: (u32, Offset),
-    /// So much is read next: more than usual for a batch that is larger.
-    piece: u64,
-    ahead: Ahead,
+    /// The CRC-32C of the bytes read from the current input, and the offset after them. A batch's own CRC does not
+    /// cover its base offset and leader epoch. Without this check, corruption in those fields would be copied to the
+    /// new file under a valid checksum.
+    verified: (u32, Offset),
+    /// The size of the next read. It is raised for a batch that is larger than a chunk.
+    chunk_bytes: u64,
+    ahead: ReadAhead,
     keys: Keys,
-    /// What is left of the inputs from this one on.
+    /// The segment being written, and the index of its first input.
     output: Segment,
     first: usize,
     step: Step,
-    /// It is of no use any more: it ends with the command or computation that is out.
+    /// If set, the compaction ends as soon as its in-flight command or job completes.
     abandoned: bool,
 }
 
@@ -100,53 +106,56 @@ impl Compaction {
         self.output.files()
     }
 
-    /// Whether a command or a computation is out.
+    /// Returns whether a disk command or a job is in flight.
     fn is_waiting(&self) -> bool {
-        matches!(self.step, Step::Waiting(_)) || matches!(self.ahead, Ahead::Reading { .. })
+        matches!(self.step, Step::Waiting(_)) || matches!(self.ahead, ReadAhead::Reading { .. })
     }
 }
 
 impl Log {
-    /// How far it is compacted.
+    /// Returns how far the log is compacted.
     pub fn compacted(&self) -> Compacted {
         self.compacted
     }
 
-    /// For checks: up to where it is compacted, or partly is already.
+    /// Returns the offset below which compaction may have removed records, including a running compaction. For
+    /// invariant checks.
     pub fn compacting_to(&self) -> Offset {
         self.compaction.as_ref().map_or(self.compacted.to, |compaction| compaction.goal.to)
     }
 
-    /// Whether it is being compacted.
+    /// Returns whether a compaction is running.
     pub fn is_compacting(&self) -> bool {
         self.compaction.is_some()
     }
 
-    /// Whether files wait for a checkpoint, since others took their places.
+    /// Returns whether compaction needs a checkpoint to record its progress and free the files that it replaced.
     pub fn wants_checkpoint(&self) -> bool {
         self.replaced && self.is_usable()
     }
 
-    /// Begins to compact the segments that begin below `goal.to`, of which none may be the last. Where several fit into one of `segment_bytes`, they
-    /// become one. `seed` is another one for each log.
+    /// Starts compacting the segments that start below `goal.to`, which must not include the last segment.
+    ///
+    /// Adjacent segments are merged while the result fits in `segment_bytes`. `seed` seeds the key hash and should
+    /// differ between logs.
     ///
     /// # Errors
-    /// If there is nothing to do, or not yet.
-    pub fn compact(&mut self, goal: Compacted, segment_bytes: u64, seed: u64) -> Result<(), NotNow> {
+    /// If there is nothing to do, or the segments are not ready.
+    pub fn compact(&mut self, goal: Compacted, segment_bytes: u64, seed: u64) -> Result<(), CompactionNotStarted> {
         if self.condition != Condition::Usable || self.compaction.is_some() || goal.to <= self.compacted.to {
-            return Err(NotNow::Done);
+            return Err(CompactionNotStarted::Done);
         }
         let inputs: Vec<&Segment> = self.segments.iter().take_while(|segment| segment.base < goal.to).collect();
         if inputs.is_empty() {
-            // What it was to be done to is over.
+            // Retention has already dropped all segments below the goal.
             (self.compacted, self.replaced) = (goal, true);
-            return Err(NotNow::Done);
+            return Err(CompactionNotStarted::Done);
         }
-        let sound = |segment: &&Segment| {
+        let ready = |segment: &&Segment| {
             segment.is_indexed() && segment.written == segment.len && !segment.files().any(|file| self.is_damaged(file))
         };
-        if inputs.len() == self.segments.len() || !inputs.iter().all(sound) {
-            return Err(NotNow::NotReady);
+        if inputs.len() == self.segments.len() || !inputs.iter().all(ready) {
+            return Err(CompactionNotStarted::NotReady);
         }
         let first_new = inputs.iter().position(|segment| segment.next > self.compacted.to).unwrap_or(0);
         let inputs: Vec<Offset> = inputs.iter().map(|segment| segment.base).collect();
@@ -163,9 +172,9 @@ impl Log {
             inputs,
             input: first_new,
             at: 0,
-            so_far: (0, Offset(0)),
-            piece: self.settings.compaction_bytes,
-            ahead: Ahead::Unread,
+            verified: (0, Offset(0)),
+            chunk_bytes: self.settings.compaction_bytes,
+            ahead: ReadAhead::Unread,
             keys: Keys::Gathering(Some(last)),
             step: Step::Next,
             abandoned: false,
@@ -173,21 +182,21 @@ impl Log {
         Ok(())
     }
 
-    /// Gives up what was begun: its files go.
+    /// Aborts the running compaction, if any, and removes its unfinished output.
     pub(super) fn abandon_compaction(&mut self) {
         if let Some(compaction) = &mut self.compaction {
             compaction.abandoned = true;
-            self.end_abandoned();
+            self.finish_if_abandoned();
         }
     }
 
-    fn end_abandoned(&mut self) {
+    fn finish_if_abandoned(&mut self) {
         if let Some(compaction) = self.compaction.take_if(|it| it.abandoned && !it.is_waiting()) {
             self.removable.extend(compaction.files());
         }
     }
 
-    /// The computation that is to be done next: [`Log::computed`] is to be told of its end, exactly once.
+    /// Returns the next compute job for the host. Its result must be passed to [`Log::computed`] exactly once.
     pub fn take_job(&mut self) -> Option<Job> {
         let compaction = self.compaction.as_mut().filter(|it| matches!(it.step, Step::Compute(_)) && !it.abandoned)?;
         let Step::Compute(batches) = std::mem::replace(&mut compaction.step, Step::Waiting(None)) else { return None };
@@ -203,15 +212,15 @@ impl Log {
         })
     }
 
-    /// A computation came to its end.
+    /// Handles the result of a job from [`Log::take_job`].
     pub fn computed(&mut self, output: Output) {
         let Some(compaction) = self.compaction.as_mut().filter(|it| matches!(it.step, Step::Waiting(_))) else {
             return;
         };
         if compaction.abandoned {
-            // Other files may stand where it read.
+            // Ignore the result, because the input files may have been replaced.
             compaction.step = Step::Next;
-            return self.end_abandoned();
+            return self.finish_if_abandoned();
         }
         let damage = match output {
             Output::LastOffsets(Ok(last)) => {
@@ -219,10 +228,10 @@ impl Log {
                 compaction.keys = Keys::Gathering(Some(last));
                 compaction.step = Step::Next;
                 if full {
-                    // What does not fit into memory at once is left for another time.
+                    // The key map is full. Leave the remaining records to a later compaction.
                     compaction.inputs.truncate(compaction.input + 1);
                     let reached = compaction.reached;
-                    return self.know(reached);
+                    return self.start_rewrite(reached);
                 }
                 None
             }
@@ -235,13 +244,14 @@ impl Log {
         };
         if let Some(damage) = damage {
             compaction.step = Step::Next;
-            self.compaction_found(damage);
+            self.report_input_damage(damage);
         }
-        self.end_abandoned();
+        self.finish_if_abandoned();
     }
 
-    /// The keys of all records below `to` are known: now the old ones are taken out, from the first segment on that is still there.
-    fn know(&mut self, to: Offset) {
+    /// Ends the first pass, which has covered all records below `to`, and starts the second at the oldest remaining
+    /// segment.
+    fn start_rewrite(&mut self, to: Offset) {
         let first_base = self.first_base();
         let Some(compaction) = &mut self.compaction else { return };
         if let Keys::Gathering(last) = &mut compaction.keys {
@@ -251,8 +261,8 @@ impl Log {
             compaction.inputs.retain(|base| *base >= first_base);
             (compaction.input, compaction.at) = (0, 0);
             compaction.ahead = match compaction.ahead {
-                Ahead::Reading { .. } => Ahead::Reading { void: true },
-                Ahead::Unread | Ahead::Read(..) => Ahead::Unread,
+                ReadAhead::Reading { .. } => ReadAhead::Reading { discard: true },
+                ReadAhead::Unread | ReadAhead::Read(..) => ReadAhead::Unread,
             };
             match compaction.inputs.first() {
                 Some(base) => compaction.output = Segment::new(*base),
@@ -261,34 +271,34 @@ impl Log {
         }
     }
 
-    /// The segment that is read is damaged.
-    fn compaction_found(&mut self, damage: impl std::fmt::Display) {
+    /// Reports the current input as damaged and aborts the compaction.
+    fn report_input_damage(&mut self, damage: impl std::fmt::Display) {
         let file = self.input().and_then(|segment| segment.file);
         if let Some(file) = file {
-            self.suspect(file, &ReadError::Damaged { file, what: damage.to_string() });
+            self.record_damage(file, &ReadError::Damaged { file, what: damage.to_string() });
         }
         self.abandon_compaction();
     }
 
-    /// The segment that is read, if it is still there.
+    /// Returns the current input segment, unless retention has dropped it.
     fn input(&self) -> Option<&Segment> {
         let compaction = self.compaction.as_ref()?;
         let base = *compaction.inputs.get(compaction.input)?;
         self.segment_of(base).filter(|segment| segment.base == base)
     }
 
-    /// Goes on as far as it can without waiting.
-    pub(super) fn want_compaction(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+    /// Advances the compaction as far as possible without waiting.
+    pub(super) fn poll_compaction(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         while let Some(compaction) = self.compaction.as_mut().filter(|it| !it.abandoned) {
             match &mut compaction.step {
                 Step::Next => match &mut compaction.ahead {
-                    Ahead::Read(batches, reached) => {
+                    ReadAhead::Read(batches, reached) => {
                         compaction.reached = *reached;
                         compaction.step = Step::Compute(std::mem::take(batches));
-                        compaction.ahead = Ahead::Unread;
+                        compaction.ahead = ReadAhead::Unread;
                     }
-                    Ahead::Reading { .. } => return,
-                    Ahead::Unread => {
+                    ReadAhead::Reading { .. } => return,
+                    ReadAhead::Unread => {
                         if self.read_ahead(out) {
                             return;
                         }
@@ -305,7 +315,7 @@ impl Log {
                     }
                 }
                 Step::Compute(_) | Step::Waiting(_) => {
-                    if let Ahead::Unread = compaction.ahead {
+                    if let ReadAhead::Unread = compaction.ahead {
                         self.read_ahead(out);
                     }
                     return;
@@ -314,25 +324,25 @@ impl Log {
         }
     }
 
-    /// Reads the next piece of the segment, if there is one.
+    /// Issues a read for the next chunk of the current input. Returns false at the end of the input.
     fn read_ahead(&mut self, out: &mut Vec<(u64, DiskCommand)>) -> bool {
         let Some(input) = self.input() else {
-            // It is over, as retention has it.
+            // Retention has dropped the segment.
             self.abandon_compaction();
             return true;
         };
         let (file, len) = (input.file.expect("a written segment has a file"), input.len);
         let Some(compaction) = &mut self.compaction else { return true };
-        let (at, len) = (compaction.at, compaction.piece.min(len - compaction.at));
+        let (at, len) = (compaction.at, compaction.chunk_bytes.min(len - compaction.at));
         if len > 0 {
-            compaction.ahead = Ahead::Reading { void: false };
+            compaction.ahead = ReadAhead::Reading { discard: false };
             self.reads.hold(file);
             self.issue(Op::CompactionRead { file }, DiskCommand::Read { file, at, len }, out);
         }
         len > 0
     }
 
-    /// A segment was read to its end.
+    /// Moves to the next input, and seals the output if that input does not fit in it.
     fn end_input(&mut self) {
         let input = self.input().expect("it was read").clone();
         let Some(compaction) = &mut self.compaction else { return };
@@ -341,7 +351,7 @@ impl Log {
         if let Keys::Gathering(_) = compaction.keys {
             if is_last {
                 let to = compaction.goal.to.min(input.next);
-                self.know(to);
+                self.start_rewrite(to);
             }
             return;
         }
@@ -361,16 +371,16 @@ impl Log {
         }
     }
 
-    /// Writes batches behind the output, which is made longer first if it has to be.
+    /// Appends batches to the output file, allocating more space first if needed.
     fn write_output(&mut self, batches: Bytes, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(compaction) = &mut self.compaction else { return };
         let output = &mut compaction.output;
         let file = *output.file.get_or_insert_with(|| ids.mint(FileKind::Segment));
         let end = output.written + batches.len() as u64;
         if output.allocated < end {
-            let len = self.settings.room(end);
+            let len = self.settings.allocation(end);
             compaction.step = Step::Waiting(Some(batches));
-            return self.issue(Op::CompactionRoom { len }, DiskCommand::Allocate { file, len }, out);
+            return self.issue(Op::CompactionAllocate { len }, DiskCommand::Allocate { file, len }, out);
         }
         let appended = output.appended;
         for view in views(batches.clone(), Check::Header) {
@@ -384,53 +394,53 @@ impl Log {
         self.issue(Op::CompactionWrite, command, out);
     }
 
-    /// A command of the compaction came to its end.
+    /// Handles the result of a compaction disk command.
     ///
     /// # Errors
-    /// If the content of the disk is unknown now.
+    /// If an allocation or write failed for a reason other than a full disk.
     pub(super) fn compaction_done(&mut self, op: &Op, result: DiskResult) -> Result<(), DiskError> {
         let Some(compaction) = &mut self.compaction else { panic!("a compaction stays until its commands have ended") };
         if let Op::CompactionRead { file } = op {
             self.reads.release(*file);
-            let void = matches!(compaction.ahead, Ahead::Reading { void: true }) || compaction.abandoned;
-            compaction.ahead = Ahead::Unread;
+            let discard = matches!(compaction.ahead, ReadAhead::Reading { discard: true }) || compaction.abandoned;
+            compaction.ahead = ReadAhead::Unread;
             match result {
-                Ok(output) if !void => self.compaction_read(&bytes_of(output)),
+                Ok(output) if !discard => self.compaction_read(&bytes_of(output)),
                 Ok(_) => {}
                 Err(error) => {
-                    self.suspect(*file, &ReadError::Disk(error));
+                    self.record_damage(*file, &ReadError::Disk(error));
                     self.abandon_compaction();
                 }
             }
-            self.end_abandoned();
+            self.finish_if_abandoned();
             return Ok(());
         }
         let Step::Waiting(batches) = std::mem::replace(&mut compaction.step, Step::Next) else {
             panic!("one command is out at a time for the output")
         };
         match (op, result) {
-            (Op::CompactionRoom { len }, Ok(_)) => {
+            (Op::CompactionAllocate { len }, Ok(_)) => {
                 compaction.output.allocated = *len;
                 compaction.step = Step::Write(batches.expect("they wait for room"));
             }
-            // Others need the room more: it is tried again later.
+            // Leave the remaining space to appends. The owner retries the compaction later.
             (_, Err(DiskError::Full)) => self.abandon_compaction(),
             (_, Err(error)) => return Err(error),
             (Op::CompactionWrite, Ok(_)) => compaction.output.written = compaction.output.len,
             (_, Ok(_)) => {}
         }
-        self.end_abandoned();
+        self.finish_if_abandoned();
         Ok(())
     }
 
-    /// A piece of a segment was read: the whole batches in it go on.
+    /// Validates a chunk that was read, and queues its complete batches.
     fn compaction_read(&mut self, bytes: &Bytes) {
         let input = self.input().map(|input| (input.base, input.next, input.len, input.crc));
         let (Some((base, end, len, crc)), Some(compaction)) = (input, &mut self.compaction) else {
             return self.abandon_compaction();
         };
-        let (sum, mut reached) = if compaction.at == 0 { (0, base) } else { compaction.so_far };
-        let (mut whole, mut wanted) = (0, 0);
+        let (running_crc, mut reached) = if compaction.at == 0 { (0, base) } else { compaction.verified };
+        let (mut whole, mut needed) = (0, 0);
         let damage = loop {
             match Header::read(&bytes[whole..]) {
                 Ok(header) if header.base_offset < reached.0 || header.last_offset() >= end.0 => {
@@ -441,60 +451,63 @@ impl Log {
                     reached = Offset(header.last_offset() + 1);
                 }
                 Ok(header) => {
-                    wanted = header.total_bytes() as u64;
+                    needed = header.total_bytes() as u64;
                     break None;
                 }
                 Err(Damage::Short) => break None,
                 Err(damage) => break Some(damage.to_string()),
             }
         };
-        let (left, sum) = (len - compaction.at, crc32c::crc32c_append(sum, &bytes[..whole]));
-        let asked = compaction.piece.min(left);
+        let (left, running_crc) = (len - compaction.at, crc32c::crc32c_append(running_crc, &bytes[..whole]));
+        let requested = compaction.chunk_bytes.min(left);
         match damage {
-            _ if (bytes.len() as u64) < asked => self.compaction_found(Damage::Short),
-            None if whole as u64 == left && sum != crc => self.compaction_found("it is not what its checksum says"),
-            None if whole > 0 => {
-                (compaction.at, compaction.so_far) = (compaction.at + whole as u64, (sum, reached));
-                compaction.piece = self.settings.compaction_bytes;
-                compaction.ahead = Ahead::Read(bytes.slice(..whole), reached);
+            _ if (bytes.len() as u64) < requested => self.report_input_damage(Damage::Short),
+            None if whole as u64 == left && running_crc != crc => {
+                self.report_input_damage("it is not what its checksum says")
             }
-            None if asked < wanted && wanted <= left => compaction.piece = wanted,
-            None => self.compaction_found(Damage::Short),
-            Some(damage) => self.compaction_found(damage),
+            None if whole > 0 => {
+                (compaction.at, compaction.verified) = (compaction.at + whole as u64, (running_crc, reached));
+                compaction.chunk_bytes = self.settings.compaction_bytes;
+                compaction.ahead = ReadAhead::Read(bytes.slice(..whole), reached);
+            }
+            None if requested < needed && needed <= left => compaction.chunk_bytes = needed,
+            None => self.report_input_damage(Damage::Short),
+            Some(damage) => self.report_input_damage(damage),
         }
     }
 
-    /// What was written takes the place of what it came of, unless a checkpoint is under way: that names the old files. Whether it did.
+    /// Replaces the input segments with the finished output, and returns whether it did. Waits while a checkpoint is in
+    /// progress, because that checkpoint references the old files.
     fn replace_segments(&mut self) -> bool {
         let Some(Compaction { inputs, first, input, output, .. }) = &self.compaction else { return false };
         let (inputs, resized) = (&inputs[*first..*input], [self.allocating, self.trimming]);
         let busy = inputs.iter().any(|base| resized.contains(&Some(*base)));
-        // The files that the last one replaced are to go first.
+        // Wait for a checkpoint to free the previously replaced files, which bounds the extra disk space.
         if self.replaced || !matches!(self.checkpoint, Checkpoint::Idle) || busy || self.condition != Condition::Usable
         {
             return false;
         }
-        let place = self.position_of(inputs[0]).filter(|at| self.segments[*at].base == inputs[0] && output.len > 0);
-        let Some(place) = place else {
+        let position = self.position_of(inputs[0]).filter(|at| self.segments[*at].base == inputs[0] && output.len > 0);
+        let Some(position) = position else {
             self.abandon_compaction();
             return false;
         };
-        let behind = self.segments.split_off(place + inputs.len());
-        self.doomed.extend(self.segments.drain(place..).flat_map(|segment| segment.files().collect::<Vec<_>>()));
+        let later = self.segments.split_off(position + inputs.len());
+        self.obsolete.extend(self.segments.drain(position..).flat_map(|segment| segment.files().collect::<Vec<_>>()));
         let Some(compaction) = &mut self.compaction else { return false };
         let next = compaction.output.next;
         let output = std::mem::replace(&mut compaction.output, Segment::new(next));
-        // As they ascend.
+        // Keep `unindexed` sorted.
         self.unindexed.insert(self.unindexed.partition_point(|base| *base < output.base), output.base);
-        self.loose.push_back(output.base);
+        self.oversized.push_back(output.base);
         let synced = if self.mutants.planted(Mutant::CompactedUnsynced) { output.written } else { 0 };
         self.segments.push_back(Segment { sparse: true, synced, ..output });
-        self.segments.extend(behind);
+        self.segments.extend(later);
         if self.mutants.planted(Mutant::CleanedBeyond) {
             self.log_start = self.segments.front().map_or(self.log_start, |first| first.base);
         }
         (self.replaced, self.replacements) = (true, self.replacements + 1);
-        // What is still in memory of it is not what is in the file.
+        // The tail may still hold the uncompacted batches of this range.
         self.tail.drop_below(next);
         (compaction.first, compaction.step) = (compaction.input, Step::Next);
         if compaction.input == compaction.inputs.len() {
@@ -506,12 +519,12 @@ impl Log {
 }
 
 impl Log {
-    /// A compaction stands still only for a command, a computation or a checkpoint.
+    /// Asserts that a compaction waits only for a disk command, a job or a checkpoint.
     pub(super) fn check_compaction(&self) {
         let reads = self.ops.values().filter(|op| matches!(op, Op::CompactionRead { .. })).count();
         let Some(compaction) = &self.compaction else { return };
         let Compaction { step, ahead, output, .. } = compaction;
-        assert_eq!(reads, usize::from(matches!(ahead, Ahead::Reading { .. })), "one piece is read ahead");
+        assert_eq!(reads, usize::from(matches!(ahead, ReadAhead::Reading { .. })), "one piece is read ahead");
         let waits = reads > 0 || matches!(step, Step::Waiting(_));
         if compaction.abandoned {
             assert!(waits, "a compaction that is given up ends");
@@ -521,7 +534,7 @@ impl Log {
         assert!(waits || (matches!(step, Step::Written) && held), "a compaction goes on");
         assert_eq!(output.sealed, matches!(step, Step::Written), "what is written to its end is sealed");
         assert!(output.len <= output.allocated, "what is left is written into allocated space");
-        if let (Step::Waiting(_), Ahead::Unread, Some(input)) = (step, ahead, self.input()) {
+        if let (Step::Waiting(_), ReadAhead::Unread, Some(input)) = (step, ahead, self.input()) {
             assert_eq!(compaction.at, input.len, "the next piece is read meanwhile");
         }
     }

@@ -1,8 +1,11 @@
-//! Finds damaged files of the log: files that do not hold what was written to them.
+//! Detects damaged log files, whose content differs from what was written.
 //!
-//! A **scrub** scrubs the files: it reads segments and their indexes, as far as they were written when it began, one piece each
-//! time the owner asks ([`Log::scrub_on`]). Promises that a damaged file is never taken for a part of a snapshot from another
-//! replica. Does not repair: [`Log::install`] does, as it puts other files in their place.
+//! Damage is found by the length check at startup, by reads, and by the background scrub. The scrub verifies the
+//! checksums of the segments and indexes that were written when it started, one chunk per call of
+//! [`Log::continue_scrub`].
+//!
+//! A file known to be damaged is never reused when receiving a snapshot. Repair happens in [`Log::install`], which
+//! replaces the files with copies from another replica.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,34 +18,34 @@ use crate::id::FileId;
 use crate::limits::SCRUB_BYTES;
 use crate::mutants::Mutant;
 
-/// A file that a scrub reads: its first `len` bytes, which have this CRC-32C.
+/// A file to scrub, with the expected CRC-32C of its first `len` bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Beat {
+struct ScrubTarget {
     file: FileId,
     len: u64,
     crc: u32,
 }
 
-/// The files that a scrub still has to read, and how much of the first it has read.
+/// The files left to scrub, and the progress in the first of them.
 #[derive(Default, Debug)]
 pub(super) struct Scrub {
-    left: VecDeque<Beat>,
+    remaining: VecDeque<ScrubTarget>,
     at: u64,
-    sum: u32,
-    /// So much may be read before it is moved again.
-    allowed: u64,
-    /// A read is out.
+    running_crc: u32,
+    /// The bytes that may be read before the next call of [`Log::continue_scrub`].
+    budget: u64,
+    /// Whether a read is in flight.
     out: bool,
 }
 
 impl Log {
-    /// The first file that is known to be damaged, and what is wrong with it.
+    /// Returns the first file known to be damaged, and a description of the damage.
     pub fn damage(&self) -> Option<(FileId, &str)> {
         self.damaged.first_key_value().map(|(file, what)| (*file, what.as_str()))
     }
 
-    /// Compares what a listing of the disk says of the files of a restored log with what is named: what is missing or too short
-    /// is damaged.
+    /// Checks a restored log against the file lengths found on disk, and starts a scrub. Files that are missing or too
+    /// short are reported as damaged.
     pub fn compare(&mut self, listed: &BTreeMap<FileId, u64>) {
         assert!(self.is_usable(), "the files of a log that is not restored are not known");
         let companions = self.segments.iter().flat_map(Segment::companions);
@@ -50,28 +53,28 @@ impl Log {
         let segments = self.segments.iter().filter_map(|segment| Some((segment.file?, segment.written)));
         let missing = segments.chain(companions).filter_map(|(file, len)| match listed.get(&file) {
             None => Some((file, "it is missing".to_owned())),
-            Some(there) if *there < len => Some((file, format!("it ends after {there} bytes of {len}"))),
+            Some(actual) if *actual < len => Some((file, format!("it ends after {actual} bytes of {len}"))),
             Some(_) => None,
         });
         self.damaged = missing.collect();
         for segment in &mut self.segments {
-            // Room that was made and is gone is made again; what was made or given back since is not known to the checkpoint.
-            let there = segment.file.and_then(|file| listed.get(&file)).copied().unwrap_or(0);
-            segment.allocated = there.max(segment.written);
+            // The file may have been extended or truncated since the checkpoint, so use its actual length.
+            let actual = segment.file.and_then(|file| listed.get(&file)).copied().unwrap_or(0);
+            segment.allocated = actual.max(segment.written);
         }
-        let forgets = self.mutants.planted(Mutant::StartKeepsRoom);
-        self.loose = self.segments.iter().map(|segment| segment.base).filter(|_| !forgets).collect();
+        let skip_trim = self.mutants.planted(Mutant::StartKeepsRoom);
+        self.oversized = self.segments.iter().map(|segment| segment.base).filter(|_| !skip_trim).collect();
         let active = self.segments.back().filter(|last| !last.sealed).and_then(|last| last.file);
         if active.is_some_and(|file| self.damaged.contains_key(&file)) {
-            // Nothing more is written to it.
+            // Do not append to a damaged file.
             self.roll();
         }
-        // From here on more is appended.
+        // Start before the next append, because the scrub skips segments with unwritten data.
         self.begin_scrub();
     }
 
-    /// What was read is not what was written, or could not be read at all.
-    pub(super) fn suspect(&mut self, file: FileId, error: &ReadError) {
+    /// Records `file` as damaged if `error` is a failed or corrupt read.
+    pub(super) fn record_damage(&mut self, file: FileId, error: &ReadError) {
         let what = match error {
             ReadError::OutOfRange => return,
             ReadError::Damaged { file: _, what } => what.clone(),
@@ -79,57 +82,65 @@ impl Log {
             ReadError::Disk(error) => format!("it can not be read: {error:?}"),
         };
         // Damage to a file that is no longer part of the log does not matter.
-        if self.condition != Condition::Failed && self.files().any(|named| named == file) {
+        if self.condition != Condition::Failed && self.files().any(|own| own == file) {
             self.damaged.insert(file, what);
         }
     }
 
-    /// Begins to read every file that is written as far as it shall be, indexes included, unless that is being done. A segment
-    /// that is still appended to is read as far as it was written. [`Log::scrub_on`] moves it.
+    /// Starts a scrub of all fully written segments and indexes, unless one is running. The active segment is scrubbed
+    /// up to its current length. [`Log::continue_scrub`] drives the scrub.
     pub fn begin_scrub(&mut self) {
         if self.scrub.is_none() {
-            self.scrub = Some(Scrub { left: self.beats(), ..Scrub::default() });
+            self.scrub = Some(Scrub { remaining: self.scrub_targets(), ..Scrub::default() });
         }
     }
 
-    /// Other files took the place of those it read: it begins anew.
-    pub(super) fn scrub_anew(&mut self) {
+    /// Restarts a running scrub after the log's files were replaced.
+    pub(super) fn restart_scrub(&mut self) {
         if self.scrub.take().is_some() {
             self.begin_scrub();
         }
     }
 
-    fn beats(&self) -> VecDeque<Beat> {
+    fn scrub_targets(&self) -> VecDeque<ScrubTarget> {
         let written = self.segments.iter().filter(|segment| segment.written == segment.len);
         let files = written.flat_map(|segment| {
-            let records = segment.file.map(|file| Beat { file, len: segment.len, crc: segment.crc });
-            let beat = |companion: &Companion| Beat { file: companion.file, len: companion.len, crc: companion.crc };
-            records.into_iter().chain(segment.companions().map(beat))
+            let records = segment.file.map(|file| ScrubTarget { file, len: segment.len, crc: segment.crc });
+            let target =
+                |companion: &Companion| ScrubTarget { file: companion.file, len: companion.len, crc: companion.crc };
+            records.into_iter().chain(segment.companions().map(target))
         });
         files.collect()
     }
 
-    /// Has [`SCRUB_BYTES`] more read, or as much as comes before it is called again. False once there is nothing left to read.
-    pub fn scrub_on(&mut self) -> bool {
+    /// Allows the scrub to read up to [`SCRUB_BYTES`] before the next call. Unused budget does not accumulate. Returns
+    /// false once the scrub has finished.
+    pub fn continue_scrub(&mut self) -> bool {
         if let Some(scrub) = &mut self.scrub {
-            scrub.allowed = SCRUB_BYTES;
+            scrub.budget = SCRUB_BYTES;
         }
         self.scrub.is_some()
     }
 
-    pub(super) fn want_scrub(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        let Some(mut scrub) = self.scrub.take_if(|scrub| scrub.allowed > 0 && !scrub.out) else { return };
-        // A file that is no part of the log any more, or is known to be damaged, is not read.
-        while let Some(Beat { file, .. }) = scrub.left.front()
-            && (self.is_damaged(*file) || !self.files().any(|named| named == *file))
+    #[doc(hidden)]
+    #[deprecated(note = "use `continue_scrub`")]
+    pub fn scrub_on(&mut self) -> bool {
+        self.continue_scrub()
+    }
+
+    pub(super) fn poll_scrub(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        let Some(mut scrub) = self.scrub.take_if(|scrub| scrub.budget > 0 && !scrub.out) else { return };
+        // Skip files that have left the log or are known to be damaged.
+        while let Some(ScrubTarget { file, .. }) = scrub.remaining.front()
+            && (self.is_damaged(*file) || !self.files().any(|own| own == *file))
         {
-            scrub.left.pop_front();
-            (scrub.at, scrub.sum) = (0, 0);
+            scrub.remaining.pop_front();
+            (scrub.at, scrub.running_crc) = (0, 0);
         }
-        let Some(Beat { file, len, .. }) = scrub.left.front().copied() else { return };
-        let (at, len) = (scrub.at, scrub.allowed.min(len - scrub.at));
-        // What is empty is read, too.
-        scrub.allowed -= len.max(1);
+        let Some(ScrubTarget { file, len, .. }) = scrub.remaining.front().copied() else { return };
+        let (at, len) = (scrub.at, scrub.budget.min(len - scrub.at));
+        // An empty file also uses budget.
+        scrub.budget -= len.max(1);
         scrub.out = true;
         self.scrub = Some(scrub);
         self.reads.hold(file);
@@ -140,25 +151,25 @@ impl Log {
         self.reads.release(file);
         let Some(scrub) = &mut self.scrub else { return };
         scrub.out = false;
-        // It may have begun anew, with other files.
-        let Some(beat) = scrub.left.front().copied().filter(|beat| beat.file == file) else { return };
+        // The scrub may have restarted with different files.
+        let Some(target) = scrub.remaining.front().copied().filter(|target| target.file == file) else { return };
         let error = match result.map(bytes_of) {
             Ok(bytes) => {
-                scrub.sum = crc32c::crc32c_append(scrub.sum, &bytes);
+                scrub.running_crc = crc32c::crc32c_append(scrub.running_crc, &bytes);
                 scrub.at += bytes.len() as u64;
-                if bytes.len() as u64 == len && scrub.at < beat.len {
+                if bytes.len() as u64 == len && scrub.at < target.len {
                     return;
                 }
-                let same = bytes.len() as u64 == len && scrub.sum == beat.crc;
+                let same = bytes.len() as u64 == len && scrub.running_crc == target.crc;
                 let what = "its bytes are not those that were written".to_owned();
                 (!same).then_some(ReadError::Damaged { file, what })
             }
             Err(error) => Some(ReadError::Disk(error)),
         };
-        scrub.left.pop_front();
-        (scrub.at, scrub.sum) = (0, 0);
+        scrub.remaining.pop_front();
+        (scrub.at, scrub.running_crc) = (0, 0);
         if let Some(error) = error {
-            self.suspect(file, &error);
+            self.record_damage(file, &error);
         }
     }
 
@@ -169,12 +180,14 @@ impl Log {
 }
 
 impl Log {
-    /// A scrub reads what it may, one piece at a time; `moved` is whether the owner goes on moving it.
-    pub(crate) fn check_scrub(&self, moved: bool) {
-        self.check_out(self.scrub.as_ref().is_some_and(|it| it.out), "a scrub", |op| matches!(op, Op::Scrub { .. }));
+    /// Asserts that a scrub uses its budget, one read at a time. `scheduled` is whether the owner is still driving it.
+    pub(crate) fn check_scrub(&self, scheduled: bool) {
+        self.check_in_flight(self.scrub.as_ref().is_some_and(|it| it.out), "a scrub", |op| {
+            matches!(op, Op::Scrub { .. })
+        });
         let Some(scrub) = &self.scrub else { return };
-        assert!(moved, "a scrub is not forgotten");
-        assert!(scrub.out || scrub.allowed == 0, "a scrub reads what it may");
-        assert!(scrub.allowed <= SCRUB_BYTES, "a scrub reads little at a time");
+        assert!(scheduled, "a scrub is not forgotten");
+        assert!(scrub.out || scrub.budget == 0, "a scrub reads what it may");
+        assert!(scrub.budget <= SCRUB_BYTES, "a scrub reads little at a time");
     }
 }

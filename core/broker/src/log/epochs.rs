@@ -1,8 +1,8 @@
-//! Which leader epoch began at which offset (KIP-101).
+//! The leader epoch cache: the start offset of each leader epoch (KIP-101).
 
 use crate::id::Offset;
 
-/// The leader-epoch table: epochs and starts both strictly ascend.
+/// Pairs of epoch and start offset, both strictly increasing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Epochs(Vec<(i32, Offset)>);
 
@@ -25,18 +25,19 @@ impl Epochs {
             Some(last) => assert!(last < epoch, "leader epochs went back"),
             None => {}
         }
-        // An epoch that ended where it began left no record.
+        // Drop a previous epoch that has no records.
         self.0.retain(|(_, start)| *start < at);
         self.0.push((epoch, at));
     }
 
-    /// Forgets epochs that ended at or below the log start.
+    /// Drops the epochs that ended at or below the log start offset.
     pub(super) fn cut_below(&mut self, log_start: Offset) {
         let live = self.0.partition_point(|(_, start)| *start <= log_start);
         self.0.drain(..live.saturating_sub(1));
     }
 
-    /// As Kafka answers: below the first known epoch it is the asked one, which ended where the first known began.
+    /// Returns the largest epoch at or below `epoch`, and its end offset. As in Kafka, an epoch below all known ones is
+    /// returned as it is, with the start offset of the first known epoch.
     pub(super) fn end_of(&self, epoch: i32, next_offset: Offset) -> Option<(i32, Offset)> {
         if self.last()? == epoch {
             return Some((epoch, next_offset));
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_does_not_ascend_is_none() {
+    fn unsorted_table_is_rejected() {
         let restored = |starts: [(i32, i64); 2]| Epochs::restored(starts.map(|(epoch, at)| (epoch, Offset(at))).into());
         assert!(restored([(1, 0), (2, 5)]).is_some());
         assert_eq!([restored([(1, 5), (2, 5)]), restored([(2, 0), (2, 5)])], [None, None]);

@@ -1,10 +1,11 @@
-//! Looking for a batch by time: the first with a record at or after a timestamp, or the first with the largest timestamp.
+//! Finds a batch by timestamp: the first with a record at or after a given time, or the first with the log's largest
+//! timestamp.
 //!
-//! A cursor moves over the offsets: segments, then index intervals, whose largest timestamp is too small are passed over; an
-//! interval that may hold the batch is read from the disk, and the tail is looked through in memory.
+//! A cursor moves forward through the offsets and skips segments and index intervals whose largest timestamp is too
+//! small. An interval that may contain the batch is read from disk. The tail is searched in memory.
 //!
-//! For the largest timestamp the same search is made with the largest one any segment knows. It can miss only if that one
-//! lies below the log start, in the segment the log starts inside; then the search is made again with the next lower bound.
+//! A search for the largest timestamp starts with the maximum over all segments. It can miss only if that record is
+//! below the log start offset, in the first segment. The search then repeats with the next lower candidate.
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,12 +16,12 @@ use crate::id::Offset;
 use crate::kafka::batch::{Check, views};
 use crate::time::Timestamp;
 
-const NEVER: Timestamp = Timestamp(i64::MIN);
+const MIN_TIMESTAMP: Timestamp = Timestamp(i64::MIN);
 
-const UNBOUND: Bounds = Bounds { inside: NEVER, inside_is_exact: false, after: NEVER };
+const NO_BOUNDS: Bounds = Bounds { inside: MIN_TIMESTAMP, inside_is_exact: false, after: MIN_TIMESTAMP };
 
 impl Log {
-    /// Finds the first batch that holds an offset from `from` on, and whose largest timestamp is `at_least` or later.
+    /// Finds the first batch that ends at or after offset `from` and whose largest timestamp is at least `at_least`.
     pub fn find_timestamp(&mut self, from: Offset, at_least: Timestamp) -> Lookup {
         let start = from.max(self.first_readable());
         self.look_up(Search { start, from: start, at_least, bounds: None, replacements: self.replacements })
@@ -31,19 +32,19 @@ impl Log {
         self.find_max_timestamp_from(Offset(0))
     }
 
-    /// The same among the batches that hold an offset from `from` on.
+    /// Like [`Log::find_max_timestamp`], but considers only batches that end at or after offset `from`.
     pub fn find_max_timestamp_from(&mut self, from: Offset) -> Lookup {
         let start = from.max(self.first_readable());
         match self.largest(start) {
             Some(at_least) => {
-                let (bounds, replacements) = (Some(UNBOUND), self.replacements);
+                let (bounds, replacements) = (Some(NO_BOUNDS), self.replacements);
                 self.look_up(Search { start, from: start, at_least, bounds, replacements })
             }
             None => Lookup::None,
         }
     }
 
-    /// No batch has a larger timestamp, if any has one; but perhaps none from `start` on has this one.
+    /// Returns an upper bound on the timestamps from `start` on, or `None` if no record has a timestamp.
     fn largest(&self, start: Offset) -> Option<Timestamp> {
         let live = self.segments.iter().filter(|segment| segment.next > start);
         live.map(|segment| segment.max_timestamp).max().filter(|largest| *largest >= Timestamp(0))
@@ -58,18 +59,18 @@ impl Log {
         }
     }
 
-    /// Moves the cursor as far as memory allows.
+    /// Advances the search until it finishes or needs a disk read.
     pub(super) fn plan_find(&self, search: &mut Search) -> Outcome {
         if search.start < self.first_readable() || search.replacements != self.replacements {
             search.replacements = self.replacements;
             search.start = search.start.max(self.first_readable());
             search.from = search.from.max(search.start);
-            // What is known of the largest timestamp was known of another log.
+            // Retention or compaction changed the log, so the timestamp bounds are stale.
             if search.bounds.is_some() {
                 let Some(largest) = self.largest(search.start) else {
                     return Outcome::Candidate(None);
                 };
-                *search = Search { from: search.start, at_least: largest, bounds: Some(UNBOUND), ..*search };
+                *search = Search { from: search.start, at_least: largest, bounds: Some(NO_BOUNDS), ..*search };
             }
         }
         loop {
@@ -95,7 +96,7 @@ impl Log {
                 Ok(entries) => entries,
                 Err(need) => return Outcome::Need(need),
             };
-            search.look_at(segment, entries);
+            search.update_bounds(segment, entries);
             match self.interval(search, segment, entries) {
                 Some(need) => return Outcome::Need(need),
                 None => continue,
@@ -103,7 +104,8 @@ impl Log {
         }
     }
 
-    /// The next interval of a segment that may hold the batch. Without one, moves the cursor to where the search goes on.
+    /// Returns a read for the segment's next interval that may contain the batch. If none needs a read, advances the
+    /// cursor instead.
     fn interval(&self, search: &mut Search, segment: &Segment, entries: &[Entry]) -> Option<Need> {
         let first = floor(entries, search.from);
         let found = (first..entries.len()).find(|at| entries[*at].max_timestamp >= search.at_least);
@@ -116,10 +118,10 @@ impl Log {
             search.from = search.from.max(entry.offset);
             return None;
         }
-        let behind = entries.get(at + 1);
-        let end = behind.map_or(segment.len, |next| next.position).min(segment.written);
-        // What is missing before the next interval is not looked for there.
-        let gaps = segment.gaps().map(|next| behind.map_or(next, |behind| behind.offset));
+        let following = entries.get(at + 1);
+        let end = following.map_or(segment.len, |next| next.position).min(segment.written);
+        // In a compacted segment, resume at the next interval even if the offsets before it are missing.
+        let gaps = segment.gaps().map(|next| following.map_or(next, |following| following.offset));
         Some(Need {
             file: segment.file.expect("what is not in the tail is written"),
             at: entry.position,
@@ -128,13 +130,13 @@ impl Log {
         })
     }
 
-    /// Looks through an interval that was read.
+    /// Searches an interval that was read from disk.
     pub(super) fn scan(&self, search: &mut Search, need: &Need, piece: Piece, bytes: Bytes) -> Outcome {
         search.from = search.from.max(self.first_readable());
         let Piece { expect, gaps, .. } = piece;
         let mut next = expect;
-        let mut largest = NEVER;
-        // Of those that are passed over, too: a flipped bit may have made a batch older.
+        let mut largest = MIN_TIMESTAMP;
+        // Verify the CRC of skipped batches too, because corruption could have lowered a timestamp.
         for view in views(bytes, Check::Crc) {
             let view = match view {
                 Ok(view) => view,
@@ -159,13 +161,13 @@ impl Log {
         self.plan_find(search)
     }
 
-    /// Begins again with the next lower timestamp that may be the largest, if there is one.
+    /// Restarts a search for the largest timestamp with the next lower candidate. Returns false if there is none.
     fn lower(&self, search: &mut Search) -> bool {
         let Some(bounds) = search.bounds else { return false };
-        let whole = self.segments.iter().filter(|segment| segment.base >= search.start);
-        let known = whole.map(|segment| segment.max_timestamp).chain([bounds.inside, bounds.after]);
+        let later = self.segments.iter().filter(|segment| segment.base >= search.start);
+        let known = later.map(|segment| segment.max_timestamp).chain([bounds.inside, bounds.after]);
         let tail = self.tail.from(search.start.max(self.tail_start())).map(|batch| batch.max_timestamp);
-        let lower = known.chain(tail).max().unwrap_or(NEVER);
+        let lower = known.chain(tail).max().unwrap_or(MIN_TIMESTAMP);
         if lower >= search.at_least || lower < Timestamp(0) {
             return false;
         }
@@ -176,20 +178,20 @@ impl Log {
 }
 
 impl Search {
-    /// Learns from the index of the segment the search begins inside.
-    fn look_at(&mut self, segment: &Segment, entries: &[Entry]) {
+    /// Updates the timestamp bounds from the index of the segment that contains `start`.
+    fn update_bounds(&mut self, segment: &Segment, entries: &[Entry]) {
         let start = self.start;
         let Some(bounds) = self.bounds.as_mut().filter(|_| segment.base < start) else {
             return;
         };
         let first_after = entries.partition_point(|entry| entry.offset < start);
-        bounds.after = entries[first_after..].iter().map(|entry| entry.max_timestamp).max().unwrap_or(NEVER);
+        bounds.after = entries[first_after..].iter().map(|entry| entry.max_timestamp).max().unwrap_or(MIN_TIMESTAMP);
         if !bounds.inside_is_exact {
             let inside = match entries.get(first_after) {
                 Some(after) if after.offset == start => None,
                 Some(_) | None => entries[..first_after].last(),
             };
-            bounds.inside = inside.map_or(NEVER, |entry| entry.max_timestamp);
+            bounds.inside = inside.map_or(MIN_TIMESTAMP, |entry| entry.max_timestamp);
         }
     }
 }

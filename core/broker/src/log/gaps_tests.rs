@@ -1,4 +1,5 @@
-//! Logs from which batches were taken out, as cleaning will do: reads and searches find what is left, and scrubbing finds nothing wrong.
+//! Tests of logs with the offset gaps that compaction leaves. Reads and searches must find the surviving batches, and
+//! scrubs must report no damage.
 
 use std::collections::BTreeMap;
 
@@ -25,16 +26,16 @@ const SETTINGS: Settings = Settings {
     compaction_bytes: 1_000,
 };
 
-/// No bound.
+/// An upper bound that excludes nothing.
 const END: Offset = Offset(i64::MAX);
 
-/// A batch: when its records were made, and whether it is left.
-type Drawn = (Vec<i64>, bool);
+/// The record timestamps of a batch, and whether the batch survives compaction.
+type BatchSpec = (Vec<i64>, bool);
 
-struct World {
+struct Fixture {
     log: Log,
     files: BTreeMap<FileId, Bytes>,
-    /// What is left.
+    /// The surviving batches.
     batches: Vec<Stored>,
 }
 
@@ -44,7 +45,7 @@ fn bytes(batches: &[Stored]) -> Bytes {
     bytes.freeze()
 }
 
-/// A segment from `base` up to `next` with these batches.
+/// Builds a segment that covers the offsets `base..next`.
 fn segment((base, next): (Offset, Offset), batches: &[Stored], sealed: bool, ids: &mut FileIds) -> Segment {
     let mut segment = Segment::new(base);
     batches.iter().for_each(|batch| segment.append(batch, Timestamp(5), SETTINGS.index_interval_bytes));
@@ -53,42 +54,42 @@ fn segment((base, next): (Offset, Offset), batches: &[Stored], sealed: bool, ids
     Segment { next, sparse: sealed, file, written, synced, allocated, sealed, ..segment }
 }
 
-impl World {
-    /// A log whose segments have these batches. The last is active, and whole.
-    fn new(drawn: &[Vec<Drawn>], active: &[Vec<i64>]) -> Self {
+impl Fixture {
+    /// Restores a log with these compacted segments, followed by an active segment without gaps.
+    fn new(specs: &[Vec<BatchSpec>], active: &[Vec<i64>]) -> Self {
         let (mut ids, mut files, mut all) = (FileIds::new(1), BTreeMap::new(), Vec::new());
         let (mut next, mut base, mut segments) = (Offset(0), Offset(0), Vec::new());
-        let active: Vec<Drawn> = active.iter().map(|times| (times.clone(), true)).collect();
-        for drawn in drawn.iter().chain([&active]) {
-            let mut left = Vec::new();
-            let is_active = std::ptr::eq(drawn, &active);
+        let active: Vec<BatchSpec> = active.iter().map(|times| (times.clone(), true)).collect();
+        for specs in specs.iter().chain([&active]) {
+            let mut surviving = Vec::new();
+            let is_active = std::ptr::eq(specs, &active);
             if is_active {
                 base = next;
             }
-            for (times, stays) in drawn {
+            for (times, survives) in specs {
                 let mut builder = Builder::new();
                 times.iter().for_each(|time| builder.push(Timestamp(*time), None, Some(b"some value"), &[]));
                 let stored = validate(Some(builder.build())).expect("a batch").assign(next, 1);
                 next = Offset(stored.last_offset.0 + 1);
-                left.extend(stays.then_some(stored));
+                surviving.extend(survives.then_some(stored));
             }
-            // What has no batches left is answered for by a neighbour.
-            if left.is_empty() {
+            // A neighbouring segment covers the offsets of an empty one.
+            if surviving.is_empty() {
                 if let Some(Segment { next: end, .. }) = segments.last_mut() {
                     (*end, base) = (next, next);
                 }
                 continue;
             }
-            let mut made = segment((base, next), &left, !is_active, &mut ids);
-            files.insert(made.file.expect("it is made"), bytes(&left));
-            if let (Index::Memory(entries), false) = (&made.index, is_active) {
+            let mut built = segment((base, next), &surviving, !is_active, &mut ids);
+            files.insert(built.file.expect("it is made"), bytes(&surviving));
+            if let (Index::Memory(entries), false) = (&built.index, is_active) {
                 let (bytes, file) = (encode_index(entries), ids.mint(FileKind::SegmentIndex));
                 let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
                 files.insert(file, bytes);
-                made.index = Index::File(Companion { file, len, crc, synced: true });
+                built.index = Index::File(Companion { file, len, crc, synced: true });
             }
-            segments.push(made);
-            all.extend(left);
+            segments.push(built);
+            all.extend(surviving);
             base = next;
         }
         let epochs = Epochs::restored(vec![(1, Offset(0))]).expect("they ascend");
@@ -107,12 +108,12 @@ impl World {
         files.insert(file, blob);
         let manifest =
             Manifest { state: file, state_len, state_crc, next_offset: next, log_start, removed_below: Offset(0) };
-        let mut world = Self { log: Log::restore(SETTINGS, manifest), files, batches: all };
-        assert!(matches!(world.run()[..], [Done::Restored { .. }]));
-        world
+        let mut fixture = Self { log: Log::restore(SETTINGS, manifest), files, batches: all };
+        assert!(matches!(fixture.run()[..], [Done::Restored { .. }]));
+        fixture
     }
 
-    /// Does what the log wants of its disk until it wants nothing.
+    /// Executes the log's disk commands until there are none left.
     fn run(&mut self) -> Vec<Done> {
         let (mut ids, mut dones) = (FileIds::new(2), Vec::new());
         loop {
@@ -130,7 +131,7 @@ impl World {
         }
     }
 
-    /// The first offset of what is read from an offset on.
+    /// Returns the base offset of the first batch of a read.
     fn read(&mut self, from: Offset, below: Offset, max_bytes: u64) -> Option<Offset> {
         let batches = match self.log.read(from, below, max_bytes, true) {
             Read::Ready(batches) => batches,
@@ -142,15 +143,15 @@ impl World {
             Read::OutOfRange => panic!("{from} is out of range"),
         };
         let bytes = Bytes::from(batches.concat());
-        let mut given = views(bytes.clone(), Check::Crc).map(|view| view.expect("whole batches").base_offset());
-        assert!(given.all(|base| base < below), "nothing from {below} on");
+        let mut bases = views(bytes.clone(), Check::Crc).map(|view| view.expect("whole batches").base_offset());
+        assert!(bases.all(|base| base < below), "nothing from {below} on");
         if bytes.is_empty() {
             return None;
         }
         Some(Offset(i64::from_be_bytes(bytes[..8].try_into().expect("a batch begins with its offset"))))
     }
 
-    /// The end of the batch that a search gives.
+    /// Returns the end offset of the batch that a search finds.
     fn found(&mut self, lookup: Lookup) -> Option<Offset> {
         match lookup {
             Lookup::Found(candidate) => Some(candidate.next),
@@ -165,64 +166,63 @@ impl World {
 
 proptest! {
     #[test]
-    fn what_is_left_is_found(
-        drawn in vec(vec((vec(1..30i64, 1..4), any::<bool>()), 1..7), 0..5),
+    fn reads_and_searches_find_surviving_batches(
+        specs in vec(vec((vec(1..30i64, 1..4), any::<bool>()), 1..7), 0..5),
         active in vec(vec(1..30i64, 1..3), 1..3),
         max_bytes in 1..900u64,
         bound in 0..9i64,
     ) {
-        let mut world = World::new(&drawn, &active);
-        world.log.check();
-        let files = world.files.clone();
-        prop_assert_eq!(world.log.scrub(|file| files.get(&file).cloned()), Ok(()));
-        world.log.begin_scrub();
-        while world.log.scrub_on() {
-            prop_assert_eq!(world.run(), Vec::new());
+        let mut fixture = Fixture::new(&specs, &active);
+        fixture.log.check();
+        let files = fixture.files.clone();
+        prop_assert_eq!(fixture.log.scrub(|file| files.get(&file).cloned()), Ok(()));
+        fixture.log.begin_scrub();
+        while fixture.log.continue_scrub() {
+            prop_assert_eq!(fixture.run(), Vec::new());
         }
-        prop_assert_eq!(world.log.damage(), None);
-        let batches = world.batches.clone();
-        for from in world.log.log_start().0..=world.log.next_offset().0 {
-            let mut behind = batches.iter().filter(|batch| batch.last_offset.0 >= from);
-            let first = behind.clone().next().map(|batch| batch.base_offset);
-            prop_assert_eq!(world.read(Offset(from), END, max_bytes), first, "from {}", from);
+        prop_assert_eq!(fixture.log.damage(), None);
+        let batches = fixture.batches.clone();
+        for from in fixture.log.log_start().0..=fixture.log.next_offset().0 {
+            let mut remaining = batches.iter().filter(|batch| batch.last_offset.0 >= from);
+            let first = remaining.clone().next().map(|batch| batch.base_offset);
+            prop_assert_eq!(fixture.read(Offset(from), END, max_bytes), first, "from {}", from);
             let below = Offset(from + bound);
-            prop_assert_eq!(world.read(Offset(from), below, 10_000), first.filter(|first| *first < below && from < below.0), "below {}", below);
+            prop_assert_eq!(fixture.read(Offset(from), below, 10_000), first.filter(|first| *first < below && from < below.0), "below {}", below);
             for time in [1, 8, 15, 22, 29] {
-                let first = behind.clone().find(|batch| batch.max_timestamp >= Timestamp(time));
-                let lookup = world.log.find_timestamp(Offset(from), Timestamp(time));
+                let first = remaining.clone().find(|batch| batch.max_timestamp >= Timestamp(time));
+                let lookup = fixture.log.find_timestamp(Offset(from), Timestamp(time));
                 let next = first.map(|batch| Offset(batch.last_offset.0 + 1));
-                prop_assert_eq!(world.found(lookup), next, "{} from {}", time, from);
+                prop_assert_eq!(fixture.found(lookup), next, "{} from {}", time, from);
             }
-            prop_assert!(behind.next().is_some() || from == world.log.next_offset().0);
+            prop_assert!(remaining.next().is_some() || from == fixture.log.next_offset().0);
         }
         let largest = batches.iter().map(|batch| batch.max_timestamp).max();
         let first = batches.iter().find(|batch| Some(batch.max_timestamp) == largest);
-        let lookup = world.log.find_max_timestamp();
-        prop_assert_eq!(world.found(lookup), first.map(|batch| Offset(batch.last_offset.0 + 1)));
+        let lookup = fixture.log.find_max_timestamp();
+        prop_assert_eq!(fixture.found(lookup), first.map(|batch| Offset(batch.last_offset.0 + 1)));
     }
 
-    /// Where nothing was taken out, a gap is damage.
     #[test]
-    fn a_gap_is_damage_where_none_may_be(from in 0..3i64) {
-        let mut world = World::new(&[vec![(vec![1], true), (vec![1], false), (vec![1], true)]], &[vec![1]]);
-        world.log.segments[0].sparse = false;
-        let files = world.files.clone();
-        prop_assert!(world.log.scrub(|file| files.get(&file).cloned()).is_err());
-        let damaged = match world.log.read(Offset(from), END, 10_000, true) {
-            Read::Pending(_) => matches!(world.run()[..], [Done::Read(_, Err(_))]),
+    fn gap_in_uncompacted_segment_is_damage(from in 0..3i64) {
+        let mut fixture = Fixture::new(&[vec![(vec![1], true), (vec![1], false), (vec![1], true)]], &[vec![1]]);
+        fixture.log.segments[0].sparse = false;
+        let files = fixture.files.clone();
+        prop_assert!(fixture.log.scrub(|file| files.get(&file).cloned()).is_err());
+        let damaged = match fixture.log.read(Offset(from), END, 10_000, true) {
+            Read::Pending(_) => matches!(fixture.run()[..], [Done::Read(_, Err(_))]),
             _ => false,
         };
-        // What comes before the gap is good.
+        // The batch before the gap is still readable.
         prop_assert_eq!(damaged, from > 0);
     }
 }
 
 #[test]
-fn times_of_appends_survive_a_checkpoint() {
-    let world = World::new(&[vec![(vec![9], true)]], &[vec![9]]);
+fn append_times_survive_a_checkpoint() {
+    let fixture = Fixture::new(&[vec![(vec![9], true)]], &[vec![9]]);
     let five = Appended { first: Timestamp(5), last: Timestamp(5) };
-    assert!(world.log.segments.iter().all(|segment| segment.appended == Some(five)));
-    assert!(world.log.segments.iter().any(
+    assert!(fixture.log.segments.iter().all(|segment| segment.appended == Some(five)));
+    assert!(fixture.log.segments.iter().any(
         |segment| matches!(&segment.index, Index::Memory(entries) if entries[0] == Entry {
             offset: Offset(1), position: 0, max_timestamp: Timestamp(9)
         })

@@ -1,13 +1,12 @@
-//! Installs a snapshot: files that were copied from another replica replace all files of a log, once a mark that names them is
-//! durable.
+//! Installs a received snapshot, replacing the log's files with those copied from another replica.
 //!
-//! The old files are removed when no command for them is outstanding any more; files that are part of both logs stay.
+//! The old files are removed once no command for them is in flight. Files that the snapshot reuses are kept.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::checkpoint::{Checkpoint, Marked};
+use super::checkpoint::{Checkpoint, Recorded};
 use super::op::Op;
 use super::receive::Received;
 use super::tail::Tail;
@@ -16,15 +15,16 @@ use crate::disk::{DiskError, DiskResult};
 use crate::mutants::Mutant;
 
 impl Log {
-    /// Replaces the log by the files that were received. The mark with their manifest is durable, and no read of this log is
-    /// awaited any more. Gives what the owner of the original put into its checkpoint.
+    /// Replaces the log with a received snapshot, and returns the owner's state from that snapshot.
+    ///
+    /// The snapshot's manifest must already be durable in the journal. Pending reads are dropped without a result.
     pub fn install(&mut self, received: Received) -> Bytes {
         assert!(self.is_usable(), "a log that is not restored is not replaced");
         let Received { manifest, state, pinned } = received;
         self.abandon_compaction();
         let before: BTreeSet<_> = self.files().collect();
         self.unpin(&pinned);
-        let marked = Marked::new(manifest, &state);
+        let recorded = Recorded::new(manifest, &state);
         self.version = state.version;
         self.log_start = state.log_start;
         self.next_offset = state.next_offset;
@@ -37,35 +37,42 @@ impl Log {
         self.unwritten_bytes = 0;
         self.flush_to = self.next_offset;
         self.appended_bytes = 0;
-        self.marked_bytes = 0;
+        self.recorded_bytes = 0;
         self.writing = false;
         self.allocating = None;
         self.unindexed = VecDeque::new();
         self.index_job = None;
-        self.loose = self.segments.iter().map(|segment| segment.base).collect();
+        self.oversized = self.segments.iter().map(|segment| segment.base).collect();
         self.trimming = None;
         self.checkpoint = Checkpoint::Idle;
-        self.marked = Some(marked);
-        self.doomed.clear();
+        self.recorded = Some(recorded);
+        self.obsolete.clear();
         self.removable.clear();
         self.retired.clear();
         self.stale.extend(self.ops.keys().copied());
         self.reads.forget();
-        self.scrub_anew();
+        self.restart_scrub();
         let after: BTreeSet<_> = self.files().collect();
-        let remembers = self.mutants.planted(Mutant::HealedStaysDamaged);
-        self.damaged.retain(|file, _| after.contains(file) || remembers);
+        let keep_damage = self.mutants.planted(Mutant::HealedStaysDamaged);
+        self.damaged.retain(|file, _| after.contains(file) || keep_damage);
         self.retired = before.difference(&after).copied().collect();
         self.retire();
         state.extra
     }
 
-    /// What was received is not used: the files of this log that it names are this log's alone again.
-    pub fn give_back(&mut self, received: &Received) {
+    /// Unpins the local files that a received snapshot reuses. Call it instead of [`Log::install`] if the snapshot is
+    /// not needed.
+    pub fn discard_snapshot(&mut self, received: &Received) {
         self.unpin(&received.pinned);
     }
 
-    /// A command that was out when the log was replaced has ended.
+    #[doc(hidden)]
+    #[deprecated(note = "use `discard_snapshot`")]
+    pub fn give_back(&mut self, received: &Received) {
+        self.discard_snapshot(received);
+    }
+
+    /// Handles the result of a command that was in flight when a snapshot was installed.
     pub(super) fn stale_done(&mut self, op: Op, result: DiskResult) -> Vec<Done> {
         if let (Op::AllocateSegment { base, file, len }, Ok(_)) = (&op, &result)
             && let Some(at) = self.position_of(*base)
@@ -74,24 +81,24 @@ impl Log {
                 .get_mut(at)
                 .filter(|segment| segment.base == *base && segment.file == Some(*file) && segment.sealed)
         {
-            // It is one of those that stayed, not a copy in another file.
+            // The snapshot reused this file, so its new length must be tracked and truncated.
             segment.allocated = segment.allocated.max(*len);
-            self.loose.push_back(*base);
+            self.oversized.push_back(*base);
         }
         let done = match op {
             Op::Read { file, .. } | Op::Scrub { file, .. } => {
                 self.reads.release(file);
                 Vec::new()
             }
-            Op::CompactionRead { .. } | Op::CompactionRoom { .. } | Op::CompactionWrite => {
+            Op::CompactionRead { .. } | Op::CompactionAllocate { .. } | Op::CompactionWrite => {
                 match self.compaction_done(&op, result) {
                     Ok(()) => Vec::new(),
                     Err(error) => vec![self.failed(error)],
                 }
             }
-            Op::Copy { copy, file, range } => vec![self.copy_done(copy, file, range, result)],
+            Op::Copy { copy, file, range } => vec![self.snapshot_read_done(copy, file, range, result)],
             Op::ReadState | Op::Remove => Vec::new(),
-            // The file stayed, and was over before it was shortened.
+            // The snapshot reused the file, and retention removed it before the truncation ran.
             Op::Trim if matches!(result, Err(DiskError::Missing)) => Vec::new(),
             Op::AllocateSegment { .. }
             | Op::AllocateIndex

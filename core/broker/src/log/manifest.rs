@@ -1,6 +1,6 @@
-//! What a checkpoint leaves behind: a small manifest for the journal's mark, and the state blob it names.
+//! The on-disk formats of a checkpoint: the state blob, and the small manifest that points to it from the journal.
 //!
-//! Both are protobuf records with a version; the blob's length and CRC stand in the manifest.
+//! Both are versioned protobuf messages. The manifest holds the blob's length and CRC.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,29 +15,29 @@ use crate::id::{FileId, FileKind, Offset};
 use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
-/// The newest version of a state blob. From 2 on it says when batches were appended, whether records may have been taken out, and which files
-/// stand beside those of the batches, whatever their kinds; from 3 on how far the log is compacted.
+/// The newest state blob version. Version 2 added append times, the `sparse` flag and the list of companion files.
+/// Version 3 added the compaction progress.
 const STATE_VERSION: u32 = 3;
 
-/// Names a durable state blob: all that is needed to restore a log.
+/// A reference to a durable state blob, from which a log can be restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Manifest {
-    /// The state blob.
+    /// The file of the state blob.
     pub state: FileId,
-    /// Its length in bytes.
+    /// The blob's length in bytes.
     pub state_len: u64,
-    /// Its CRC-32C.
+    /// The blob's CRC-32C.
     pub state_crc: u32,
-    /// The offset the next record gets.
+    /// The log end offset.
     pub next_offset: Offset,
-    /// The first offset served.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Segments that end at or below it are no part of the log any more, though the state blob may name them: they were over when the mark was
-    /// written. The log starts behind them as soon as what was applied by then is applied again.
+    /// Segments that end at or below this offset have been removed, even if the state blob lists them. After a restart,
+    /// the log start offset catches up when the entries that moved it are applied again.
     pub removed_below: Offset,
 }
 
-/// A manifest that cannot be used.
+/// An error from decoding a manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError(pub &'static str);
 
@@ -68,7 +68,7 @@ struct ManifestRecord {
 }
 
 impl Manifest {
-    /// The manifest's bytes, for a checkpoint mark.
+    /// Encodes the manifest for a checkpoint record.
     pub fn encode(&self) -> Bytes {
         let record = ManifestRecord {
             version: VERSION,
@@ -85,7 +85,7 @@ impl Manifest {
     /// The inverse of [`Manifest::encode`].
     ///
     /// # Errors
-    /// If the bytes are of another version, or no manifest.
+    /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: Bytes) -> Result<Self, ManifestError> {
         let record: ManifestRecord = decode_exact(bytes).map_err(|_| ManifestError("it can not be decoded"))?;
         if record.version != VERSION {
@@ -159,10 +159,10 @@ struct SegmentRecord {
     crc: u32,
     #[prost(sint64, tag = "7")]
     max_timestamp: i64,
-    /// Of version 1: none for the active segment.
+    /// Version 1 only. Absent for the active segment.
     #[prost(message, optional, tag = "8")]
     index: Option<CompanionRecord>,
-    /// From version 2 on: none for the active segment.
+    /// Since version 2. Empty for the active segment.
     #[prost(message, repeated, tag = "9")]
     companions: Vec<CompanionRecord>,
     #[prost(bool, tag = "10")]
@@ -199,19 +199,19 @@ struct EntryRecord {
     max_timestamp: i64,
 }
 
-/// How far a log is compacted, or shall be.
+/// The progress of compaction, or a target for it.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Compacted {
-    /// Below it there is one record of each key at most.
+    /// Below this offset, each key has at most one record.
     pub to: Offset,
-    /// Below it there is no tombstone, but perhaps the last record below `to`.
+    /// Below this offset, tombstones are removed, except possibly the last record below `to`.
     pub tombstones_to: Offset,
 }
 
-/// What a state blob holds. Every segment in it has a file and is durable.
+/// The content of a state blob. Every segment in it has a durable file.
 #[derive(Debug)]
 pub(super) struct State {
-    /// The version of its format.
+    /// The format version.
     pub(super) version: u32,
     pub(super) log_start: Offset,
     pub(super) next_offset: Offset,
@@ -254,14 +254,14 @@ impl State {
         record.encode_to_vec().into()
     }
 
-    /// Gives what is wrong if the bytes are not what the manifest names.
+    /// Decodes a state blob and validates it against its manifest.
     pub(super) fn decode(bytes: Bytes, manifest: &Manifest) -> Result<Self, &'static str> {
         if bytes.len() as u64 != manifest.state_len || crc32c::crc32c(&bytes) != manifest.state_crc {
             return Err("the state blob is not what the mark names");
         }
         let len = bytes.len();
         let record = StateRecord::decode(bytes).map_err(|_| "the state blob can not be decoded")?;
-        // Protobuf passes over fields that it does not know.
+        // Protobuf skips unknown fields silently, so detect them by length.
         if !(1..=STATE_VERSION).contains(&record.version) || record.encoded_len() < len {
             return Err("the state blob has an unknown version");
         }
@@ -368,7 +368,7 @@ mod tests {
     use crate::id::FileKind;
 
     #[test]
-    fn a_state_of_a_version_that_is_not_known_is_not_read() {
+    fn state_blob_with_unknown_version_is_rejected() {
         let decoded = |version| {
             let bytes = Bytes::from(StateRecord { version, ..StateRecord::default() }.encode_to_vec());
             let manifest = Manifest {

@@ -1,18 +1,43 @@
-//! The committed log of one partition: segments of record batches, a sparse index of offsets and times, a tail in memory,
-//! and checkpoints that survive a crash.
+//! The on-disk log of one partition replica: its committed record batches.
 //!
-//! It does no IO itself: it asks for disk commands ([`Log::commands`]) and is told when they are done ([`Log::done`]). It
-//! promises:
+//! As in Kafka, the log is a sequence of segment files, each with a sparse index by offset and timestamp. Batches are
+//! appended to the last, active segment. Older segments are sealed, and are later dropped by retention or rewritten by
+//! compaction. Unlike in Kafka, the log holds only committed batches, so it is never truncated after a leader change.
+//! Uncommitted entries live in the broker's journal, which is the Raft write-ahead log.
 //!
-//! - Batches are kept and served byte for byte, in order, each behind the one before it, but for what compaction takes out.
-//! - What a marked checkpoint names is never overwritten, shortened or removed. After a crash the log of the last marked
-//!   checkpoint comes back exactly; appending the same batches again gives the same log.
-//! - A batch leaves the tail only when its write is done, so that every read finds it in one place or the other.
-//! - A file is removed only when no marked checkpoint names it, it is not pinned and no read of it is outstanding.
+//! # Writes and reads
 //!
-//! It does not know Raft, where its batches come from or when a checkpoint is worth it; it does not know what producers or
-//! transactions are (their state travels through a checkpoint as opaque bytes), and it never decompresses a payload.
+//! An appended batch first enters the *tail*, an in-memory queue of recent batches. It is already durable in the
+//! journal, so segments are written in large chunks in the background and are not synced on every write. Reads near the
+//! end of the log are served from the tail, and older ones from the segment files.
+//!
+//! The log performs no I/O. Its *owner*, the replica, collects disk commands from [`Log::commands`] and passes their
+//! results to [`Log::done`].
+//!
+//! # Checkpoints
+//!
+//! A checkpoint syncs the segments and writes a *state blob*: a file that lists the segments and holds the owner's
+//! state as opaque bytes. The owner then writes a [`Manifest`], which points to the blob, to a checkpoint record in the
+//! journal. Once that record is durable the checkpoint is *recorded*, and the journal can discard the entries that it
+//! covers. After a crash, the owner restores the last recorded checkpoint and applies the later entries again.
+//!
+//! The recorded checkpoint also serves as the Raft snapshot. A leader pins its files ([`Log::pin_snapshot`]), and a
+//! follower copies them with a [`SnapshotReceiver`] and installs them ([`Log::install`]).
+//!
+//! # Guarantees
+//!
+//! - Batches are stored and served byte for byte and in order. Offsets are contiguous, except where compaction removed
+//!   records.
+//! - Data in the recorded checkpoint is never overwritten, truncated or removed. A restart restores exactly that log,
+//!   and appending the same batches again gives the same result.
+//! - A batch leaves the tail only after it is written, so every read finds it in memory or in a file.
+//! - A file is removed only when no recorded checkpoint references it, it is not pinned, and no read of it is in
+//!   flight.
+//!
+//! The log knows nothing about Raft or producers, and never decompresses a batch. The owner decides when to checkpoint,
+//! roll, compact and delete.
 
+mod allocation;
 mod check;
 mod checkpoint;
 mod compaction;
@@ -28,7 +53,6 @@ mod pins;
 mod plan;
 mod read;
 mod receive;
-mod room;
 mod scrub;
 mod segment;
 mod tail;
@@ -44,15 +68,21 @@ use crate::kafka::batch::Stored;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::Timestamp;
 
-pub use compaction::NotNow;
+pub use compaction::CompactionNotStarted;
 pub use manifest::{Compacted, Manifest, ManifestError};
-pub use op::CopyId;
+pub use op::SnapshotReadId;
 pub use pins::PinnedSnapshot;
 pub use plan::{Candidate, Lookup, ReadError, ReadId};
 pub use read::Read;
-pub use receive::{Ask, Progress, Received, SnapshotReceiver, Unfit};
+pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 
-use checkpoint::{Checkpoint, Marked};
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use self::{
+    ChunkRequest as Ask, CompactionNotStarted as NotNow, SnapshotReadId as CopyId, UnexpectedChunk as Unfit,
+};
+
+use checkpoint::{Checkpoint, Recorded};
 use compaction::Compaction;
 use epochs::Epochs;
 use op::Op;
@@ -61,69 +91,73 @@ use segment::Segment;
 use tail::Tail;
 use writer::IndexJob;
 
-/// How a log lays out its files. May change between lives of a broker.
+/// The file layout settings of a log. They may change between restarts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// A segment that would grow beyond this is to be sealed first (Kafka: `segment.bytes`): [`Log::is_filled_by`].
+    /// The maximum segment size in bytes (Kafka: `segment.bytes`). See [`Log::is_filled_by`].
     pub segment_bytes: u64,
-    /// An index entry stands about every so many bytes.
+    /// The approximate number of bytes between index entries.
     pub index_interval_bytes: u64,
-    /// A file is first made so long; then it doubles, while that is less than a step; above zero.
+    /// The initial allocation of a segment file, in bytes. It doubles until it reaches `allocate_step`. Must be
+    /// positive.
     pub allocate_first: u64,
-    /// Larger files grow by so many bytes at a time; above zero.
+    /// The number of bytes by which larger files grow. Must be positive.
     pub allocate_step: u64,
-    /// A write starts when so many bytes are unwritten, or when [`Log::flush`] asks.
+    /// The number of unwritten bytes that triggers a write. [`Log::flush`] writes smaller amounts.
     pub write_threshold: u64,
-    /// So many keys are known at once while the log is compacted, and perhaps those of one piece more.
+    /// The limit on the keys in the compaction key map. The keys of one chunk may exceed it.
     pub compaction_keys: usize,
-    /// So much of a segment is read at once for that, unless a batch is larger.
+    /// The size of a compaction read, in bytes. A larger batch is still read in one piece.
     pub compaction_bytes: u64,
 }
 
-/// What retention needs to know of a segment.
+/// The summary of a segment, for retention and compaction decisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Extent {
-    /// Behind its last offset.
+    /// The offset after the segment's last offset.
     pub end: Offset,
-    /// How many bytes its batches take.
+    /// The total size of its batches.
     pub bytes: u64,
-    /// The largest timestamp of its records; below zero if none has one.
+    /// The largest timestamp of its records. Negative if none has one.
     pub max_timestamp: Timestamp,
-    /// When its last batch was appended, by the time of the group, if that is known.
+    /// The Raft group's time when the last batch was appended, if known.
     pub appended: Option<Timestamp>,
-    /// Whether nothing is appended any more.
+    /// Whether the segment is closed to appends.
     pub sealed: bool,
 }
 
-/// What came of a finished disk command.
+/// An event for the owner, caused by a completed disk command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Done {
-    /// A read that was [`Read::Pending`]: whole batches, one after the other, perhaps in several slices.
+    /// The result of a [`Read::Pending`]: consecutive complete batches, possibly split over several slices.
     Read(ReadId, Result<Vec<Bytes>, ReadError>),
-    /// A lookup that was [`Lookup::Pending`]: the batch to look into, if there is one.
+    /// The result of a [`Lookup::Pending`]: the batch to search, if any.
     Lookup(ReadId, Result<Option<Candidate>, ReadError>),
-    /// A read of a pinned file ([`Log::copy`]); nothing if the disk did not give it.
-    Copied(CopyId, Option<Bytes>),
-    /// Everything the manifest names is durable: put it into a mark, then say [`Log::checkpoint_marked`].
+    /// The result of [`Log::read_pinned`], or `None` if the read failed.
+    Copied(SnapshotReadId, Option<Bytes>),
+    /// All files of the checkpoint are durable. Write the manifest to the journal, then call
+    /// [`Log::checkpoint_recorded`].
     CheckpointReady(Manifest),
-    /// A restored log can be used. Its checkpoint was begun with these bytes.
+    /// The log is restored and usable.
     Restored {
-        /// The owner's state.
+        /// The owner's state, as passed to [`Log::checkpoint`].
         extra: Bytes,
     },
-    /// The state blob of a restored log is damaged: nothing can be said of the log.
+    /// The log cannot be restored, because its state blob is missing or damaged.
     Corrupt(String),
-    /// The disk is full. Nothing is lost; the next [`Log::flush`] tries again.
+    /// The disk is full. No data is lost, and the next [`Log::flush`] retries.
     Full,
-    /// A write failed, so the content of the disk is unknown. The log does nothing more.
+    /// A disk command failed, so the content of the files is unknown. The log issues no more commands.
     Failed(DiskError),
 }
 
 /// The committed log of one partition.
 ///
+/// # Invariants
+///
 /// - `segments` are contiguous, none is empty, and only the last may be unsealed.
-/// - `log_start <= next_offset`; the last segment ends at `next_offset`.
-/// - The tail ends at `next_offset` and holds at least everything from `written` on.
+/// - `log_start <= next_offset`, and the last segment ends at `next_offset`.
+/// - The tail ends at `next_offset` and holds at least all batches from `written` on.
 #[derive(Debug)]
 pub struct Log {
     settings: Settings,
@@ -132,78 +166,79 @@ pub struct Log {
     epochs: Epochs,
     segments: VecDeque<Segment>,
     tail: Tail,
-    /// The first offset whose write is not done.
+    /// The first offset that is not yet written to a file.
     written: Offset,
-    /// How many bytes are from there on.
+    /// The size of the batches from `written` on.
     unwritten_bytes: u64,
-    /// Up to where to write whatever the threshold says.
+    /// Batches below this offset are written regardless of the write threshold.
     flush_to: Offset,
-    /// Bytes appended in this life, and how many of them a marked checkpoint covers.
+    /// The bytes appended since startup or the last snapshot, and how many of them the recorded checkpoint covers.
     appended_bytes: u64,
-    marked_bytes: u64,
+    recorded_bytes: u64,
 
-    /// Commands that are out, by tag.
+    /// In-flight commands, by tag.
     ops: BTreeMap<u64, Op>,
     next_tag: u64,
-    /// One segment write is out.
+    /// Whether a segment write is in flight.
     writing: bool,
-    /// One segment allocation is out, for this segment: it stays until then.
+    /// The segment with an allocation in flight. It is not dropped until the allocation completes.
     allocating: Option<Offset>,
     /// Sealed segments that have no index file yet, ascending.
     unindexed: VecDeque<Offset>,
     index_job: Option<IndexJob>,
-    /// Segments whose files may be longer than they need to be.
-    loose: VecDeque<Offset>,
-    /// One of them is being shortened: it stays until then.
+    /// Segments whose files may have unused space to truncate.
+    oversized: VecDeque<Offset>,
+    /// The segment with a truncation in flight. It is not dropped until the truncation completes.
     trimming: Option<Offset>,
     checkpoint: Checkpoint,
-    /// The last marked checkpoint.
-    marked: Option<Marked>,
-    /// Files the checkpoint in progress no longer names.
-    doomed: Vec<FileId>,
-    /// Files nothing durable names.
+    /// The last recorded checkpoint.
+    recorded: Option<Recorded>,
+    /// Files of dropped or replaced segments that a checkpoint may still reference.
+    obsolete: Vec<FileId>,
+    /// Files that no checkpoint references. Each is removed once it is neither pinned nor being read.
     removable: Vec<FileId>,
-    /// Files of a log that was replaced; `stale` are the commands of it that are still out.
+    /// Files from before a snapshot was installed. They become removable when the `stale` commands, which were in
+    /// flight at that time, have completed.
     retired: Vec<FileId>,
     stale: BTreeSet<u64>,
-    /// Pinned files, and how often each is pinned.
+    /// The pin count of each pinned file.
     pins: BTreeMap<FileId, u64>,
-    wanted_copies: Vec<pins::Wanted>,
+    queued_snapshot_reads: Vec<pins::QueuedRead>,
     reads: Reads,
-    /// Files that do not hold what was written to them, and what was seen of that.
+    /// Damaged files, each with a description of the damage.
     damaged: BTreeMap<FileId, String>,
     scrub: Option<damage::Scrub>,
     compacted: Compacted,
     compaction: Option<Compaction>,
-    /// Compaction put files in the place of others, which the next checkpoint gives back.
+    /// Whether compaction has made progress that the next checkpoint must record.
     replaced: bool,
-    /// How often it did.
+    /// The number of segment replacements by compaction. Searches use it to detect changes.
     replacements: u64,
-    /// Whether consumers are expected to read what is written now.
+    /// Whether consumers are expected to read newly written data.
     has_readers: bool,
     condition: Condition,
     mutants: Mutants,
-    /// How many bytes a full disk refused last.
+    /// The size of the last allocation that failed on a full disk. Reset by a successful segment allocation.
     refused: u64,
-    /// The format that its segments were last described in: an older one may not be able to say all of it.
+    /// The state blob version last used. It never decreases, because an older one may not represent the log.
     version: u32,
 }
 
-/// What the log can do now.
+/// The operations that the log currently supports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Condition {
-    /// Everything.
+    /// All operations.
     Usable,
-    /// Everything that needs no new space.
+    /// All operations that need no new disk space.
     Full,
-    /// Nothing yet: the state blob is not read.
-    Restoring { manifest: Manifest, asked: bool },
-    /// Nothing any more.
+    /// None until the state blob has been read.
+    Restoring { manifest: Manifest, issued: bool },
+    /// None, after a disk error or a damaged state blob.
     Failed,
 }
 
 impl Log {
-    /// An empty log that starts at 0.
+    /// Creates an empty log that starts at offset 0.
     pub fn new(settings: Settings) -> Self {
         assert!(settings.allocate_first > 0 && settings.allocate_step > 0, "files grow by something");
         Self {
@@ -218,23 +253,23 @@ impl Log {
             has_readers: true,
             flush_to: Offset(0),
             appended_bytes: 0,
-            marked_bytes: 0,
+            recorded_bytes: 0,
             ops: BTreeMap::new(),
             next_tag: 0,
             writing: false,
             allocating: None,
             unindexed: VecDeque::new(),
             index_job: None,
-            loose: VecDeque::new(),
+            oversized: VecDeque::new(),
             trimming: None,
             checkpoint: Checkpoint::Idle,
-            marked: None,
-            doomed: Vec::new(),
+            recorded: None,
+            obsolete: Vec::new(),
             removable: Vec::new(),
             retired: Vec::new(),
             stale: BTreeSet::new(),
             pins: BTreeMap::new(),
-            wanted_copies: Vec::new(),
+            queued_snapshot_reads: Vec::new(),
             reads: Reads::default(),
             damaged: BTreeMap::new(),
             scrub: None,
@@ -249,59 +284,62 @@ impl Log {
         }
     }
 
-    /// The log of a marked checkpoint. Not usable until [`Done::Restored`]; until then only its offsets are known, and
-    /// [`Log::files`] must not be relied on.
+    /// Starts restoring the log of a recorded checkpoint. Until [`Done::Restored`], only its offsets are known and
+    /// [`Log::files`] is incomplete.
     pub fn restore(settings: Settings, manifest: Manifest) -> Self {
         let mut log = Self::new(settings);
         log.log_start = manifest.log_start;
         log.next_offset = manifest.next_offset;
-        log.condition = Condition::Restoring { manifest, asked: false };
+        log.condition = Condition::Restoring { manifest, issued: false };
         log
     }
 
-    /// Plants a bug, before anything else happens.
+    /// Enables planted bugs. Must be called before the log is used.
     pub(crate) fn plant(&mut self, mutants: Mutants) {
         self.mutants = mutants;
     }
 
-    /// How large a segment may become from now on.
+    /// Sets the maximum segment size.
     pub fn set_segment_bytes(&mut self, segment_bytes: u64) {
         self.settings.segment_bytes = segment_bytes;
     }
 
-    /// Whether the disk has no room for what was appended: more should wait until a flush succeeds.
+    /// Returns whether an allocation failed on a full disk. Further appends should wait until a flush succeeds.
     pub fn is_full(&self) -> bool {
         matches!(self.condition, Condition::Full)
     }
 
-    /// How many bytes a full disk refused last.
+    /// Returns the size in bytes of the last allocation that failed on a full disk. It is 0 again once a segment
+    /// allocation succeeds.
     pub fn refused(&self) -> u64 {
         self.refused
     }
 
-    /// Whether it can be appended to and read from.
+    /// Returns whether the log accepts appends and reads.
     pub fn is_usable(&self) -> bool {
         matches!(self.condition, Condition::Usable | Condition::Full)
     }
 
-    /// Whether so many more bytes would make the active segment larger than a segment shall be: then it is to be sealed first
-    /// ([`Log::roll`]).
+    /// Returns whether appending `bytes` would exceed the maximum segment size. If so, call [`Log::roll`] first.
     pub fn is_filled_by(&self, bytes: u64) -> bool {
         self.active_bytes() > 0 && self.active_bytes().saturating_add(bytes) > self.settings.segment_bytes
     }
 
-    /// How many bytes of batches the active segment holds.
+    /// Returns the size of the batches in the active segment.
     pub fn active_bytes(&self) -> u64 {
         self.active().map_or(0, |active| active.len)
     }
 
-    /// How large a segment may become.
+    /// Returns the maximum segment size.
     pub fn segment_bytes(&self) -> u64 {
         self.settings.segment_bytes
     }
 
-    /// Puts a batch that was applied `at` this time of the group at the end. Panics if the batch was not placed there, or its epoch is below
-    /// one before.
+    /// Appends a batch. `at` is the Raft group's time when the batch was applied.
+    ///
+    /// # Panics
+    /// If the log is not usable, the batch does not start at the log end offset, or its leader epoch is lower than the
+    /// last one.
     pub fn append(&mut self, batch: Stored, at: Timestamp) {
         assert!(self.is_usable(), "appended to a log that is not restored");
         assert_eq!(batch.base_offset, self.next_offset, "a batch was placed elsewhere");
@@ -318,9 +356,10 @@ impl Log {
         self.tail.push(batch);
     }
 
-    /// Notes that a leader's term began here, as it does with the leader's first entry, records or not.
+    /// Starts a leader epoch at the log end offset. Called for a leader's first entry, even if it has no records.
     ///
-    /// Panics if an epoch above it was seen.
+    /// # Panics
+    /// If `epoch` is lower than the last one.
     pub fn start_epoch(&mut self, epoch: i32) {
         self.epochs.start(epoch, self.next_offset);
     }
@@ -331,7 +370,7 @@ impl Log {
             let active = self.segments.back_mut().expect("there is one");
             active.sealed = true;
             self.unindexed.push_back(active.base);
-            self.loose.push_back(active.base);
+            self.oversized.push_back(active.base);
         }
     }
 
@@ -339,50 +378,52 @@ impl Log {
         self.segments.back().filter(|segment| !segment.sealed)
     }
 
-    /// The offset the next record gets.
+    /// Returns the log end offset, which the next record gets.
     pub fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// The first offset served.
+    /// Returns the log start offset.
     pub fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// What can be read begins here: where the log starts, or later for a while after a crash, until what moved that is applied again.
+    /// Returns the first readable offset. It equals the log start offset, except after a crash: it can then be higher
+    /// until the entries that moved the log start offset are applied again.
     pub fn first_readable(&self) -> Offset {
         self.log_start.max(self.first_base())
     }
 
-    /// Moves the log start to `to`, if it is behind it. Files of segments that are over then go as soon as no mark names them
-    /// ([`Log::removal`]).
+    /// Advances the log start offset to `to`, unless it is already higher. The files of segments below it are removed
+    /// once no checkpoint references them ([`Log::removal`]).
     ///
-    /// Panics beyond the end: the command that moves it was checked.
+    /// # Panics
+    /// If `to` is beyond the log end offset.
     pub fn set_log_start(&mut self, to: Offset) {
         assert!(to <= self.next_offset, "the log can not start behind its end");
         self.log_start = self.log_start.max(to);
         self.epochs.cut_below(self.log_start);
     }
 
-    /// The largest epoch at or below `epoch`, and the offset where it ended (OffsetForLeaderEpoch, KIP-101, KIP-279);
-    /// none if `epoch` is above all that were seen, or none was seen.
+    /// Returns the largest epoch at or below `epoch`, and its end offset (OffsetForLeaderEpoch, KIP-101, KIP-279).
+    /// Returns `None` if `epoch` is above all known epochs, or none is known.
     pub fn epoch_end(&self, epoch: i32) -> Option<(i32, Offset)> {
         let (epoch, end) = self.epochs.end_of(epoch, self.next_offset)?;
         Some((epoch, end.max(self.log_start)))
     }
 
-    /// The planted bug: no epoch was seen.
+    /// For a planted bug: clears the leader epoch cache.
     pub(crate) fn forget_epochs(&mut self) {
         self.epochs = Epochs::default();
     }
 
-    /// For checks: the last epoch seen.
+    /// Returns the latest leader epoch. For invariant checks.
     pub fn last_epoch(&self) -> Option<i32> {
         self.epochs.last()
     }
 
-    /// Whether everything is written, nothing is under way, and nothing waits for an event.
-    pub fn is_at_rest(&self) -> bool {
+    /// Returns whether all batches are written, no work is in flight or pending, and no file is damaged.
+    pub fn is_idle(&self) -> bool {
         self.condition == Condition::Usable
             && self.unwritten_bytes == 0
             && self.ops.is_empty()
@@ -390,11 +431,17 @@ impl Log {
             && self.compaction.is_none()
             && self.unindexed.is_empty()
             && self.damaged.is_empty()
-            && self.wanted_copies.is_empty()
+            && self.queued_snapshot_reads.is_empty()
             && self.removable.is_empty()
     }
 
-    /// Writes what is unwritten, even if it is little, and tries again what a full disk refused.
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_idle`")]
+    pub fn is_at_rest(&self) -> bool {
+        self.is_idle()
+    }
+
+    /// Schedules all unwritten batches for writing, and retries allocations that failed on a full disk.
     pub fn flush(&mut self) {
         self.flush_to = self.next_offset;
         if self.condition == Condition::Full {
@@ -402,39 +449,40 @@ impl Log {
         }
     }
 
-    /// For checks: how many bytes were appended that no marked checkpoint covers: they would have to be applied again.
+    /// Returns the bytes appended since the recorded checkpoint, which a restart would apply again. For invariant
+    /// checks.
     pub fn unsynced_bytes(&self) -> u64 {
-        self.appended_bytes - self.marked_bytes
+        self.appended_bytes - self.recorded_bytes
     }
 
-    /// Says whether clients read here: what is written while they do not is not worth memory once it is stored.
+    /// Sets whether clients read from this replica. If they do not, written data need not stay in the page cache.
     pub fn expect_readers(&mut self, expected: bool) {
         self.has_readers = expected;
     }
 
-    /// How many bytes the tail holds in memory.
+    /// Returns the size of the in-memory tail.
     pub fn tail_bytes(&self) -> u64 {
         self.tail.bytes()
     }
 
-    /// How many bytes of the tail cannot be evicted, because they are not written.
+    /// Returns the size of the unwritten batches, which cannot be evicted from the tail.
     pub fn unwritten_bytes(&self) -> u64 {
         self.unwritten_bytes
     }
 
-    /// How many bytes of batches there are, in files or in memory, the dead ones of the first segment included.
+    /// Returns the size of all live segments, including batches of the first one that are below the log start offset.
     pub fn total_bytes(&self) -> u64 {
         self.segments.iter().filter(|segment| segment.next > self.log_start).map(|segment| segment.len).sum()
     }
 
-    /// Gives memory back until the tail holds at most `keep_bytes`, or only what is not written.
+    /// Evicts written batches from the tail until it holds at most `keep_bytes`, or only unwritten batches.
     pub fn evict_tail(&mut self, keep_bytes: u64) {
         if !self.mutants.planted(Mutant::TailNeverEvicted) {
             self.tail.evict(keep_bytes, self.written);
         }
     }
 
-    /// The segments that hold something which is served, from the oldest on, for retention.
+    /// Returns the segments that end above the log start offset, oldest first.
     pub fn extents(&self) -> impl Iterator<Item = Extent> + '_ {
         let live = self.segments.iter().filter(|segment| segment.next > self.log_start);
         live.map(|segment| Extent {
@@ -446,12 +494,12 @@ impl Log {
         })
     }
 
-    /// Where the active segment begins, if there is one.
+    /// Returns the base offset of the active segment, if there is one.
     pub fn active_base(&self) -> Option<Offset> {
         self.active().map(|active| active.base)
     }
 
-    /// When the first batch of the active segment was appended, by the time of the group.
+    /// Returns the Raft group's time when the active segment's first batch was appended.
     pub fn active_since(&self) -> Option<Timestamp> {
         self.active().and_then(|active| active.appended).map(|appended| appended.first)
     }
@@ -470,7 +518,7 @@ impl Log {
         self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)
     }
 
-    /// The segment that starts here. Segments that are waited for are never dropped.
+    /// Returns the segment with this base offset. It must exist: segments with a command in flight are never dropped.
     fn segment_mut(&mut self, base: Offset) -> &mut Segment {
         let at = self.position_of(base).expect("a segment with work outstanding stays");
         let segment = &mut self.segments[at];
@@ -478,20 +526,21 @@ impl Log {
         segment
     }
 
-    /// Every file the log, or a checkpoint of it, may still need. What a disk holds beside is an orphan of an earlier life.
+    /// Returns every file that the log or one of its checkpoints may still need. Files on disk that no log lists are
+    /// orphans from before a restart.
     pub fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         let segments = self.segments.iter().flat_map(Segment::files);
         segments
             .chain(self.index_job.iter().map(|job| job.file))
             .chain(self.checkpoint.file())
             .chain(self.compaction.iter().flat_map(Compaction::files))
-            .chain(self.marked.iter().map(|marked| marked.manifest.state))
-            .chain(self.doomed.iter().copied())
+            .chain(self.recorded.iter().map(|recorded| recorded.manifest.state))
+            .chain(self.obsolete.iter().copied())
             .chain(self.removable.iter().copied())
             .chain(self.retired.iter().copied())
     }
 
-    /// Asserts what the type promises.
+    /// Asserts the invariants of [`Log`].
     pub fn check(&self) {
         assert!(self.log_start <= self.next_offset, "the log starts at or before its end");
         if !self.is_usable() {
@@ -514,7 +563,7 @@ impl Log {
         );
         let unwritten: u64 = self.segments.iter().map(|segment| segment.len - segment.written).sum();
         assert_eq!(unwritten, self.unwritten_bytes, "unwritten bytes are counted");
-        // The next checkpoint has another state.
+        // A damaged state blob is exempt, because the next checkpoint replaces it.
         let mut damaged = self.damaged.keys().filter(|file| file.kind() != FileKind::State);
         let stray = damaged.find(|file| !self.files().any(|own| own == **file));
         assert_eq!(stray, None, "a damaged file is a part of the log");

@@ -1,4 +1,4 @@
-//! The disk commands of a log that are outstanding, by their purpose.
+//! The in-flight disk commands of a log.
 
 use bytes::Bytes;
 
@@ -6,11 +6,11 @@ use super::plan::ReadId;
 use crate::disk::DiskOutput;
 use crate::id::{FileId, Offset};
 
-/// A read of a pinned file; the owner's to choose.
+/// Identifies a read of a pinned snapshot file. The caller chooses the value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct CopyId(pub u64);
+pub struct SnapshotReadId(pub u64);
 
-/// A disk command that is out.
+/// The purpose of an in-flight disk command.
 #[derive(Debug)]
 pub(super) enum Op {
     AllocateSegment { base: Offset, file: FileId, len: u64 },
@@ -24,14 +24,14 @@ pub(super) enum Op {
     ReadState,
     Remove,
     Read { id: ReadId, file: FileId },
-    Copy { copy: CopyId, file: FileId, range: (u64, u64) },
+    Copy { copy: SnapshotReadId, file: FileId, range: (u64, u64) },
     Scrub { file: FileId, len: u64 },
     CompactionRead { file: FileId },
-    CompactionRoom { len: u64 },
+    CompactionAllocate { len: u64 },
     CompactionWrite,
 }
 
-/// What a read gave. Panics on another output: the host mixed up operations.
+/// Returns the bytes of a completed read. Panics on any other output, which means that the host mixed up commands.
 pub(super) fn bytes_of(output: DiskOutput) -> Bytes {
     match output {
         DiskOutput::Read(bytes) => bytes,

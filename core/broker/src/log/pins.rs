@@ -1,29 +1,29 @@
-//! Pins the files of the last marked checkpoint for a follower that copies them, and reads them for it.
+//! The sending side of a snapshot transfer: pins the files of the recorded checkpoint and reads them for a follower.
 //!
-//! A pinned file is not removed, whatever happens to the log, until it is unpinned ([`Log::unpin_snapshot`]). Does not know
-//! which follower copies the files, or for how long.
+//! A pinned file is not removed until [`Log::unpin_snapshot`], even if retention or compaction drops it from the log.
+//! The caller tracks the followers and their timeouts.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::op::{CopyId, Op, bytes_of};
+use super::op::{Op, SnapshotReadId, bytes_of};
 use super::plan::ReadError;
 use super::{Done, Log, Manifest};
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, FileKind, Offset};
 use crate::mutants::Mutant;
 
-/// Files that are pinned for a follower. To be given to [`Log::unpin_snapshot`].
+/// The files pinned for one snapshot transfer. Release them with [`Log::unpin_snapshot`].
 #[derive(Debug)]
 pub struct PinnedSnapshot {
-    /// The checkpoint they are of.
+    /// The manifest of the pinned checkpoint.
     pub manifest: Manifest,
     files: BTreeSet<FileId>,
 }
 
 impl PinnedSnapshot {
-    /// Whether the file is one of them.
+    /// Returns whether `file` belongs to the snapshot.
     pub fn has(&self, file: FileId) -> bool {
         self.files.contains(&file)
     }
@@ -31,29 +31,28 @@ impl PinnedSnapshot {
 
 /// A read of a pinned file that was not issued yet.
 #[derive(Debug)]
-pub(super) struct Wanted {
-    copy: CopyId,
+pub(super) struct QueuedRead {
+    copy: SnapshotReadId,
     file: FileId,
     at: u64,
     len: u64,
 }
 
 impl Log {
-    /// Pins the files of the last marked checkpoint for a follower; none if there is none.
+    /// Pins the files of the recorded checkpoint. Returns `None` if there is none or the log is not usable.
     pub fn pin_snapshot(&mut self) -> Option<PinnedSnapshot> {
-        let marked = self.marked.as_ref().filter(|_| self.is_usable())?;
-        let manifest = marked.manifest.clone();
-        let files: BTreeSet<FileId> = marked.files().chain([manifest.state]).collect();
+        let recorded = self.recorded.as_ref().filter(|_| self.is_usable())?;
+        let manifest = recorded.manifest.clone();
+        let files: BTreeSet<FileId> = recorded.files().chain([manifest.state]).collect();
         self.pin(&files);
         Some(PinnedSnapshot { manifest, files })
     }
 
-    /// Unpins the files: the follower needs them no more.
+    /// Releases the files of a pinned snapshot.
     pub fn unpin_snapshot(&mut self, pinned: &PinnedSnapshot) {
         self.unpin(&pinned.files);
     }
 
-    /// Keeps these files, whatever happens to the log.
     pub(super) fn pin(&mut self, files: &BTreeSet<FileId>) {
         for file in files {
             *self.pins.entry(*file).or_default() += 1;
@@ -70,22 +69,32 @@ impl Log {
         }
     }
 
-    /// Reads a piece of a pinned file: [`Done::Copied`] follows.
-    pub fn copy(&mut self, copy: CopyId, file: FileId, at: u64, len: u64) {
+    /// Reads `len` bytes at position `at` of a pinned file. The result arrives as [`Done::Copied`].
+    ///
+    /// # Panics
+    /// If the file is not pinned.
+    pub fn read_pinned(&mut self, copy: SnapshotReadId, file: FileId, at: u64, len: u64) {
         assert!(self.pins.contains_key(&file), "only what was pinned is copied");
         let file = if self.mutants.planted(Mutant::LendCurrentFiles) { self.successor(file) } else { file };
-        self.wanted_copies.push(Wanted { copy, file, at, len });
+        self.queued_snapshot_reads.push(QueuedRead { copy, file, at, len });
     }
 
-    /// The planted bug: the file of the segment that stands now where this one stood when it was marked.
+    #[doc(hidden)]
+    #[deprecated(note = "use `read_pinned`")]
+    pub fn copy(&mut self, copy: SnapshotReadId, file: FileId, at: u64, len: u64) {
+        self.read_pinned(copy, file, at, len);
+    }
+
+    /// For a planted bug: returns the file that now covers the offsets that `file` covered in the checkpoint.
     fn successor(&self, file: FileId) -> FileId {
-        let marked = self.marked.iter().flat_map(|marked| &marked.segments).find(|(_, files)| files.contains(&file));
+        let recorded =
+            self.recorded.iter().flat_map(|recorded| &recorded.segments).find(|(_, files)| files.contains(&file));
         let is_segment = file.kind() == FileKind::Segment;
-        let now = marked.filter(|_| is_segment).and_then(|(next, _)| self.segment_of(Offset(next.0 - 1))?.file);
+        let now = recorded.filter(|_| is_segment).and_then(|(next, _)| self.segment_of(Offset(next.0 - 1))?.file);
         now.unwrap_or(file)
     }
 
-    /// How many bytes of a segment or an index must be in its file.
+    /// Returns the number of bytes written to a segment or index file.
     fn written(&self, file: FileId) -> Option<u64> {
         self.segments.iter().find_map(|segment| {
             let batches = (segment.file == Some(file)).then_some(segment.written);
@@ -94,28 +103,37 @@ impl Log {
         })
     }
 
-    pub(super) fn want_copies(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        for Wanted { copy, file, at, len } in std::mem::take(&mut self.wanted_copies) {
+    pub(super) fn poll_snapshot_reads(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        for QueuedRead { copy, file, at, len } in std::mem::take(&mut self.queued_snapshot_reads) {
             self.reads.hold(file);
             let end = at.saturating_add(len);
             self.issue(Op::Copy { copy, file, range: (at, end) }, DiskCommand::Read { file, at, len }, out);
         }
     }
 
-    pub(super) fn copy_done(&mut self, copy: CopyId, file: FileId, (at, end): (u64, u64), result: DiskResult) -> Done {
+    pub(super) fn snapshot_read_done(
+        &mut self,
+        copy: SnapshotReadId,
+        file: FileId,
+        (at, end): (u64, u64),
+        result: DiskResult,
+    ) -> Done {
         self.reads.release(file);
         let bytes: Option<Bytes> = match result {
             Ok(output) => {
                 let bytes = bytes_of(output);
-                let there = at.saturating_add(bytes.len() as u64);
-                // The follower may ask for more than the file ever held.
-                if there < end && self.written(file).is_some_and(|written| there < written) {
-                    self.suspect(file, &ReadError::Damaged { file, what: format!("it ends after {there} bytes") });
+                let file_end = at.saturating_add(bytes.len() as u64);
+                // A short read alone is not damage, because the follower may request a range beyond the written data.
+                if file_end < end && self.written(file).is_some_and(|written| file_end < written) {
+                    self.record_damage(
+                        file,
+                        &ReadError::Damaged { file, what: format!("it ends after {file_end} bytes") },
+                    );
                 }
                 Some(bytes)
             }
             Err(error) => {
-                self.suspect(file, &ReadError::Disk(error));
+                self.record_damage(file, &ReadError::Disk(error));
                 None
             }
         };
@@ -124,7 +142,7 @@ impl Log {
 }
 
 impl PinnedSnapshot {
-    /// Adds the files that it keeps.
+    /// Asserts the snapshot's invariants and adds its files to `pinned`.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
         assert!(self.files.contains(&self.manifest.state), "the state is lent with its segments");
         pinned.extend(&self.files);

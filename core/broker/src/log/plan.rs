@@ -1,5 +1,4 @@
-//! The state of a read or a search: what it looks for, how far it got, and the piece of a file that it needs next. Does not know
-//! how either goes on.
+//! Types shared by reads and timestamp searches: the goal, the progress so far, and the file range to read next.
 
 use std::fmt;
 
@@ -10,44 +9,46 @@ use crate::disk::DiskError;
 use crate::id::{FileId, Offset};
 use crate::time::Timestamp;
 
-/// A read that waits for the disk; never reused within a log's life in memory.
+/// Identifies a read that waits for the disk. Unique within one [`Log`](super::Log) value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReadId(pub u64);
 
-/// What a lookup by time gives at once.
+/// The immediate result of a timestamp search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lookup {
-    /// Look into this batch.
+    /// This batch should contain the record.
     Found(Candidate),
-    /// No batch has such a record.
+    /// No batch contains a matching record.
     None,
-    /// [`Done::Lookup`](super::Done::Lookup) follows.
+    /// The search needs the disk. The result arrives as [`Done::Lookup`](super::Done::Lookup).
     Pending(ReadId),
 }
 
-/// The first batch whose header says that it has such a record. Headers of compressed batches are believed, and the log may
-/// start inside it; so if the record is not in it after all, look again from `next`.
+/// The first batch whose header indicates a matching record.
+///
+/// The record may still be absent: the header of a compressed batch is taken on trust, and the log may start inside the
+/// batch. In that case, search again from `next`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
-    /// The whole batch.
+    /// The complete batch.
     pub batch: Bytes,
-    /// The offset after it.
+    /// The offset after the batch.
     pub next: Offset,
 }
 
-/// Why a pending read gave nothing.
+/// The reason a pending read failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadError {
-    /// The log start moved beyond it meanwhile.
+    /// The log start offset moved past the requested offset during the read.
     OutOfRange,
-    /// The file does not hold what was written to it.
+    /// The file's content differs from what was written.
     Damaged {
-        /// Which one.
+        /// The damaged file.
         file: FileId,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
-    /// The disk did not give it.
+    /// The disk returned an error.
     Disk(DiskError),
 }
 
@@ -72,38 +73,38 @@ pub(super) enum Goal {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fetch {
     pub(super) from: Offset,
-    /// No batch that begins here or later is given.
+    /// Batches that start at or after this offset are not returned.
     pub(super) below: Offset,
     pub(super) max_bytes: u64,
     pub(super) at_least_one: bool,
 }
 
-/// A search that goes on.
+/// The state of a timestamp search.
 #[derive(Clone, Debug)]
 pub(super) struct Search {
-    /// Where it began.
+    /// The first offset to consider.
     pub(super) start: Offset,
-    /// Everything from `start` up to here was looked at.
+    /// The cursor. Offsets from `start` up to here have been searched.
     pub(super) from: Offset,
     pub(super) at_least: Timestamp,
-    /// Only for the largest timestamp.
+    /// Set only in a search for the largest timestamp.
     pub(super) bounds: Option<Bounds>,
-    /// How often compaction had put other files in the place of segments when it began.
+    /// The log's count of segment replacements when the search last started.
     pub(super) replacements: u64,
 }
 
-/// What is known of the segment the search begins inside.
+/// Timestamp bounds for the segment that contains the search's start offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// No batch of the interval the search begins inside has a larger timestamp.
+    /// An upper bound for the index interval that contains the start offset.
     pub(super) inside: Timestamp,
-    /// Some batch has it.
+    /// Whether `inside` was computed from the batches rather than from the index.
     pub(super) inside_is_exact: bool,
-    /// No batch of the intervals after it has a larger timestamp.
+    /// An upper bound for the later intervals of the segment.
     pub(super) after: Timestamp,
 }
 
-/// A piece of a file that a goal needs next.
+/// The file range that a read or search needs next.
 #[derive(Clone, Debug)]
 pub(super) struct Need {
     pub(super) file: FileId,
@@ -124,30 +125,30 @@ pub(super) enum Purpose {
     Batches(Piece),
 }
 
-/// Batches of a segment.
+/// The expectations for a run of batches read from a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece {
-    /// The offset at which the first begins; if there are gaps, none begins below it.
+    /// The base offset of the first batch. In a compacted segment this is a lower bound.
     pub(super) expect: Offset,
-    /// How far the file is written.
+    /// The file position at which the readable data ends.
     pub(super) end: u64,
-    /// Offsets may be missing, up to this one.
+    /// In a compacted segment, offsets below this one may be missing.
     pub(super) gaps: Option<Offset>,
 }
 
 impl Piece {
-    /// Whether a batch that begins at `base` can follow.
+    /// Returns whether `base` is a valid base offset for the next batch.
     pub(super) fn fits(&self, base: Offset) -> bool {
         base == self.expect || (base > self.expect && self.gaps.is_some_and(|until| base < until))
     }
 }
 
-/// How far a goal got.
+/// The result of one step of a read or search.
 pub(super) enum Outcome {
     Batches(Vec<Bytes>),
     Candidate(Option<Candidate>),
     Need(Need),
-    /// Nothing is left of what was asked for up to this offset: it goes on there.
+    /// Compaction removed all requested offsets below this one. The read continues there.
     Missing(Offset),
     Failed(ReadError),
 }

@@ -1,6 +1,9 @@
-//! Reading from an offset: from the tail at once, else from files in one to three steps (index, batches, a large batch again).
+//! Reads batches by offset.
 //!
-//! What comes from a file is checked before it is given out: offsets, lengths, CRCs. Damage is told, not served.
+//! A read from the tail completes immediately. A read from a segment usually takes one to three disk reads: the index,
+//! the batches, and a larger read if the first batch did not fit.
+//!
+//! Offsets, lengths and CRCs of data from disk are verified. Damaged data is reported and never served.
 
 use std::collections::BTreeMap;
 
@@ -15,27 +18,28 @@ use crate::id::{FileId, Offset};
 use crate::kafka::batch::{Check, Damage, HEADER_BYTES, Header, views};
 use crate::mutants::Mutant;
 
-/// What a read gives at once.
+/// The immediate result of a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Read {
-    /// Whole batches; the first may begin below the offset asked for. Empty if the first is larger than what was asked for.
+    /// Complete batches. The first may start below the requested offset. Empty if the first batch exceeds the size
+    /// limit.
     Ready(Vec<Bytes>),
-    /// [`Done::Read`] follows.
+    /// The read needs the disk. The result arrives as [`Done::Read`].
     Pending(ReadId),
-    /// Nothing that may be given is there yet.
+    /// No batch is available yet in the requested range.
     AtEnd,
-    /// The offset is below the log start, or beyond the end.
+    /// The offset is below the log start offset or beyond the log end offset.
     OutOfRange,
 }
 
-/// Reads that wait, and the last index file that was read.
+/// Pending reads, and a cache of the last index file read.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     next_id: u64,
     pending: BTreeMap<ReadId, Pending>,
-    /// Those whose next command is not issued yet.
-    wanted: Vec<ReadId>,
-    /// How many reads of a file are out.
+    /// Reads whose next disk command has not been issued.
+    queued: Vec<ReadId>,
+    /// The number of in-flight reads per file.
     outstanding: BTreeMap<FileId, u64>,
     cached_index: Option<(FileId, Vec<Entry>)>,
 }
@@ -60,18 +64,18 @@ impl Reads {
 
     fn resume(&mut self, id: ReadId, goal: Goal, need: Need) {
         self.pending.insert(id, Pending { goal, need });
-        self.wanted.push(id);
+        self.queued.push(id);
     }
 
-    /// A file is being read.
+    /// Counts an in-flight read of `file`, which prevents its removal.
     pub(super) fn hold(&mut self, file: FileId) {
         *self.outstanding.entry(file).or_default() += 1;
     }
 
-    /// Drops all reads that wait: they get no answer. Reads that are out are still counted.
+    /// Drops all pending reads without a result. Their in-flight commands still hold their files.
     pub(super) fn forget(&mut self) {
         self.pending.clear();
-        self.wanted.clear();
+        self.queued.clear();
         self.cached_index = None;
     }
 
@@ -85,16 +89,18 @@ impl Reads {
 }
 
 impl Log {
-    /// Whether [`Done::Read`] or [`Done::Lookup`] will follow for this read: it is at the disk, or about to be.
+    /// Returns whether the read is still pending, so that [`Done::Read`] or [`Done::Lookup`] will follow.
     pub fn is_reading(&self, read: ReadId) -> bool {
         let out = |op: &Op| matches!(op, Op::Read { id, .. } if *id == read);
         self.reads.pending.contains_key(&read)
-            && (self.reads.wanted.contains(&read)
+            && (self.reads.queued.contains(&read)
                 || self.ops.iter().any(|(tag, op)| out(op) && !self.stale.contains(tag)))
     }
 
-    /// Reads whole batches that begin below an offset, from the one that holds `from` on, to at most `max_bytes`; but if `at_least_one`,
-    /// the first one however large (KIP-74).
+    /// Reads complete batches, from the one that contains `from` up to the last that starts below `below`.
+    ///
+    /// The result is limited to `max_bytes`. With `at_least_one`, the first batch is returned even if it is larger
+    /// (KIP-74).
     pub fn read(&mut self, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool) -> Read {
         if from < self.first_readable() || from > self.next_offset {
             return Read::OutOfRange;
@@ -114,9 +120,9 @@ impl Log {
         }
     }
 
-    /// Issues the commands of reads that are to go on.
-    pub(super) fn want_reads(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        for id in std::mem::take(&mut self.reads.wanted) {
+    /// Issues the next disk command of each queued read.
+    pub(super) fn poll_reads(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        for id in std::mem::take(&mut self.reads.queued) {
             let need = &self.reads.pending[&id].need;
             let (file, at, len) = (need.file, need.at, need.len);
             self.reads.hold(file);
@@ -132,7 +138,7 @@ impl Log {
             Err(error) => Outcome::Failed(ReadError::Disk(error)),
         };
         if let Outcome::Failed(error) = &outcome {
-            self.suspect(file, error);
+            self.record_damage(file, error);
         }
         match (outcome, &goal) {
             (Outcome::Missing(_), _) => unreachable!("a goal goes on behind what is missing"),
@@ -178,7 +184,7 @@ impl Log {
         }
     }
 
-    /// The sparse index of a segment, if it is in memory; else what to read.
+    /// Returns a segment's index if it is in memory, or else the read that loads it.
     pub(super) fn index_of<'a>(&'a self, segment: &'a Segment) -> Result<&'a [Entry], Need> {
         match (&segment.index, &self.reads.cached_index) {
             (Index::Memory(entries), _) => Ok(entries),
@@ -220,12 +226,12 @@ impl Fetch {
         self.max_bytes.saturating_add(HEADER_BYTES as u64)
     }
 
-    /// The same file from `at` on, at least `least` bytes.
-    fn more(&self, need: &Need, at: u64, piece: Piece, least: u64) -> Outcome {
+    /// Requests at least `min_bytes` more from the same file, starting at position `at`.
+    fn more(&self, need: &Need, at: u64, piece: Piece, min_bytes: u64) -> Outcome {
         match (piece.end.checked_sub(at), piece.gaps) {
             (Some(0), Some(next)) => Outcome::Missing(next),
-            (Some(left), _) if left >= least => {
-                let len = least.max(self.chunk_bytes()).min(left);
+            (Some(left), _) if left >= min_bytes => {
+                let len = min_bytes.max(self.chunk_bytes()).min(left);
                 Outcome::Need(Need { at, len, purpose: Purpose::Batches(piece), ..*need })
             }
             _ => need.damaged(format_args!("offset {} is not where it was written", self.from)),
@@ -233,7 +239,7 @@ impl Fetch {
     }
 }
 
-/// Takes what was asked for out of what was read; or says what more to read.
+/// Extracts the requested batches from `bytes`, or returns the next range to read.
 fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: Check) -> Outcome {
     let mut at = 0_u64;
     let mut start = None;
@@ -246,7 +252,7 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
                 return fetch.more(need, need.at + at, piece, HEADER_BYTES as u64);
             }
             Err(damage) if start.is_none() => return need.damaged(damage),
-            // The next read will tell.
+            // Return the valid batches. If this is damage, the next read reports it.
             Err(_) => break,
         };
         if !piece.fits(Offset(header.base_offset)) {
@@ -268,7 +274,7 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
                 None => break,
             }
         }
-        // Where there are gaps, the next batch does not show that one which is passed over has lost its last records.
+        // In a compacted segment, verify skipped batches too. A corrupt last offset would otherwise look like a gap.
         if wanted || piece.gaps.is_some() {
             let Some(batch) = rest.get(..total) else {
                 if start.is_some() {
@@ -294,7 +300,7 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
 }
 
 impl Log {
-    /// Reads that wait are at the disk, and keep their files.
+    /// Asserts that each pending read has a command in flight and holds its file.
     pub(super) fn check_reads(&self) {
         let mut outstanding = BTreeMap::new();
         for op in self.ops.values() {
@@ -308,6 +314,6 @@ impl Log {
             }
         }
         assert_eq!(self.reads.outstanding, outstanding, "reads of files are counted");
-        self.check_out(self.reads.pending.len(), "a read", |op| matches!(op, Op::Read { .. }));
+        self.check_in_flight(self.reads.pending.len(), "a read", |op| matches!(op, Op::Read { .. }));
     }
 }

@@ -1,12 +1,13 @@
-//! Receives a snapshot: copies the files of another replica's checkpoint, piece by piece, into new files of this replica.
+//! The receiving side of a snapshot transfer: copies another replica's checkpoint into new local files, chunk by chunk.
 //!
-//! The state blob comes first: it names all other files. Then comes each segment that this replica lacks. If this replica has the
-//! beginning of a segment, it copies that part from its own disk, and only the missing suffix is sent. When everything is written
-//! and synced, this replica writes a state blob that names its own files, and the log can be replaced
-//! ([`Log::install`](super::Log::install)).
+//! The state blob is fetched first, because it lists the other files. Segments that this replica already has are
+//! reused. If it has a prefix of a segment, the prefix is copied from the local disk and only the rest is fetched. Once
+//! all files are written and synced, the receiver writes a state blob with the local file ids, and the snapshot can be
+//! installed ([`Log::install`](super::Log::install)).
 //!
-//! Promises that no file is used before its length and CRC were checked, that no file of the log in use is written to, and that
-//! one disk command is out at a time: so a file can be given up whenever none is. Does not know which replica sends the pieces.
+//! Each file's length and CRC are verified before it is used, and the files of the current log are never modified. At
+//! most one disk command is in flight, so a file can be removed safely between commands. The caller sends the chunk
+//! requests to the leader.
 
 mod check;
 
@@ -24,105 +25,105 @@ use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::limits::{COPIED_STATE_BYTES_MAX, COPY_PULLS_MAX};
 use crate::mutants::{Mutant, Mutants};
 
-/// A piece of a file that is wanted.
+/// A request for a chunk of a snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Ask {
-    /// The file, as its owner calls it.
+pub struct ChunkRequest {
+    /// The file's id on the sending replica.
     pub file: u64,
-    /// The first byte.
+    /// The position of the first byte.
     pub at: u64,
-    /// How many.
+    /// The number of bytes.
     pub len: u32,
 }
 
-/// A piece that was not asked for, or is not what was asked for.
+/// The error for a chunk that matches no pending request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Unfit;
+pub struct UnexpectedChunk;
 
-/// How far it is.
+/// The state of a snapshot transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// Pieces are missing, or not durable yet.
+    /// Some chunks are missing or not yet durable.
     Going,
-    /// [`SnapshotReceiver::take`] gives what was received.
+    /// The snapshot is complete. Call [`SnapshotReceiver::take`].
     Ready,
-    /// It cannot be used; why, in a few words.
+    /// The transfer failed for this reason.
     Failed(&'static str),
 }
 
-/// What was received, durable under names of our own.
+/// A complete snapshot, durable in local files.
 #[derive(Debug)]
 pub struct Received {
-    /// For the mark.
+    /// The manifest to write to the journal before installing the snapshot.
     pub manifest: Manifest,
     pub(super) state: State,
-    /// Files of the log in use that were pinned.
+    /// The files of the current log that were pinned for reuse.
     pub(super) pinned: BTreeSet<FileId>,
 }
 
 impl Received {
-    /// What the owner of the original put into its checkpoint.
+    /// Returns the owner's state from the sender's checkpoint.
     pub fn extra(&self) -> Bytes {
         self.state.extra.clone()
     }
 
-    /// Every file it names.
+    /// Returns all files of the snapshot.
     pub fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         self.state.segments.iter().flat_map(Segment::files).chain([self.manifest.state])
     }
 
-    /// Those of them that were made for it.
+    /// Returns the files created by the transfer, excluding those reused from the current log.
     pub fn own_files(&self) -> impl Iterator<Item = FileId> + '_ {
         self.files().filter(|file| !self.pinned.contains(file))
     }
 }
 
-/// A file that is made.
+/// A file being received.
 #[derive(Clone, Debug)]
 struct Item {
-    /// Which segment of the state it belongs to.
+    /// The position of its segment in the state blob.
     segment: usize,
     kind: FileKind,
     base: Offset,
-    /// What its owner calls it.
+    /// The file's id on the sending replica.
     source: u64,
     len: u64,
     crc: u32,
     file: FileId,
     allocated: bool,
-    /// How long the file was made, for this offer or an earlier one.
-    room: u64,
-    /// Written so far, and the CRC-32C of it.
+    /// The allocated length, which may come from an earlier snapshot offer.
+    capacity: u64,
+    /// The number of bytes written, and their CRC-32C.
     at: u64,
-    sum: u32,
-    /// Given to be written so far.
+    running_crc: u32,
+    /// The number of bytes written or queued for writing.
     queued: u64,
-    /// Asked for so far.
-    pulled: u64,
-    /// Of a compacted segment: it begins as no other does.
+    /// The position of the next chunk to request.
+    requested_to: u64,
+    /// Whether the segment is compacted, in which case it shares no prefix with other versions of itself.
     sparse: bool,
-    /// A file of the log in use that begins with the same bytes, up to here.
+    /// A file of the current log that holds a prefix of this file, and the length of that prefix.
     local: Option<(FileId, u64)>,
 }
 
-/// A piece that was asked for. No item: the state blob.
+/// A requested chunk. `item` is `None` for the state blob.
 #[derive(Debug)]
-struct Asked {
+struct PendingChunk {
     item: Option<usize>,
-    ask: Ask,
+    request: ChunkRequest,
     sent: bool,
     bytes: Option<Bytes>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// The blob is being pulled.
+    /// Fetching the state blob.
     Blob,
-    /// The files it names are.
+    /// Fetching the segments and indexes.
     Files,
-    /// Everything is being synced.
+    /// Syncing the files.
     Sync,
-    /// Our own blob is on its way to the disk.
+    /// Writing the local state blob.
     Store {
         manifest: Manifest,
         blob: Bytes,
@@ -151,34 +152,34 @@ enum Op {
     AllocateState,
     WriteState,
     Remove,
-    /// Of an offer that was replaced. The file of the log in use that it reads stays pinned until it ends.
+    /// A command for an offer that was replaced or aborted. The local file that it reads stays pinned until it
+    /// completes.
     Stale {
         reads: Option<FileId>,
     },
 }
 
-/// Files on their way from another replica. See the [module](self).
+/// Receives the files of a snapshot from another replica.
 ///
-/// - at most one disk command is out
-/// - pieces are written in order, each once
+/// At most one disk command is in flight. Chunks are written in order and exactly once.
 pub struct SnapshotReceiver {
-    piece_bytes: u32,
+    chunk_bytes: u32,
     manifest: Manifest,
     stage: Stage,
     blob: BytesMut,
-    blob_pulled: u64,
+    blob_requested_to: u64,
     state: Option<State>,
     items: Vec<Item>,
-    asked: VecDeque<Asked>,
-    pieces: VecDeque<(usize, Bytes)>,
+    requested: VecDeque<PendingChunk>,
+    chunks: VecDeque<(usize, Bytes)>,
     op: Option<(u64, Op)>,
     next_tag: u64,
     full: bool,
-    /// Parts of files of an earlier offer.
+    /// Partial files from an earlier snapshot offer, which may be reusable.
     salvage: BTreeMap<(FileKind, Offset), Item>,
     discards: Vec<FileId>,
     pinned: BTreeSet<FileId>,
-    /// Bytes on this disk turned out to be other bytes: everything travels.
+    /// Set when a transfer that reused local data fails. Later attempts fetch everything.
     distrust: bool,
     copied: u64,
     total: u64,
@@ -198,19 +199,19 @@ impl fmt::Debug for SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    /// Begins with the checkpoint that `manifest` names, in pieces of at most `piece_bytes`.
-    pub fn new(manifest: Manifest, piece_bytes: u32) -> Self {
-        assert!(piece_bytes > 0, "pieces have bytes");
-        let mut incoming = Self {
-            piece_bytes,
+    /// Starts receiving the checkpoint of `manifest`, in chunks of at most `chunk_bytes`.
+    pub fn new(manifest: Manifest, chunk_bytes: u32) -> Self {
+        assert!(chunk_bytes > 0, "pieces have bytes");
+        let mut receiver = Self {
+            chunk_bytes,
             manifest,
             stage: Stage::Blob,
             blob: BytesMut::new(),
-            blob_pulled: 0,
+            blob_requested_to: 0,
             state: None,
             items: Vec::new(),
-            asked: VecDeque::new(),
-            pieces: VecDeque::new(),
+            requested: VecDeque::new(),
+            chunks: VecDeque::new(),
             op: None,
             next_tag: 1,
             full: false,
@@ -224,11 +225,11 @@ impl SnapshotReceiver {
             reused: false,
             mutants: Mutants::default(),
         };
-        incoming.begin();
-        incoming
+        receiver.begin();
+        receiver
     }
 
-    /// Plants a bug, before anything else happens.
+    /// Enables planted bugs. Must be called before the receiver is used.
     pub(crate) fn plant(&mut self, mutants: Mutants) {
         self.mutants = mutants;
     }
@@ -241,12 +242,12 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Turns to another checkpoint. What is here of its segments is kept.
+    /// Switches to another checkpoint. Data already received is kept for reuse.
     pub fn renew(&mut self, manifest: Manifest, local: &mut Log) {
         self.drop_work(local);
         for item in std::mem::take(&mut self.items) {
-            // What is written and no more: pieces on their way are asked for again.
-            let item = Item { queued: item.at, pulled: item.at, allocated: false, local: None, ..item };
+            // Keep only the written bytes. Queued and in-flight chunks are requested again.
+            let item = Item { queued: item.at, requested_to: item.at, allocated: false, local: None, ..item };
             if let Some(before) = self.salvage.insert((item.kind, item.base), item) {
                 self.discards.push(before.file);
             }
@@ -254,17 +255,24 @@ impl SnapshotReceiver {
         self.manifest = manifest;
         self.stage = Stage::Blob;
         self.begin();
-        if let Stage::Failed(why) = self.stage {
-            self.give_up(why, local);
+        if let Stage::Failed(reason) = self.stage {
+            self.abort(reason, local);
         }
     }
 
-    /// Gives everything up; [`SnapshotReceiver::commands`] removes the files, and then it is [over](SnapshotReceiver::is_over).
-    pub fn give_up(&mut self, why: &'static str, local: &mut Log) {
+    /// Aborts the transfer. Keep calling [`SnapshotReceiver::commands`], which removes the files, until
+    /// [`SnapshotReceiver::is_cleaned_up`] returns true.
+    pub fn abort(&mut self, reason: &'static str, local: &mut Log) {
         self.drop_work(local);
         self.discards.extend(std::mem::take(&mut self.items).iter().map(|item| item.file));
         self.discards.extend(std::mem::take(&mut self.salvage).values().map(|item| item.file));
-        self.stage = Stage::Failed(why);
+        self.stage = Stage::Failed(reason);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `abort`")]
+    pub fn give_up(&mut self, reason: &'static str, local: &mut Log) {
+        self.abort(reason, local);
     }
 
     fn drop_work(&mut self, local: &mut Log) {
@@ -280,43 +288,52 @@ impl SnapshotReceiver {
         }
         local.unpin(&std::mem::take(&mut self.pinned));
         self.blob = BytesMut::new();
-        self.blob_pulled = 0;
+        self.blob_requested_to = 0;
         self.state = None;
-        self.asked.clear();
-        self.pieces.clear();
+        self.requested.clear();
+        self.chunks.clear();
     }
 
-    /// Whether nothing is left of it.
-    pub fn is_over(&self) -> bool {
+    /// Returns whether the transfer has failed or was aborted, and all its files are removed.
+    pub fn is_cleaned_up(&self) -> bool {
         matches!(self.stage, Stage::Failed(_)) && self.op.is_none() && self.discards.is_empty() && self.items.is_empty()
     }
 
-    /// Whether bytes of this disk turned out to be other bytes than they should be: then everything travels.
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_cleaned_up`")]
+    pub fn is_over(&self) -> bool {
+        self.is_cleaned_up()
+    }
+
+    /// Returns whether a transfer that reused local data failed verification. If so, later attempts fetch everything.
     pub fn distrusts(&self) -> bool {
         self.distrust
     }
 
-    /// How far it is.
+    /// Returns the state of the transfer.
     pub fn progress(&self) -> Progress {
         match &self.stage {
             Stage::Blob | Stage::Files | Stage::Sync | Stage::Store { .. } => Progress::Going,
             Stage::Ready { .. } if self.op.is_some() || !self.discards.is_empty() => Progress::Going,
             Stage::Ready { .. } => Progress::Ready,
-            Stage::Failed(why) => Progress::Failed(why),
+            Stage::Failed(reason) => Progress::Failed(reason),
         }
     }
 
-    /// Bytes that travelled, and that have to in all, as far as that is known.
+    /// Returns the number of bytes received, and the total to receive as far as it is known.
     pub fn bytes(&self) -> (u64, u64) {
         (self.copied, self.total)
     }
 
-    /// Whether segments travelled, and whether some of them or parts of them were here.
+    /// Returns whether any segment data had to be fetched, and whether any local data was reused.
     pub fn suffix(&self) -> (bool, bool) {
         (self.segments, self.reused)
     }
 
-    /// Takes what was received. Panics if it is not ready.
+    /// Returns the received snapshot.
+    ///
+    /// # Panics
+    /// Unless [`SnapshotReceiver::progress`] is [`Progress::Ready`].
     pub fn take(self) -> Received {
         let (Stage::Ready { manifest }, Some(state)) = (self.stage, self.state) else {
             panic!("only what is ready is taken")
@@ -325,7 +342,7 @@ impl SnapshotReceiver {
         Received { manifest, state, pinned: self.pinned }
     }
 
-    /// Every file it may have made.
+    /// Returns every file that the receiver may have created.
     pub fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         let stored = match &self.stage {
             Stage::Store { manifest, .. } | Stage::Ready { manifest } => Some(manifest.state),
@@ -335,81 +352,112 @@ impl SnapshotReceiver {
         items.chain(stored).chain(self.discards.iter().copied())
     }
 
-    /// The pieces to be asked for now.
-    pub fn asks(&mut self) -> Vec<Ask> {
-        while self.asked.len() < COPY_PULLS_MAX && self.pieces.len() < COPY_PULLS_MAX {
+    /// Returns the chunk requests to send now.
+    pub fn chunk_requests(&mut self) -> Vec<ChunkRequest> {
+        while self.requested.len() < COPY_PULLS_MAX && self.chunks.len() < COPY_PULLS_MAX {
             let (item, file, at, end) = match &self.stage {
-                Stage::Blob if self.blob_pulled < self.manifest.state_len => {
-                    (None, self.manifest.state.raw(), self.blob_pulled, self.manifest.state_len)
+                Stage::Blob if self.blob_requested_to < self.manifest.state_len => {
+                    (None, self.manifest.state.raw(), self.blob_requested_to, self.manifest.state_len)
                 }
                 Stage::Files => {
-                    let Some(place) = self.items.iter().position(|item| item.pulled < item.len) else { break };
-                    let item = &self.items[place];
-                    (Some(place), item.source, item.pulled, item.len)
+                    let Some(index) = self.items.iter().position(|item| item.requested_to < item.len) else { break };
+                    let item = &self.items[index];
+                    (Some(index), item.source, item.requested_to, item.len)
                 }
                 Stage::Blob | Stage::Sync | Stage::Store { .. } | Stage::Ready { .. } | Stage::Failed(_) => break,
             };
-            let len = u32::try_from(end - at).unwrap_or(u32::MAX).min(self.piece_bytes);
+            let len = u32::try_from(end - at).unwrap_or(u32::MAX).min(self.chunk_bytes);
             match item {
-                None => self.blob_pulled += u64::from(len),
-                Some(place) => self.items[place].pulled += u64::from(len),
+                None => self.blob_requested_to += u64::from(len),
+                Some(index) => self.items[index].requested_to += u64::from(len),
             }
-            self.asked.push_back(Asked { item, ask: Ask { file, at, len }, sent: false, bytes: None });
+            self.requested.push_back(PendingChunk {
+                item,
+                request: ChunkRequest { file, at, len },
+                sent: false,
+                bytes: None,
+            });
         }
-        let fresh = self.asked.iter_mut().filter(|asked| !asked.sent);
+        let fresh = self.requested.iter_mut().filter(|requested| !requested.sent);
         fresh
-            .map(|asked| {
-                asked.sent = true;
-                asked.ask
+            .map(|requested| {
+                requested.sent = true;
+                requested.request
             })
             .collect()
     }
 
-    /// What was not answered is to be asked for again, and what a full disk refused is to be tried again.
+    #[doc(hidden)]
+    #[deprecated(note = "use `chunk_requests`")]
+    pub fn asks(&mut self) -> Vec<ChunkRequest> {
+        self.chunk_requests()
+    }
+
+    /// Schedules unanswered chunk requests for resending, and retries an allocation that failed on a full disk.
     pub fn retry(&mut self) {
         self.full = false;
-        for asked in self.asked.iter_mut().filter(|asked| asked.bytes.is_none()) {
-            asked.sent = false;
+        for requested in self.requested.iter_mut().filter(|requested| requested.bytes.is_none()) {
+            requested.sent = false;
         }
     }
 
-    /// A piece came.
+    /// Handles a chunk from the sender.
     ///
     /// # Errors
-    /// If the piece was not asked for.
-    pub fn piece(&mut self, file: u64, at: u64, bytes: Bytes, local: &mut Log, ids: &mut FileIds) -> Result<(), Unfit> {
-        let fits = |asked: &&mut Asked| {
-            let Ask { file: wanted, at: from, len } = asked.ask;
-            (wanted, from, len as usize) == (file, at, bytes.len()) && asked.bytes.is_none()
+    /// If the chunk matches no pending request.
+    pub fn receive_chunk(
+        &mut self,
+        file: u64,
+        at: u64,
+        bytes: Bytes,
+        local: &mut Log,
+        ids: &mut FileIds,
+    ) -> Result<(), UnexpectedChunk> {
+        let fits = |requested: &&mut PendingChunk| {
+            let ChunkRequest { file: wanted, at: from, len } = requested.request;
+            (wanted, from, len as usize) == (file, at, bytes.len()) && requested.bytes.is_none()
         };
-        let asked = self.asked.iter_mut().find(fits).ok_or(Unfit)?;
+        let requested = self.requested.iter_mut().find(fits).ok_or(UnexpectedChunk)?;
         self.copied += bytes.len() as u64;
-        asked.bytes = Some(bytes);
-        self.line_up(local, ids);
+        requested.bytes = Some(bytes);
+        self.queue_ready_chunks(local, ids);
         Ok(())
     }
 
-    /// Passes on the pieces that are next.
-    fn line_up(&mut self, local: &mut Log, ids: &mut FileIds) {
-        while let Some(asked) = self.asked.front() {
-            let next = asked.item.is_none_or(|place| self.items[place].queued == asked.ask.at);
-            if !next || asked.bytes.is_none() {
+    #[doc(hidden)]
+    #[deprecated(note = "use `receive_chunk`")]
+    pub fn piece(
+        &mut self,
+        file: u64,
+        at: u64,
+        bytes: Bytes,
+        local: &mut Log,
+        ids: &mut FileIds,
+    ) -> Result<(), UnexpectedChunk> {
+        self.receive_chunk(file, at, bytes, local, ids)
+    }
+
+    /// Moves received chunks to the write queue, in file order.
+    fn queue_ready_chunks(&mut self, local: &mut Log, ids: &mut FileIds) {
+        while let Some(requested) = self.requested.front() {
+            let next = requested.item.is_none_or(|index| self.items[index].queued == requested.request.at);
+            if !next || requested.bytes.is_none() {
                 return;
             }
-            let Some(Asked { item, bytes: Some(bytes), .. }) = self.asked.pop_front() else { return };
+            let Some(PendingChunk { item, bytes: Some(bytes), .. }) = self.requested.pop_front() else { return };
             match item {
-                Some(place) => {
-                    self.items[place].queued += bytes.len() as u64;
-                    self.pieces.push_back((place, bytes));
+                Some(index) => {
+                    self.items[index].queued += bytes.len() as u64;
+                    self.chunks.push_back((index, bytes));
                 }
                 None => {
                     self.blob.extend_from_slice(&bytes);
                     if self.blob.len() as u64 == self.manifest.state_len {
                         let blob = std::mem::take(&mut self.blob).freeze();
-                        if let Err(why) = self.plan(blob, local, ids) {
-                            // Nothing was pinned yet.
+                        if let Err(reason) = self.plan(blob, local, ids) {
+                            // `plan` failed before it pinned these files, so they must not be unpinned.
                             self.pinned.clear();
-                            self.give_up(why, local);
+                            self.abort(reason, local);
                         }
                         return;
                     }
@@ -418,21 +466,21 @@ impl SnapshotReceiver {
         }
     }
 
-    /// The blob is here: what is missing of what it names?
+    /// Decodes the state blob and determines which files to fetch and which to reuse.
     fn plan(&mut self, blob: Bytes, local: &mut Log, ids: &mut FileIds) -> Result<(), &'static str> {
         let mut state = State::decode(blob, &self.manifest)?;
-        for (place, segment) in state.segments.iter_mut().enumerate() {
-            if let Some(here) = local.whole(segment).filter(|_| !self.distrust) {
-                self.pinned.extend(here.files());
-                *segment = here;
+        for (index, segment) in state.segments.iter_mut().enumerate() {
+            if let Some(existing) = local.identical_segment(segment).filter(|_| !self.distrust) {
+                self.pinned.extend(existing.files());
+                *segment = existing;
                 self.reused = true;
                 continue;
             }
             let source = segment.file.map(FileId::raw).ok_or("a segment has no file")?;
             let local = if segment.sparse { None } else { Some(&*local) };
-            self.item(place, FileKind::Segment, segment.base, (source, segment.len, segment.crc), local, ids)?;
+            self.item(index, FileKind::Segment, segment.base, (source, segment.len, segment.crc), local, ids)?;
             for Companion { file, len, crc, .. } in segment.companions() {
-                self.item(place, file.kind(), segment.base, (file.raw(), *len, *crc), local, ids)?;
+                self.item(index, file.kind(), segment.base, (file.raw(), *len, *crc), local, ids)?;
             }
         }
         self.discards.extend(std::mem::take(&mut self.salvage).values().map(|item| item.file));
@@ -457,14 +505,14 @@ impl SnapshotReceiver {
         let sparse = local.is_none();
         let kept = self.salvage.remove(&(kind, base));
         let usable = |item: &Item| match kind {
-            FileKind::SegmentIndex => item.at == len && item.sum == crc && item.len == len,
+            FileKind::SegmentIndex => item.at == len && item.running_crc == crc && item.len == len,
             _ if sparse || item.sparse => (item.len, item.crc) == (len, crc),
             FileKind::Segment | FileKind::State | FileKind::Journal | FileKind::Formation => {
-                item.at < len || (item.at == len && item.sum == crc)
+                item.at < len || (item.at == len && item.running_crc == crc)
             }
         };
-        let (file, at, sum, room) = match kept {
-            Some(item) if usable(&item) && !self.distrust => (item.file, item.at, item.sum, item.room),
+        let (file, at, running_crc, capacity) = match kept {
+            Some(item) if usable(&item) && !self.distrust => (item.file, item.at, item.running_crc, item.capacity),
             Some(item) => {
                 self.discards.push(item.file);
                 (ids.mint(kind), 0, 0, 0)
@@ -473,7 +521,7 @@ impl SnapshotReceiver {
         };
         let prefix = match kind {
             FileKind::Segment if !self.distrust => {
-                local.and_then(|local| local.part(base)).map(|(file, written)| (file, written.min(len)))
+                local.and_then(|local| local.written_prefix(base)).map(|(file, written)| (file, written.min(len)))
             }
             FileKind::Segment | FileKind::SegmentIndex | FileKind::State | FileKind::Journal | FileKind::Formation => {
                 None
@@ -481,10 +529,10 @@ impl SnapshotReceiver {
         };
         let prefix = prefix.filter(|(_, upto)| *upto > at);
         self.pinned.extend(prefix.map(|(file, _)| file));
-        let pulled = prefix.map_or(at, |(_, upto)| upto);
-        self.reused |= pulled > 0;
-        self.segments |= pulled < len;
-        self.total += len - pulled;
+        let requested_to = prefix.map_or(at, |(_, upto)| upto);
+        self.reused |= requested_to > 0;
+        self.segments |= requested_to < len;
+        self.total += len - requested_to;
         let (queued, allocated, local) = (at, false, prefix);
         self.items.push(Item {
             segment,
@@ -495,18 +543,19 @@ impl SnapshotReceiver {
             crc,
             file,
             allocated,
-            room,
+            capacity,
             at,
-            sum,
+            running_crc,
             queued,
-            pulled,
+            requested_to,
             sparse,
             local,
         });
         Ok(())
     }
 
-    /// Adds what is wanted of the disk now, under tags that [`SnapshotReceiver::done`] expects exactly once.
+    /// Appends the next disk command, if any, to `out`. Its result must be passed to [`SnapshotReceiver::done`] exactly
+    /// once, with the same tag.
     pub fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         if self.op.is_some() {
             return;
@@ -515,8 +564,8 @@ impl SnapshotReceiver {
             return self.issue(Op::Remove, DiskCommand::Remove { file }, out);
         }
         if let Stage::Files = self.stage {
-            if let Some((place, bytes)) = self.pieces.front() {
-                let item = &self.items[*place];
+            if let Some((index, bytes)) = self.chunks.front() {
+                let item = &self.items[*index];
                 if item.allocated {
                     let write = DiskCommand::Write {
                         file: item.file,
@@ -525,22 +574,22 @@ impl SnapshotReceiver {
                         durable: false,
                         cold: true,
                     };
-                    let op = Op::Write { item: *place, bytes: bytes.clone() };
-                    self.pieces.pop_front();
+                    let op = Op::Write { item: *index, bytes: bytes.clone() };
+                    self.chunks.pop_front();
                     return self.issue(op, write, out);
                 }
                 if !self.full {
                     let allocate = DiskCommand::Allocate { file: item.file, len: item.len };
-                    self.issue(Op::Allocate(*place), allocate, out);
+                    self.issue(Op::Allocate(*index), allocate, out);
                 }
                 return;
             }
             let unfinished = self.items.iter().position(|item| item.at < item.len);
-            match unfinished.map(|place| (place, &self.items[place])) {
-                Some((place, Item { local: Some((file, upto)), queued, .. })) if queued < upto => {
+            match unfinished.map(|index| (index, &self.items[index])) {
+                Some((index, Item { local: Some((file, upto)), queued, .. })) if queued < upto => {
                     let (file, at) = (*file, *queued);
-                    let len = (upto - queued).min(u64::from(self.piece_bytes));
-                    self.issue(Op::ReadLocal { item: place, file, at, len }, DiskCommand::Read { file, at, len }, out);
+                    let len = (upto - queued).min(u64::from(self.chunk_bytes));
+                    self.issue(Op::ReadLocal { item: index, file, at, len }, DiskCommand::Read { file, at, len }, out);
                 }
                 Some(_) => {}
                 None => self.stage = Stage::Sync,
@@ -549,7 +598,7 @@ impl SnapshotReceiver {
         match &self.stage {
             Stage::Sync => {
                 let files: BTreeSet<FileId> =
-                    self.items.iter().map(|item| item.file).chain(self.whole_files()).collect();
+                    self.items.iter().map(|item| item.file).chain(self.reused_files()).collect();
                 if files.is_empty() {
                     self.store(ids);
                     return self.commands(ids, out);
@@ -570,11 +619,11 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Files of the log in use that are named as they are: written, but perhaps not synced.
-    fn whole_files(&self) -> impl Iterator<Item = FileId> + '_ {
+    /// Returns the files of the current log that the snapshot reuses. They are written, but may not be synced.
+    fn reused_files(&self) -> impl Iterator<Item = FileId> + '_ {
         let files = self.state.iter().flat_map(|state| &state.segments).flat_map(Segment::files);
-        let believes = self.mutants.planted(Mutant::KeptUnsynced);
-        files.filter(move |file| self.pinned.contains(file) && !believes)
+        let skip_sync = self.mutants.planted(Mutant::KeptUnsynced);
+        files.filter(move |file| self.pinned.contains(file) && !skip_sync)
     }
 
     fn issue(&mut self, op: Op, command: DiskCommand, out: &mut Vec<(u64, DiskCommand)>) {
@@ -584,10 +633,10 @@ impl SnapshotReceiver {
         out.push((tag, command));
     }
 
-    /// Takes the end of a command.
+    /// Handles the result of a disk command.
     ///
     /// # Errors
-    /// If the content of the disk is unknown now.
+    /// If the command failed and the content of the disk is unknown.
     pub fn done(&mut self, tag: u64, result: DiskResult, local: &mut Log, ids: &mut FileIds) -> Result<(), DiskError> {
         let Some((_, op)) = self.op.take_if(|(out, _)| *out == tag) else { panic!("a command ends once") };
         match (op, result) {
@@ -596,9 +645,9 @@ impl SnapshotReceiver {
             (Op::Allocate(_) | Op::AllocateState, Err(DiskError::Full)) => self.full = true,
             (Op::ReadLocal { .. }, Err(_)) => self.fail("the disk does not give back what is here", local),
             (_, Err(error)) => return Err(error),
-            (Op::Allocate(place), Ok(_)) => {
-                let item = &mut self.items[place];
-                (item.allocated, item.room) = (true, item.room.max(item.len));
+            (Op::Allocate(index), Ok(_)) => {
+                let item = &mut self.items[index];
+                (item.allocated, item.capacity) = (true, item.capacity.max(item.len));
             }
             (Op::AllocateState, Ok(_)) => {
                 if let Stage::Store { allocated, .. } = &mut self.stage {
@@ -612,15 +661,15 @@ impl SnapshotReceiver {
                     return Ok(());
                 }
                 self.items[item].queued += len;
-                self.pieces.push_back((item, bytes));
-                self.line_up(local, ids);
+                self.chunks.push_back((item, bytes));
+                self.queue_ready_chunks(local, ids);
             }
             (Op::Write { item, bytes }, Ok(_)) => {
                 let item = &mut self.items[item];
                 item.at += bytes.len() as u64;
-                item.sum = crc32c::crc32c_append(item.sum, &bytes);
+                item.running_crc = crc32c::crc32c_append(item.running_crc, &bytes);
                 let unchecked = self.mutants.planted(Mutant::CopyUnchecked);
-                if item.at == item.len && item.sum != item.crc && !unchecked {
+                if item.at == item.len && item.running_crc != item.crc && !unchecked {
                     self.fail("a file is not what its owner says", local);
                 }
             }
@@ -634,20 +683,20 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    fn fail(&mut self, why: &'static str, local: &mut Log) {
+    fn fail(&mut self, reason: &'static str, local: &mut Log) {
         self.distrust = self.reused;
-        self.give_up(why, local);
+        self.abort(reason, local);
     }
 
-    /// Everything is durable: our own blob names our own files.
+    /// Builds the local state blob, with local file ids, after all files are synced.
     fn store(&mut self, ids: &mut FileIds) {
         let Some(state) = &mut self.state else { panic!("what is synced was planned") };
         for item in &self.items {
             let segment = &mut state.segments[item.segment];
             if item.kind == FileKind::Segment {
                 segment.file = Some(item.file);
-                // What an earlier offer had behind the end is given back once it is installed.
-                segment.allocated = item.room.max(item.len);
+                // Extra space from an earlier offer is truncated after the snapshot is installed.
+                segment.allocated = item.capacity.max(item.len);
                 continue;
             }
             for companion in segment.companions_mut().filter(|companion| companion.file.kind() == item.kind) {
@@ -670,8 +719,8 @@ impl SnapshotReceiver {
 }
 
 impl Log {
-    /// The segment of this log that is the whole of another replica's, written to its end.
-    fn whole(&self, theirs: &Segment) -> Option<Segment> {
+    /// Returns the local segment that is identical to `theirs`, if it is fully written, indexed and undamaged.
+    fn identical_segment(&self, theirs: &Segment) -> Option<Segment> {
         let ours = self.segment_of(theirs.base)?;
         let key = |segment: &Segment| {
             let companions: Vec<_> = segment.companions().map(|it| (it.file.kind(), it.len, it.crc)).collect();
@@ -681,13 +730,13 @@ impl Log {
             true => (ours.base, ours.next) == (theirs.base, theirs.next),
             false => key(ours) == key(theirs),
         };
-        let sound = !ours.files().any(|file| self.is_damaged(file));
-        (same && sound && ours.is_indexed() && ours.written == ours.len).then(|| ours.clone())
+        let intact = !ours.files().any(|file| self.is_damaged(file));
+        (same && intact && ours.is_indexed() && ours.written == ours.len).then(|| ours.clone())
     }
 
-    /// The file of the segment that begins here, and how much of it is written.
-    fn part(&self, base: Offset) -> Option<(FileId, u64)> {
-        // What was compacted, here or there, begins otherwise.
+    /// Returns the file and written length of the local segment with this base offset.
+    fn written_prefix(&self, base: Offset) -> Option<(FileId, u64)> {
+        // A compacted segment shares no prefix with the sender's version.
         let is_part = |segment: &&Segment| segment.base == base && segment.written > 0 && !segment.sparse;
         let segment = self.segment_of(base).filter(is_part)?;
         let file = segment.file.filter(|file| !self.is_damaged(*file))?;

@@ -1,36 +1,36 @@
-//! Scrubbing: whether the files of a log hold what the log says of them, batch by batch and index entry by index entry.
+//! Verifies a log's files against its metadata, checking every batch and index entry.
 //!
-//! Promises to find whatever a later read, a restart or a copy would stumble over. Reads nothing itself: it is given the
-//! content of files. Does not mend anything.
+//! The check finds any damage that a later read, restart or snapshot transfer would hit. The caller supplies the file
+//! contents, and nothing is repaired. The incremental background scrub is in `damage.rs`.
 
 use bytes::Bytes;
 
 use super::Log;
-use super::checkpoint::Marked;
+use super::checkpoint::Recorded;
 use super::segment::{Entry, Index, Segment, decode_index};
 use crate::id::{FileId, Offset};
 use crate::kafka::batch::{Check, views};
 use crate::time::Timestamp;
 
-/// A batch that was found: its first offset, where it lies, its largest timestamp.
+/// The base offset, file position and largest timestamp of a batch.
 type Found = (Offset, u64, Timestamp);
 
 impl Log {
-    /// The epochs it knows, and where each began.
+    /// Returns the known leader epochs with their start offsets.
     pub fn epochs(&self) -> &[(i32, Offset)] {
         self.epochs.entries()
     }
 
-    /// Compares everything that is written with what `content` gives of its files; none if the file is not there.
+    /// Verifies all written data. `content` returns the bytes of a file, or `None` if it is missing.
     ///
     /// # Errors
-    /// Says what is wrong with the first that differs.
+    /// Describes the first mismatch.
     pub fn scrub(&self, content: impl Fn(FileId) -> Option<Bytes>) -> Result<(), String> {
         if !self.is_usable() {
             return Ok(());
         }
-        if let Some(Marked { manifest, .. }) = &self.marked {
-            let state = content(manifest.state).and_then(|bytes| part(&bytes, manifest.state_len));
+        if let Some(Recorded { manifest, .. }) = &self.recorded {
+            let state = content(manifest.state).and_then(|bytes| prefix(&bytes, manifest.state_len));
             let state = state.ok_or_else(|| format!("the state {} is missing or short", manifest.state))?;
             if crc32c::crc32c(&state) != manifest.state_crc {
                 return Err(format!("the state {} is not what was written", manifest.state));
@@ -40,7 +40,7 @@ impl Log {
     }
 }
 
-fn part(bytes: &Bytes, len: u64) -> Option<Bytes> {
+fn prefix(bytes: &Bytes, len: u64) -> Option<Bytes> {
     let len = usize::try_from(len).ok()?;
     (bytes.len() >= len).then(|| bytes.slice(..len))
 }
@@ -50,7 +50,7 @@ impl Segment {
         let Some(file) = self.file.filter(|_| self.written > 0) else {
             return Ok(());
         };
-        let bytes = content(file).and_then(|bytes| part(&bytes, self.written));
+        let bytes = content(file).and_then(|bytes| prefix(&bytes, self.written));
         let bytes = bytes.ok_or_else(|| format!("{file} is missing or short of {} bytes", self.written))?;
         let mut found: Vec<Found> = Vec::new();
         let (mut next, mut at) = (self.base, 0);
@@ -78,18 +78,18 @@ impl Segment {
         match &self.index {
             Index::Memory(entries) => self.scrub_index(file, entries, &found),
             Index::File(index) => {
-                let bytes = content(index.file).and_then(|bytes| part(&bytes, index.len));
+                let bytes = content(index.file).and_then(|bytes| prefix(&bytes, index.len));
                 let bytes = bytes.ok_or_else(|| format!("the index {} is missing or short", index.file))?;
-                let entries = decode_index(bytes, index).map_err(|what| format!("{}: {what}", index.file))?;
+                let entries = decode_index(bytes, index).map_err(|reason| format!("{}: {reason}", index.file))?;
                 self.scrub_index(index.file, &entries, &found)
             }
         }
     }
 
-    /// Each entry names a batch, and the largest timestamp up to the next entry.
+    /// Verifies that each index entry points to a batch and holds the largest timestamp of its interval.
     fn scrub_index(&self, file: FileId, entries: &[Entry], found: &[Found]) -> Result<(), String> {
-        // What is not written yet is not looked at, nor is an interval that ends there.
-        let whole = self.written == self.len;
+        // Skip entries that point to unwritten data, and the timestamps of partly written intervals.
+        let complete = self.written == self.len;
         for (nth, entry) in entries.iter().enumerate().filter(|(_, entry)| entry.position < self.written) {
             let Ok(first) = found.binary_search_by_key(&entry.offset, |batch| batch.0) else {
                 return Err(format!("{file}: entry {nth} names offset {}, where no batch begins", entry.offset));
@@ -97,11 +97,11 @@ impl Segment {
             if found[first].1 != entry.position {
                 return Err(format!("{file}: offset {} is not at byte {}", entry.offset, entry.position));
             }
-            let behind = entries.get(nth + 1);
-            if behind.is_none_or(|next| next.position > self.written) && !whole {
+            let following = entries.get(nth + 1);
+            if following.is_none_or(|next| next.position > self.written) && !complete {
                 continue;
             }
-            let until = behind.map_or(found.len(), |next| found.partition_point(|batch| batch.0 < next.offset));
+            let until = following.map_or(found.len(), |next| found.partition_point(|batch| batch.0 < next.offset));
             let largest = found[first..until.max(first)].iter().map(|batch| batch.2).max();
             if largest != Some(entry.max_timestamp) {
                 return Err(format!("{file}: entry {nth} has another largest timestamp than its batches"));
@@ -120,8 +120,8 @@ mod tests {
     use crate::id::FileKind;
     use crate::kafka::batch::{Builder, validate};
 
-    /// What is found in a segment of offsets 5 to 7, each with an entry in its index, of which this is believed.
-    fn found(believe: fn(&mut Segment, &mut Vec<Entry>)) -> Result<(), String> {
+    /// Scrubs a segment with offsets 5 to 7 and one index entry per batch, after `alter` has changed its metadata.
+    fn found(alter: fn(&mut Segment, &mut Vec<Entry>)) -> Result<(), String> {
         let (mut segment, mut content) = (Segment::new(Offset(5)), Vec::new());
         for time in [20, 30, 10] {
             let mut builder = Builder::new();
@@ -132,15 +132,15 @@ mod tests {
         }
         (segment.file, segment.written) = (Some(FileId::new(FileKind::Segment, 1, 1)), segment.len);
         let Index::Memory(mut entries) = segment.index.clone() else { panic!("it is active") };
-        believe(&mut segment, &mut entries);
+        alter(&mut segment, &mut entries);
         Segment { index: Index::Memory(entries), ..segment }.scrub(|_| Some(content.clone().into()))
     }
 
     #[test]
-    fn whatever_a_segment_says_of_its_batches_is_held_against_them() {
+    fn segment_metadata_is_verified_against_the_batches() {
         assert_eq!(found(|_, _| {}), Ok(()));
         assert_eq!(found(|it, _| (it.base, it.next, it.sparse) = (Offset(4), Offset(9), true)), Ok(()));
-        for (found, says) in [
+        for (found, expected) in [
             (found(|it, _| it.base = Offset(4)), "where 4 belongs"),
             (found(|it, _| (it.base, it.sparse) = (Offset(6), true)), "where 6 belongs"),
             (found(|it, _| it.next = Offset(9)), "9 belongs there"),
@@ -153,7 +153,7 @@ mod tests {
             (found(|_, index| *index = index[1..].to_vec()), "does not begin"),
             (found(|it, index| (it.sparse, *index) = (true, index[1..].to_vec())), "does not begin"),
         ] {
-            assert!(found.as_ref().is_err_and(|found| found.contains(says)), "{says}: {found:?}");
+            assert!(found.as_ref().is_err_and(|found| found.contains(expected)), "{expected}: {found:?}");
         }
     }
 }

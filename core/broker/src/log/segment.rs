@@ -1,4 +1,4 @@
-//! One segment: a file of batches, and the sparse index that finds a place in it by offset or by time.
+//! A segment: a file of record batches, with a sparse index by offset and timestamp.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -6,27 +6,27 @@ use crate::id::{FileId, Offset};
 use crate::kafka::batch::Stored;
 use crate::time::Timestamp;
 
-/// The batches from here up to the next entry.
+/// An index entry. It describes an interval: the batches from its position up to the next entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Entry {
-    /// The base offset of the first of them.
+    /// The base offset of the interval's first batch.
     pub(super) offset: Offset,
-    /// Where that one lies in the file.
+    /// The file position of that batch.
     pub(super) position: u64,
-    /// The largest timestamp in any of them.
+    /// The largest timestamp in the interval.
     pub(super) max_timestamp: Timestamp,
 }
 
-/// Where the sparse index is.
+/// The location of a segment's index.
 #[derive(Clone, Debug)]
 pub(super) enum Index {
     /// In memory: the segment is active, or its index file is not written yet.
     Memory(Vec<Entry>),
-    /// In a file of its own, read when it is needed.
+    /// In a separate file, which is read on demand.
     File(Companion),
 }
 
-/// A written file that says something about the batches of a sealed segment. Its kind is that of the file.
+/// A file that accompanies a sealed segment, such as its index. The file id encodes its kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Companion {
     pub(super) file: FileId,
@@ -35,34 +35,34 @@ pub(super) struct Companion {
     pub(super) synced: bool,
 }
 
-/// When the first and the last batch of a segment were appended, by the time of the group.
+/// The Raft group's time when the first and the last batch of a segment were appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Appended {
     pub(super) first: Timestamp,
     pub(super) last: Timestamp,
 }
 
-/// A part of the log in one file. It answers for all offsets from `base` up to `next`.
+/// A segment, which covers the offsets `base..next`.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) base: Offset,
     pub(super) next: Offset,
-    /// Records may have been taken out of it: then offsets are missing before, between and behind its batches.
+    /// Whether the segment was compacted. If so, offsets may be missing before, between and after its batches.
     pub(super) sparse: bool,
-    /// Unknown of a segment that an older version began.
+    /// `None` if the segment was restored from a version 1 state blob.
     pub(super) appended: Option<Appended>,
-    /// Named when the first write needs it.
+    /// Assigned before the first write.
     pub(super) file: Option<FileId>,
-    /// How long the file is at least.
+    /// A lower bound on the file's length.
     pub(super) allocated: u64,
-    /// How many bytes of batches there are; this many are written; this many are durable.
+    /// The total size of the batches. `written` and `synced` count how much of it is written and durable.
     pub(super) len: u64,
     pub(super) written: u64,
     pub(super) synced: u64,
-    /// CRC-32C of all of them.
+    /// The CRC-32C of all `len` bytes.
     pub(super) crc: u32,
     pub(super) max_timestamp: Timestamp,
-    /// Nothing is appended any more.
+    /// Whether the segment is closed to appends.
     pub(super) sealed: bool,
     pub(super) index: Index,
 }
@@ -108,7 +108,7 @@ impl Segment {
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
     }
 
-    /// The written files beside that of the batches.
+    /// Returns the companion files that have been written.
     pub(super) fn companions(&self) -> impl Iterator<Item = &Companion> {
         match &self.index {
             Index::Memory(_) => None,
@@ -117,12 +117,11 @@ impl Segment {
         .into_iter()
     }
 
-    /// Whether nothing is appended any more, and its index is written.
+    /// Returns whether the segment is sealed and its index file is written.
     pub(super) fn is_indexed(&self) -> bool {
         self.sealed && matches!(self.index, Index::File(_))
     }
 
-    /// As [`Self::companions`], to change them.
     pub(super) fn companions_mut(&mut self) -> impl Iterator<Item = &mut Companion> {
         match &mut self.index {
             Index::Memory(_) => None,
@@ -131,18 +130,18 @@ impl Segment {
         .into_iter()
     }
 
-    /// Every file of it.
+    /// Returns the segment file and its companion files.
     pub(super) fn files(&self) -> impl Iterator<Item = FileId> {
         self.file.into_iter().chain(self.companions().map(|companion| companion.file))
     }
 
-    /// Up to which offset batches may be missing, if any may.
+    /// For a compacted segment, returns the offset below which batches may be missing.
     pub(super) fn gaps(&self) -> Option<Offset> {
         self.sparse.then_some(self.next)
     }
 }
 
-/// The entry whose interval holds `offset`; the first if that is missing before it.
+/// Returns the index of the entry whose interval contains `offset`, or 0 if `offset` precedes all entries.
 pub(super) fn floor(entries: &[Entry], offset: Offset) -> usize {
     entries.partition_point(|entry| entry.offset <= offset).saturating_sub(1)
 }
@@ -152,7 +151,7 @@ const INDEX_VERSION: u32 = 1;
 const INDEX_HEAD_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 24;
 
-/// The bytes of an index file: a magic number, a version, then 24 bytes for each entry, all big-endian.
+/// Encodes an index file: a magic number, a version, then 24 bytes per entry, all big-endian.
 pub(super) fn encode_index(entries: &[Entry]) -> Bytes {
     let mut out = BytesMut::with_capacity(INDEX_HEAD_BYTES + entries.len() * ENTRY_BYTES);
     out.put_u32(INDEX_MAGIC);
@@ -165,7 +164,7 @@ pub(super) fn encode_index(entries: &[Entry]) -> Bytes {
     out.freeze()
 }
 
-/// Reads an index file that was written as `expected`. Gives what is wrong with it otherwise.
+/// Decodes an index file and verifies its length and CRC against `expected`.
 pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<Vec<Entry>, &'static str> {
     if bytes.len() as u64 != expected.len || crc32c::crc32c(&bytes) != expected.crc {
         return Err("the index is not what was written");
@@ -192,7 +191,7 @@ mod tests {
     use super::*;
     use crate::id::FileKind;
 
-    /// Reads these bytes as an index that was written just so.
+    /// Decodes `bytes` as an index with a matching length and checksum.
     fn read(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
         let file = FileId::new(FileKind::SegmentIndex, 1, 1);
         let written = Companion { file, len: bytes.len() as u64, crc: crc32c::crc32c(bytes), synced: true };
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_checksum_does_not_make_an_index() {
+    fn malformed_index_with_valid_checksum_is_rejected() {
         let entries = [Entry { offset: Offset(3), position: 0, max_timestamp: Timestamp(9) }];
         let bytes = encode_index(&entries);
         assert_eq!(read(&bytes), Ok(entries.to_vec()));

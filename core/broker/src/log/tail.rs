@@ -1,4 +1,5 @@
-//! The most recent batches, shared with the entries they came from: a consumer at the end never touches the disk.
+//! The in-memory tail of a log. It serves consumers at the end of the log without disk reads, and shares its buffers
+//! with the Raft entries.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ pub(super) struct Tail {
     bytes: u64,
 }
 
-/// What one write gathers.
+/// The batches of one segment write.
 pub(super) struct Gathered {
     pub(super) slices: Vec<Bytes>,
     pub(super) bytes: u64,
@@ -43,13 +44,13 @@ impl Tail {
         }
     }
 
-    /// Lets go of the batches that end before `to`.
+    /// Drops the batches that end before `to`.
     pub(super) fn drop_below(&mut self, to: Offset) {
-        let over = self.batches.partition_point(|batch| batch.last_offset < to);
-        self.bytes -= self.batches.drain(..over).map(|batch| batch.len()).sum::<u64>();
+        let count = self.batches.partition_point(|batch| batch.last_offset < to);
+        self.bytes -= self.batches.drain(..count).map(|batch| batch.len()).sum::<u64>();
     }
 
-    /// The batches from the one that holds `from` on.
+    /// Returns the batches from the one that contains `from` on.
     pub(super) fn from(&self, from: Offset) -> impl DoubleEndedIterator<Item = &Stored> {
         let at = self.batches.partition_point(|batch| batch.last_offset < from);
         self.batches.range(at..)
@@ -69,7 +70,7 @@ impl Tail {
         slices
     }
 
-    /// Whole batches from `from` up to `end`: at least one, and no more than `max_bytes` if there are several.
+    /// Collects batches in `from..end` for one write: at least one, and more while they fit in `max_bytes`.
     pub(super) fn gather(&self, from: Offset, end: Offset, max_bytes: u64) -> Gathered {
         let mut gathered = Gathered { slices: Vec::new(), bytes: 0, next: from };
         for batch in self.from(from) {
@@ -84,7 +85,7 @@ impl Tail {
         gathered
     }
 
-    /// The first batch that holds an offset from `from` on and a timestamp of at least `at_least`.
+    /// Returns the first batch that ends at or after `from` and has a timestamp of at least `at_least`.
     pub(super) fn first_at_least(&self, from: Offset, at_least: Timestamp) -> Option<&Stored> {
         self.from(from).find(|batch| batch.max_timestamp >= at_least)
     }

@@ -1,8 +1,8 @@
-//! The disk commands that the log asks for, and what it does with their results.
+//! Issues a log's disk commands and handles their results.
 //!
-//! One segment write is out at a time; everything that is appended meanwhile gathers for the next. Space is allocated
-//! before the file is full, while writes go on into the space there is; a write waits only if there is none at all. Sealed
-//! segments get their index file in the same way, one at a time.
+//! One segment write is in flight at a time, and batches appended meanwhile are combined into the next. Space is
+//! allocated before the file is full, concurrently with writes, so a write waits only if it does not fit. The index
+//! files of sealed segments are also written one at a time.
 
 use bytes::Bytes;
 
@@ -13,11 +13,11 @@ use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::mutants::Mutant;
 
-/// The most bytes one write gathers, unless a single batch is larger.
+/// The maximum size of one write, unless a single batch is larger.
 const WRITE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// A file is made longer when less than this part of its last growth is left.
-const GROWTH_LEFT: u64 = 4;
+/// A file is extended when its free space falls below its last growth divided by this.
+const GROWTH_HEADROOM_DIVISOR: u64 = 4;
 
 /// The index file that is being written.
 #[derive(Debug)]
@@ -41,31 +41,33 @@ impl Log {
         self.index_job.as_ref().is_some_and(|job| job.base == base && job.step == IndexStep::Waiting)
     }
 
-    /// This segment needs no index any more. Gives its file, if one was begun.
+    /// Cancels writing the index of a dropped segment. Returns the index file, if one was started.
     pub(super) fn forget_index(&mut self, base: Offset) -> Option<FileId> {
         self.unindexed.retain(|of| *of != base);
         self.index_job.take_if(|job| job.base == base).map(|job| job.file)
     }
 
-    /// Adds what the log wants of the disk now, each command under a tag that [`Log::done`] expects exactly once. Commands
-    /// may run in any order and overlap. Call it after anything else was called.
+    /// Appends the disk commands that are ready to `out`. Call it after every other call that changes the log.
+    ///
+    /// The commands may run concurrently and in any order. The result of each must be passed to [`Log::done`] exactly
+    /// once, with its tag.
     pub fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         match &mut self.condition {
             Condition::Usable | Condition::Full => {
-                self.drop_dead_segments();
-                // What took the place of segments is shortened and gets its index at once.
-                self.want_compaction(ids, out);
-                self.want_trim(out);
-                self.want_write(ids, out);
-                self.want_index(ids, out);
-                self.want_checkpoint(ids, out);
-                self.want_reads(out);
-                self.want_copies(out);
-                self.want_scrub(out);
-                self.want_removals(out);
+                self.drop_expired_segments();
+                // Compaction comes first, so that a new output segment is truncated and indexed in the same call.
+                self.poll_compaction(ids, out);
+                self.poll_trim(out);
+                self.poll_write(ids, out);
+                self.poll_index(ids, out);
+                self.poll_checkpoint(ids, out);
+                self.poll_reads(out);
+                self.poll_snapshot_reads(out);
+                self.poll_scrub(out);
+                self.poll_removals(out);
             }
-            Condition::Restoring { manifest, asked } => {
-                if !std::mem::replace(asked, true) {
+            Condition::Restoring { manifest, issued } => {
+                if !std::mem::replace(issued, true) {
                     let command = DiskCommand::Read { file: manifest.state, at: 0, len: manifest.state_len };
                     self.issue(Op::ReadState, command, out);
                 }
@@ -81,7 +83,10 @@ impl Log {
         out.push((tag, command));
     }
 
-    /// Takes the end of a command, and gives what came of it. Panics on a tag that is not out.
+    /// Handles the result of a disk command, and returns the resulting events.
+    ///
+    /// # Panics
+    /// If no command with this tag is in flight.
     pub fn done(&mut self, tag: u64, result: DiskResult) -> Vec<Done> {
         let op = self.ops.remove(&tag).expect("done was said of a command that is not out");
         if self.condition == Condition::Failed {
@@ -91,13 +96,13 @@ impl Log {
             return self.stale_done(op, result);
         }
         match op {
-            Op::Copy { copy, file, range } => vec![self.copy_done(copy, file, range, result)],
+            Op::Copy { copy, file, range } => vec![self.snapshot_read_done(copy, file, range, result)],
             Op::Scrub { file, len } => {
                 self.scrub_done(file, len, result);
                 Vec::new()
             }
             Op::Read { id, file } => self.read_done(id, file, result).into_iter().collect(),
-            Op::CompactionRead { .. } | Op::CompactionRoom { .. } | Op::CompactionWrite => {
+            Op::CompactionRead { .. } | Op::CompactionAllocate { .. } | Op::CompactionWrite => {
                 match self.compaction_done(&op, result) {
                     Ok(()) => Vec::new(),
                     Err(error) => vec![self.failed(error)],
@@ -125,10 +130,10 @@ impl Log {
                     Vec::new()
                 }
                 Err(DiskError::Full) => {
-                    self.refused = self.asked(&op);
+                    self.refused = self.requested_bytes(&op);
                     self.allocated(&op, false);
                     self.condition = Condition::Full;
-                    // Its files take room that is needed now.
+                    // Free the space used by the compaction's output.
                     self.abandon_compaction();
                     vec![Done::Full]
                 }
@@ -146,7 +151,7 @@ impl Log {
         Done::Failed(error)
     }
 
-    fn want_write(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+    fn poll_write(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         let due = self.flush_to > self.written || self.unwritten_bytes >= self.settings.write_threshold;
         if self.writing || self.unwritten_bytes == 0 || !due {
             return;
@@ -157,7 +162,7 @@ impl Log {
         assert!(gathered.bytes > 0, "the tail holds what is unwritten");
         let end = segment.written + gathered.bytes;
         let (base, written, allocated) = (segment.base, segment.written, segment.allocated);
-        // What is left to write is less than a segment may hold.
+        // Allocate ahead only for an active segment that is below its maximum size.
         let may_grow = !segment.sealed && allocated < self.settings.segment_bytes;
         let file = *segment.file.get_or_insert_with(|| ids.mint(FileKind::Segment));
         if end <= allocated {
@@ -173,19 +178,23 @@ impl Log {
             self.issue(op, command, out);
         }
         let growth = allocated.min(self.settings.allocate_step);
-        let near = end > allocated || (may_grow && allocated - end < growth / GROWTH_LEFT);
+        let needs_space = end > allocated || (may_grow && allocated - end < growth / GROWTH_HEADROOM_DIVISOR);
         let busy = self.allocating.is_some() || self.trimming == Some(base);
-        if near && !busy && self.condition != Condition::Full {
+        if needs_space && !busy && self.condition != Condition::Full {
             self.allocating = Some(base);
             let steps = self.mutants.planted(Mutant::RoomInSteps);
-            let least = if steps { self.settings.allocate_step } else { 0 };
-            let least = end.max(allocated + 1).max(least);
-            let len = if self.refused > 0 { self.settings.little_room(least) } else { self.settings.room(least) };
+            let min_len = if steps { self.settings.allocate_step } else { 0 };
+            let min_len = end.max(allocated + 1).max(min_len);
+            let len = if self.refused > 0 {
+                self.settings.minimal_allocation(min_len)
+            } else {
+                self.settings.allocation(min_len)
+            };
             self.issue(Op::AllocateSegment { base, file, len }, DiskCommand::Allocate { file, len }, out);
         }
     }
 
-    fn want_index(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
+    fn poll_index(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         if self.index_job.is_none() {
             let ready = self.unindexed.front().filter(|base| {
                 let segment = self.segment_of(**base).expect("a segment without index stays");
@@ -217,7 +226,7 @@ impl Log {
         self.issue(op, command, out);
     }
 
-    fn want_removals(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+    fn poll_removals(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         for file in std::mem::take(&mut self.removable) {
             if self.reads.is_reading(file) || self.pins.contains_key(&file) {
                 self.removable.push(file);
@@ -230,8 +239,8 @@ impl Log {
         }
     }
 
-    /// How many bytes an allocation asked for; zero of what is none.
-    fn asked(&self, op: &Op) -> u64 {
+    /// Returns the number of new bytes that an allocation requested, or 0 for other commands.
+    fn requested_bytes(&self, op: &Op) -> u64 {
         match op {
             Op::AllocateSegment { base, len, .. } => {
                 len - self.segment_of(*base).map_or(0, |segment| segment.allocated)
@@ -248,26 +257,26 @@ impl Log {
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::CompactionRead { .. }
-            | Op::CompactionRoom { .. }
+            | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
             | Op::Read { .. } => 0,
         }
     }
 
-    fn allocated(&mut self, op: &Op, given: bool) {
+    fn allocated(&mut self, op: &Op, succeeded: bool) {
         match op {
             Op::AllocateSegment { base, len, .. } => {
                 self.allocating = None;
-                if given {
+                if succeeded {
                     self.segment_mut(*base).allocated = *len;
                     self.refused = 0;
                 }
             }
             Op::AllocateIndex => {
                 let job = self.index_job.as_mut().expect("an index is being written");
-                job.step = if given { IndexStep::Write } else { IndexStep::Allocate };
+                job.step = if succeeded { IndexStep::Write } else { IndexStep::Allocate };
             }
-            Op::AllocateState => self.state_allocated(given),
+            Op::AllocateState => self.state_allocated(succeeded),
             Op::WriteSegment { .. }
             | Op::WriteIndex
             | Op::Trim
@@ -278,7 +287,7 @@ impl Log {
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::CompactionRead { .. }
-            | Op::CompactionRoom { .. }
+            | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
             | Op::Read { .. } => unreachable!("not an allocation"),
         }
@@ -317,7 +326,7 @@ impl Log {
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::CompactionRead { .. }
-            | Op::CompactionRoom { .. }
+            | Op::CompactionAllocate { .. }
             | Op::CompactionWrite
             | Op::Read { .. } => unreachable!("not a write"),
         }
@@ -329,10 +338,10 @@ impl Log {
     pub(super) fn check_indexing(&self) {
         let job = self.index_job.as_ref();
         let out = job.is_some_and(|job| job.step == IndexStep::Waiting);
-        self.check_out(out, "an index", |op| matches!(op, Op::AllocateIndex | Op::WriteIndex));
+        self.check_in_flight(out, "an index", |op| matches!(op, Op::AllocateIndex | Op::WriteIndex));
         assert!(job.is_none() || out || self.condition == Condition::Full, "an index waits only for room");
-        let lacking = self.segments.iter().filter(|it| it.sealed && matches!(it.index, Index::Memory(_)));
-        let mut waiting = lacking.filter(|segment| job.is_none_or(|job| job.base != segment.base));
+        let unindexed = self.segments.iter().filter(|it| it.sealed && matches!(it.index, Index::Memory(_)));
+        let mut waiting = unindexed.filter(|segment| job.is_none_or(|job| job.base != segment.base));
         assert!(waiting.clone().map(|it| &it.base).eq(&self.unindexed), "segments without an index wait in line");
         assert!(job.is_some() || waiting.all(|it| it.written < it.len), "a written segment gets its index");
     }

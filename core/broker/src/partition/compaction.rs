@@ -1,7 +1,8 @@
-//! How far a log is to be compacted: by how much of it is new, and how old that is (Kafka: `min.cleanable.dirty.ratio`, `min.compaction.lag.ms`,
-//! `max.compaction.lag.ms`).
+//! Decides how far to compact a log, from `min.cleanable.dirty.ratio`, `min.compaction.lag.ms` and
+//! `max.compaction.lag.ms`.
 //!
-//! Says only how far: that is proposed by the leader, kept by the group when it is applied, and done by each replica in its own time.
+//! The leader proposes the result as a [`Goal`]. Applying that entry stores the goal in the replicated state, and each
+//! replica then compacts its own log in the background.
 
 use prost::Message as _;
 
@@ -11,15 +12,15 @@ use crate::id::Offset;
 use crate::log::{Compacted, Extent};
 use crate::time::Timestamp;
 
-/// What a group wants of the logs of all its replicas.
+/// The compaction target for all replicas of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Goal {
     pub(crate) compacted: Compacted,
-    /// How large a segment may become that several are made into.
+    /// The size limit for merging segments.
     pub(crate) segment_bytes: u64,
 }
 
-/// As in an entry, and in a checkpoint.
+/// The encoding of a [`Goal`] in entries and checkpoints.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Wire {
     #[prost(int64, tag = "1")]
@@ -38,7 +39,7 @@ impl From<Goal> for Wire {
 }
 
 impl Goal {
-    /// None if it cannot be.
+    /// Returns `None` if the offsets are invalid.
     pub(crate) fn of(wire: &Wire) -> Option<Self> {
         let Wire { to, tombstones_to, segment_bytes } = *wire;
         let compacted = Compacted { to: Offset(to), tombstones_to: Offset(tombstones_to) };
@@ -55,8 +56,10 @@ impl Goal {
     }
 }
 
-/// Up to where these segments, the oldest first, are to be compacted; if they are so up to `from`, and it is worth it. The last stays as it is, so
-/// that a record follows whatever is missing.
+/// Returns the offset to compact up to, if compaction is due. `segments` are ordered oldest first and are already
+/// compacted up to `from`.
+///
+/// The last segment is never compacted, so every offset gap is followed by a record.
 pub(crate) fn due(segments: &[Extent], from: Offset, config: &TopicConfig, now: Option<Timestamp>) -> Option<Offset> {
     let (_, sealed) = segments.split_last()?;
     let old_enough = |segment: &&Extent| {
@@ -69,11 +72,12 @@ pub(crate) fn due(segments: &[Extent], from: Offset, config: &TopicConfig, now: 
     let all_bytes: u64 = sealed.iter().take_while(|segment| segment.end <= to).map(|segment| segment.bytes).sum();
     let dirty = u128::from(new_bytes) * u128::from(WHOLE)
         > u128::from(all_bytes) * u128::from(config.min_cleanable_dirty_ratio);
-    let late = new().next().and_then(|first| age(first, now)).is_some_and(|age| age > config.max_compaction_lag_ms);
-    (dirty || late).then_some(to)
+    let overdue = new().next().and_then(|first| age(first, now)).is_some_and(|age| age > config.max_compaction_lag_ms);
+    (dirty || overdue).then_some(to)
 }
 
-/// For how long nothing was appended to a segment; for ever if an older version did not write down when that was.
+/// Returns the milliseconds since a segment's last append. The age is `i64::MAX` if an older version did not record
+/// that time.
 fn age(segment: &Extent, now: Option<Timestamp>) -> Option<i64> {
     let now = now?;
     Some(segment.appended.map_or(i64::MAX, |appended| now.0.saturating_sub(appended.0)))
@@ -83,43 +87,43 @@ fn age(segment: &Extent, now: Option<Timestamp>) -> Option<i64> {
 mod tests {
     use super::*;
 
-    /// Segments of ten offsets, each so large, and appended to until then.
-    fn segments(drawn: &[(u64, i64)]) -> Vec<Extent> {
+    /// Builds segments of ten offsets each from pairs of size and last append time.
+    fn segments(specs: &[(u64, i64)]) -> Vec<Extent> {
         let segment = |(at, (bytes, time)): (usize, &(u64, i64))| Extent {
             end: Offset(10 * (at as i64 + 1)),
             bytes: *bytes,
             max_timestamp: Timestamp(0),
             appended: Some(Timestamp(*time)),
-            sealed: at + 1 < drawn.len(),
+            sealed: at + 1 < specs.len(),
         };
-        drawn.iter().enumerate().map(segment).collect()
+        specs.iter().enumerate().map(segment).collect()
     }
 
-    fn to(drawn: &[(u64, i64)], from: i64, config: &TopicConfig, now: Option<i64>) -> Option<i64> {
-        due(&segments(drawn), Offset(from), config, now.map(Timestamp)).map(|to| to.0)
+    fn to(specs: &[(u64, i64)], from: i64, config: &TopicConfig, now: Option<i64>) -> Option<i64> {
+        due(&segments(specs), Offset(from), config, now.map(Timestamp)).map(|to| to.0)
     }
 
     #[test]
-    fn a_log_is_compacted_when_enough_of_it_is_new() {
+    fn compaction_is_due_above_the_dirty_ratio() {
         let config = TopicConfig { min_cleanable_dirty_ratio: WHOLE / 2, ..TopicConfig::default() };
-        let drawn = [(100, 1), (50, 2), (51, 3), (900, 4)];
-        assert_eq!(to(&drawn, 0, &config, None), Some(30), "nobody needs to know the time");
-        assert_eq!(to(&drawn, 10, &config, None), Some(30));
-        assert_eq!(to(&drawn, 20, &config, None), None, "a quarter");
-        assert_eq!(to(&drawn, 30, &config, None), None, "nothing is new but the last segment");
-        assert_eq!(to(&drawn[..1], 0, &config, None), None);
+        let specs = [(100, 1), (50, 2), (51, 3), (900, 4)];
+        assert_eq!(to(&specs, 0, &config, None), Some(30), "nobody needs to know the time");
+        assert_eq!(to(&specs, 10, &config, None), Some(30));
+        assert_eq!(to(&specs, 20, &config, None), None, "a quarter");
+        assert_eq!(to(&specs, 30, &config, None), None, "nothing is new but the last segment");
+        assert_eq!(to(&specs[..1], 0, &config, None), None);
         assert_eq!(to(&[], 0, &config, None), None);
     }
 
     #[test]
-    fn what_is_too_young_is_left_and_what_is_too_old_is_not() {
-        let drawn = [(100, 10), (1, 20), (1, 30), (1, 40)];
+    fn min_lag_delays_and_max_lag_forces_compaction() {
+        let specs = [(100, 10), (1, 20), (1, 30), (1, 40)];
         let young = TopicConfig { min_compaction_lag_ms: 15, min_cleanable_dirty_ratio: 0, ..TopicConfig::default() };
-        assert_eq!(to(&drawn, 0, &young, Some(24)), None);
-        assert_eq!(to(&drawn, 0, &young, Some(35)), Some(20));
-        assert_eq!(to(&drawn, 0, &young, None), None, "who knows");
+        assert_eq!(to(&specs, 0, &young, Some(24)), None);
+        assert_eq!(to(&specs, 0, &young, Some(35)), Some(20));
+        assert_eq!(to(&specs, 0, &young, None), None, "who knows");
         let old = TopicConfig { max_compaction_lag_ms: 15, min_cleanable_dirty_ratio: WHOLE, ..TopicConfig::default() };
-        assert_eq!(to(&drawn, 10, &old, Some(35)), None);
-        assert_eq!(to(&drawn, 10, &old, Some(36)), Some(30));
+        assert_eq!(to(&specs, 10, &old, Some(35)), None);
+        assert_eq!(to(&specs, 10, &old, Some(36)), Some(30));
     }
 }

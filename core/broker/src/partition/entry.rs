@@ -1,4 +1,4 @@
-//! What a leader says beside the data of an entry: what it is, and when the leader proposed it.
+//! The header that a leader attaches to each Raft entry: the entry's kind and the time it was proposed.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -7,28 +7,29 @@ use super::compaction::{self, Goal};
 use crate::id::Offset;
 use crate::time::Timestamp;
 
-/// What an entry of a group's log holds.
+/// The kind of a Raft entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum EntryKind {
     /// A record batch, as the producer sent it.
     Produce,
     /// A command for the controller.
     Command,
-    /// Changes of consumer groups ([`GroupWrite`](crate::coordinator::groups::write::GroupWrite)).
+    /// Changes to consumer groups ([`GroupWrite`](crate::coordinator::groups::write::GroupWrite)).
     Groups,
-    /// Nothing but where the log of a partition is to start, if it starts before: what is below goes.
+    /// Advances the log start offset. The entry has no data.
     LogStart(Offset),
-    /// Nothing but how far the log of a partition is to be compacted, if it is not so far.
+    /// Advances the compaction goal. The entry has no data.
     Compact(Goal),
 }
 
-/// The head of an entry.
+/// The header of a Raft entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct EntryHead {
     pub(crate) kind: EntryKind,
-    /// The leader's wall clock when it proposed the entry: the only time `apply` knows.
+    /// The leader's wall clock when it proposed the entry. This is the only time available to `apply`.
     pub(crate) stamp: Timestamp,
-    /// Whether a segment ends here: of a batch, that it begins the next; none where each replica goes by its own settings, as up to feature level 1.
+    /// Whether to roll the active segment before applying the entry. `None` up to feature level 1, where each replica
+    /// rolls according to its own settings.
     pub(crate) rolls: Option<bool>,
 }
 
@@ -38,7 +39,7 @@ struct Wire {
     kind: u32,
     #[prost(sint64, tag = "2")]
     stamp: i64,
-    /// 0: not said; 1: it does not; 2: it does.
+    /// 0: unspecified; 1: do not roll; 2: roll.
     #[prost(uint32, tag = "3")]
     rolls: u32,
     #[prost(int64, tag = "4")]
@@ -62,10 +63,10 @@ impl EntryHead {
         Wire { kind, stamp: self.stamp.0, rolls, log_start, compact }.encode_to_vec().into()
     }
 
-    /// The head in these bytes; `None` if this version does not know all of it.
+    /// Returns `None` if the header is malformed or contains anything that this version does not support.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let head = Wire::decode(bytes).ok()?;
-        // Protobuf passes over fields that it does not know.
+        // Protobuf skips unknown fields silently, so detect them by length.
         if head.encoded_len() < bytes.len() {
             return None;
         }
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded_and_not_with_a_field_more() {
+    fn head_round_trips_and_unknown_fields_are_rejected() {
         use EntryKind::*;
         for kind in [
             Produce,
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_says_nothing_that_its_kind_can_not() {
+    fn invalid_field_combinations_are_rejected() {
         let of = |kind| Wire { kind, ..Wire::default() };
         for wire in [
             of(0),

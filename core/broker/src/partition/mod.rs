@@ -1,4 +1,19 @@
-//! The state machine of a partition: its entries, and what it remembers of producers.
+//! The replicated state machine of a partition.
+//!
+//! Each partition is a Raft group. Its leader proposes an entry for each produced batch, and every replica applies the
+//! committed entries in order. Applying a batch checks its producer's sequence number, assigns its offset and leader
+//! epoch, and appends it to the [`Log`](crate::log::Log). None of this happens when the batch is proposed, so an entry
+//! that never commits consumes no offset and leaves no producer state.
+//!
+//! Applying is deterministic. It reads no clock and no topic config, because clocks differ between brokers and a config
+//! change reaches each broker at a different time. Instead, the leader makes such decisions and writes them into the
+//! entry: its wall-clock time, whether to roll a segment, the new log start offset, and how far to compact. The largest
+//! time applied so far is the *Raft group's time*, which all replicas use to expire producers.
+//!
+//! - `entry` defines the header of an entry.
+//! - `state_machine` applies entries and encodes the state for checkpoints. It also applies the controller's log.
+//! - [`producers`] deduplicates the batches of idempotent producers.
+//! - `retention` and `compaction` compute what the leader should propose to delete or compact.
 
 pub(crate) mod compaction;
 pub(crate) mod entry;
@@ -10,19 +25,19 @@ use crate::coordinator::Coordinator;
 use compaction::Goal;
 use producers::Producers;
 
-/// What a partition keeps beside its records.
+/// The replicated state of a partition, apart from its records.
 #[derive(Debug)]
 pub(crate) struct Partition {
     /// The last batches of each producer.
     pub(crate) producers: Producers,
-    /// Of a partition of the brokers' own topics.
+    /// The coordinator state. Set only for partitions of internal topics.
     pub(crate) coordinator: Option<Coordinator>,
-    /// How far its log is to be compacted.
+    /// The compaction target.
     pub(crate) goal: Goal,
 }
 
 impl From<Producers> for Partition {
-    /// A partition of clients' records.
+    /// Creates the state of an ordinary, non-internal partition.
     fn from(producers: Producers) -> Self {
         Self { producers, coordinator: None, goal: Goal::default() }
     }

@@ -1,23 +1,22 @@
-//! What a partition remembers of idempotent producers (KIP-98): enough to recognise a batch that was sent twice, and one that
-//! was sent too early.
+//! Producer state for idempotence (KIP-98): detects duplicate and out-of-order batches.
 //!
-//! Part of the replicated state: [`Producers::verdict`] and [`Producers::record`] are called at apply, with the entry's group
-//! time, and give the same on every replica. Nothing here knows a clock, an offset's meaning, or the leader.
+//! The table is part of the replicated state. [`Producers::verdict`] and [`Producers::record`] run when an entry is
+//! applied and use the Raft group's time, so they give the same result on every replica.
 //!
-//! Answers that need a reason:
+//! Three cases need explanation:
 //!
-//! - **An unknown producer with a sequence above 0.** A producer's sequence begins at 0 in each partition, so its beginning is
-//!   missing here: forgotten by us, or not arrived yet. Kafka accepts either way, and then takes batch n+1 of a new producer
-//!   before batch n, for ever. Here producer ids ascend in the order they were minted, and the largest id ever forgotten is
-//!   remembered: only a producer at or below it may begin anywhere; the others are told `OUT_OF_ORDER_SEQUENCE_NUMBER`, which
-//!   clients retry in order.
-//! - **A topic that was deleted and made again** under a living producer. Its clients go on with their next sequence, and
-//!   librdkafka takes a refusal for the end of everything. So a producer whose id was given out before the *former* topic of
-//!   this name was deleted may begin anywhere too: it may have written there. No other producer may: nearly every one is older
-//!   than the topics it writes to, and gaps of the younger and of topics without a predecessor must be seen.
-//! - **A duplicate older than the batches remembered.** All of it was appended, its offset is not known any more:
-//!   `DUPLICATE_SEQUENCE_NUMBER`, which the Java client and librdkafka take for success without an offset. Said only if every
-//!   record of it lies in the unbroken run of sequences seen.
+//! - **An unknown producer with a sequence above 0.** Sequences start at 0 in each partition, so either the producer's
+//!   state was evicted or its earlier batches have not arrived. Kafka accepts the batch in both cases, and can
+//!   therefore store batch n+1 of a new producer before batch n. In tidelog, producer ids increase in allocation order
+//!   and the table tracks the largest evicted id. Only producers at or below that id may start at any sequence. Others
+//!   get `OUT_OF_ORDER_SEQUENCE_NUMBER`, and clients then retry in order.
+//! - **A topic that was deleted and recreated** while a producer was running. The producer continues with its next
+//!   sequence, and librdkafka treats a rejection as fatal. A producer whose id was allocated before the *previous*
+//!   topic with this name was deleted may therefore also start at any sequence. The bound is that deletion rather than
+//!   the topic's creation, because most producers are older than their topics and their gaps must still be detected.
+//! - **A duplicate older than the retained batches.** Its offset is no longer known, so the response is
+//!   `DUPLICATE_SEQUENCE_NUMBER`, which the Java client and librdkafka treat as success without an offset. This applies
+//!   only if every record of the batch lies in the contiguous run of appended sequences.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -33,12 +32,13 @@ use crate::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCER_EXPIRES_AFTER_MS, PROD
 use crate::mutants::{Mutant, Mutants};
 use crate::time::Timestamp;
 
-/// How many producers a partition remembers, and for how long. They decide what is appended: the same on every replica.
+/// Limits on a partition's producer state. They affect which batches are appended, so they must be equal on all
+/// replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// The most producers, above zero.
+    /// The maximum number of producers. Must be positive.
     pub producers: usize,
-    /// How long one may be silent, in milliseconds.
+    /// The idle time after which a producer expires, in milliseconds.
     pub silence_ms: u64,
 }
 
@@ -48,25 +48,25 @@ impl Default for Bounds {
     }
 }
 
-/// What to do with a batch.
+/// The result of checking a batch's producer epoch and sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Append it, then [`Producers::record`] it.
+    /// Append the batch, then call [`Producers::record`].
     Append,
-    /// It is in the log already: answer as the first time.
+    /// The batch is already in the log. Respond with the original result.
     Duplicate {
-        /// Where it was put.
+        /// The base offset of the original batch.
         base_offset: Offset,
-        /// Its largest timestamp, which is the broker's if the topic has it so.
+        /// The largest timestamp of the original batch, which is the leader's time under `LogAppendTime`.
         timestamp: Timestamp,
     },
-    /// Answer this error; the batch consumes no offset.
+    /// Respond with this error. The batch consumes no offset.
     Reject(ErrorCode),
 }
 
-/// A batch that was appended.
+/// The metadata of an appended batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Seen {
+struct BatchMetadata {
     first_sequence: i32,
     last_sequence: i32,
     base_offset: Offset,
@@ -77,26 +77,27 @@ struct Seen {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Producer {
     epoch: i16,
-    batches: VecDeque<Seen>,
-    /// How many records without a gap end at the last sequence, in this epoch.
+    batches: VecDeque<BatchMetadata>,
+    /// The number of consecutive sequences appended in this epoch, ending at the last sequence.
     run: u64,
     last_used: Timestamp,
 }
 
-/// The producers of one partition.
+/// The producer state of one partition.
 ///
-/// - At most `capacity` are remembered; the longest silent one makes room, the smaller id first.
-/// - `by_use` holds exactly the producers of `producers`, each under the time of its last use.
+/// - The table holds at most `capacity` producers. The least recently used one is evicted first, and the lower id
+///   breaks ties.
+/// - `by_use` holds exactly the producers in `producers`, keyed by the time of their last append.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Producers {
     producers: BTreeMap<ProducerId, Producer>,
     by_use: BTreeSet<(Timestamp, ProducerId)>,
-    /// The largest id that was ever forgotten.
+    /// The largest id that was ever evicted or expired.
     forgotten: Option<ProducerId>,
-    /// Producers with an id below this may continue in mid-sequence.
-    heirs_below: ProducerId,
+    /// Unknown producers with a lower id may start at any sequence.
+    inherited_below: ProducerId,
     capacity: usize,
-    /// How many batches of each are remembered.
+    /// The number of batches retained per producer.
     remembered: usize,
     mutants: Mutants,
 }
@@ -108,26 +109,26 @@ impl Default for Producers {
 }
 
 impl Producers {
-    /// No producers yet; at most [`PRODUCERS_MAX`] will be remembered.
+    /// Creates an empty table for at most [`PRODUCERS_MAX`] producers.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// No producers yet, and another bound. It must be the same on every replica.
+    /// Creates an empty table for at most `capacity` producers. The capacity must be equal on all replicas.
     pub fn with_capacity(capacity: usize) -> Self {
         assert!(capacity > 0, "at least one producer is remembered");
         Self {
             producers: BTreeMap::new(),
             by_use: BTreeSet::new(),
             forgotten: None,
-            heirs_below: ProducerId(0),
+            inherited_below: ProducerId(0),
             capacity,
             remembered: PRODUCER_BATCHES_REMEMBERED,
             mutants: Mutants::default(),
         }
     }
 
-    /// All that are remembered: the epoch of each, its last sequence, and when its last batch was appended.
+    /// Returns each producer's id, epoch, last sequence and time of last append.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, i16, i32, Timestamp)> {
         self.producers.iter().map(|(id, producer)| {
             let last = producer.batches.back().map_or(-1, |batch| batch.last_sequence);
@@ -135,54 +136,59 @@ impl Producers {
         })
     }
 
-    /// Remembers another number of batches from now on, above zero; [`PRODUCER_BATCHES_REMEMBERED`] unless this is said. Not part
-    /// of [`Producers::encode`]. For the planted bug `small-dedup-window`: with fewer, what lies before them is not known either.
+    /// Sets the number of batches retained per producer, which must be positive. The default is
+    /// [`PRODUCER_BATCHES_REMEMBERED`]. Not included in [`Producers::encode`].
+    ///
+    /// Exists for the planted bug `small-dedup-window`. A smaller number also disables the detection of older
+    /// duplicates.
     pub fn remember(&mut self, batches: usize) {
         assert!(batches > 0, "the last batch is always remembered");
         self.remembered = batches;
     }
 
-    /// Remembers at most so many producers from now on, above zero. Not part of [`Producers::encode`].
+    /// Sets the maximum number of producers, which must be positive. Not included in [`Producers::encode`].
     pub fn bound(&mut self, capacity: usize) {
         assert!(capacity > 0, "at least one producer is remembered");
         self.capacity = capacity;
     }
 
-    /// Plants a bug.
+    /// Enables planted bugs.
     pub(crate) fn plant(&mut self, mutants: Mutants) {
         self.mutants = mutants;
     }
 
-    /// Producers with an id below this may continue in mid-sequence; none may unless this is called. A fact of the topic, the
-    /// same on every replica before anything is applied, and not part of [`Producers::encode`].
-    pub fn inherit(&mut self, heirs_below: ProducerId) {
-        self.heirs_below = heirs_below;
+    /// Lets unknown producers with an id below `inherited_below` start at any sequence, because they may have written
+    /// to a deleted topic with the same name.
+    ///
+    /// Every replica must set the same value before it applies any entry. Not included in [`Producers::encode`].
+    pub fn inherit(&mut self, inherited_below: ProducerId) {
+        self.inherited_below = inherited_below;
     }
 
-    /// How many producers are remembered.
+    /// Returns the number of producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether none is.
+    /// Returns whether the table has no producers.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// The epoch and last sequence of a producer, if it is remembered.
+    /// Returns the epoch and last sequence of a producer, if it is in the table.
     pub fn last(&self, id: ProducerId) -> Option<(i16, i32)> {
         let producer = self.producers.get(&id)?;
         Some((producer.epoch, producer.last_sequence()))
     }
 
-    /// Judges a batch against what its producer sent before. A batch without producer id is always to be appended.
+    /// Checks a batch against its producer's earlier batches. A batch without a producer id is always appended.
     pub fn verdict(&self, batch: &Batch) -> Verdict {
         let Some(id) = batch.producer_id() else {
             return Verdict::Append;
         };
         let Some(producer) = self.producers.get(&id) else {
-            let may_be_forgotten = self.forgotten.is_some_and(|forgotten| id <= forgotten);
-            return if batch.base_sequence() == 0 || may_be_forgotten || id < self.heirs_below {
+            let may_be_evicted = self.forgotten.is_some_and(|forgotten| id <= forgotten);
+            return if batch.base_sequence() == 0 || may_be_evicted || id < self.inherited_below {
                 Verdict::Append
             } else {
                 Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
@@ -198,11 +204,13 @@ impl Producers {
                 Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
             };
         }
-        let same =
-            |seen: &&Seen| (seen.first_sequence, seen.last_sequence) == (batch.base_sequence(), batch.last_sequence());
+        let same = |metadata: &&BatchMetadata| {
+            (metadata.first_sequence, metadata.last_sequence) == (batch.base_sequence(), batch.last_sequence())
+        };
         let newest_only = self.mutants.planted(Mutant::NewestOnly);
-        if let Some(seen) = producer.batches.iter().rev().take(if newest_only { 1 } else { usize::MAX }).find(same) {
-            return Verdict::Duplicate { base_offset: seen.base_offset, timestamp: seen.timestamp };
+        if let Some(metadata) = producer.batches.iter().rev().take(if newest_only { 1 } else { usize::MAX }).find(same)
+        {
+            return Verdict::Duplicate { base_offset: metadata.base_offset, timestamp: metadata.timestamp };
         }
         let next = match self.mutants.planted(Mutant::WrapAsGap) {
             true => producer.last_sequence().wrapping_add(1),
@@ -211,20 +219,21 @@ impl Producers {
         if batch.base_sequence() == next {
             return Verdict::Append;
         }
-        if self.mutants.planted(Mutant::OldDuplicateTaken) && producer.has_all_of(batch) {
+        if self.mutants.planted(Mutant::OldDuplicateTaken) && producer.was_appended(batch) {
             return Verdict::Append;
         }
-        Verdict::Reject(if self.remembered >= PRODUCER_BATCHES_REMEMBERED && producer.has_all_of(batch) {
+        Verdict::Reject(if self.remembered >= PRODUCER_BATCHES_REMEMBERED && producer.was_appended(batch) {
             ErrorCode::DuplicateSequenceNumber
         } else {
             ErrorCode::OutOfOrderSequenceNumber
         })
     }
 
-    /// Remembers a batch that was appended at `base_offset`, as [`Producers::verdict`] said. One without producer id leaves nothing.
+    /// Records a batch that was appended at `base_offset` after [`Verdict::Append`]. Ignores a batch without a producer
+    /// id.
     pub fn record(&mut self, batch: &Batch, base_offset: Offset, group_time: Timestamp) {
         let Some(id) = batch.producer_id() else { return };
-        let seen = Seen {
+        let metadata = BatchMetadata {
             first_sequence: batch.base_sequence(),
             last_sequence: batch.last_sequence(),
             base_offset,
@@ -235,7 +244,7 @@ impl Producers {
         if let Some(known) = &known {
             self.by_use.remove(&(known.last_used, id));
         } else if self.producers.len() >= self.capacity {
-            self.forget_longest_silent();
+            self.evict_least_recently_used();
         }
         let mut producer = match known {
             Some(known) if known.epoch == batch.producer_epoch() => known,
@@ -243,7 +252,7 @@ impl Producers {
                 Producer { epoch: batch.producer_epoch(), batches: VecDeque::new(), run: 0, last_used: group_time }
             }
         };
-        producer.batches.push_back(seen);
+        producer.batches.push_back(metadata);
         while producer.batches.len() > self.remembered {
             producer.batches.pop_front();
         }
@@ -253,18 +262,18 @@ impl Producers {
         self.producers.insert(id, producer);
     }
 
-    /// Forgets producers that were silent for `after_ms` or longer (Kafka: `producer.id.expiration.ms`).
+    /// Removes producers that have been idle for at least `after_ms` (Kafka: `producer.id.expiration.ms`).
     pub fn expire(&mut self, group_time: Timestamp, after_ms: u64) {
         while let Some((last_used, _)) = self.by_use.first() {
-            let silent = u64::try_from(group_time.0.saturating_sub(last_used.0)).unwrap_or(0);
-            if silent < after_ms {
+            let idle = u64::try_from(group_time.0.saturating_sub(last_used.0)).unwrap_or(0);
+            if idle < after_ms {
                 return;
             }
-            self.forget_longest_silent();
+            self.evict_least_recently_used();
         }
     }
 
-    fn forget_longest_silent(&mut self) {
+    fn evict_least_recently_used(&mut self) {
         let newest = self.mutants.planted(Mutant::ForgetsNewest);
         if let Some((_, id)) = if newest { self.by_use.pop_last() } else { self.by_use.pop_first() } {
             self.producers.remove(&id);
@@ -273,17 +282,17 @@ impl Producers {
     }
 }
 
-/// 2^31-1 is followed by 0.
+/// Returns the next sequence, wrapping from 2^31-1 to 0.
 fn next(sequence: i32) -> i32 {
     sequence.wrapping_add(1) & i32::MAX
 }
 
-/// How many sequences `to` is ahead of `from`, from 0 to 2^31-1.
+/// Returns the distance from `from` to `to`, modulo 2^31.
 fn ahead(from: i32, to: i32) -> i64 {
     i64::from(to.wrapping_sub(from) & i32::MAX)
 }
 
-/// Further back than this, an old sequence cannot be told from one of the future.
+/// Sequences wrap around, so one that is this far behind is indistinguishable from one that is ahead.
 const BEHIND_MAX: i64 = 1 << 30;
 
 impl Producer {
@@ -291,8 +300,8 @@ impl Producer {
         self.batches.back().expect("a remembered producer sent something").last_sequence
     }
 
-    /// Whether each record of the batch is in the run that ends with the last sequence.
-    fn has_all_of(&self, batch: &Batch) -> bool {
+    /// Returns whether every record of the batch lies in the contiguous run of appended sequences.
+    fn was_appended(&self, batch: &Batch) -> bool {
         let behind = ahead(batch.base_sequence(), self.last_sequence());
         let run = i64::try_from(self.run).unwrap_or(i64::MAX);
         behind < run && behind < BEHIND_MAX && behind >= i64::from(batch.last_offset_delta())
@@ -322,11 +331,11 @@ struct ProducerRecord {
     #[prost(sint64, tag = "4")]
     last_used: i64,
     #[prost(message, repeated, tag = "5")]
-    batches: Vec<SeenRecord>,
+    batches: Vec<BatchRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct SeenRecord {
+struct BatchRecord {
     #[prost(int32, tag = "1")]
     first_sequence: i32,
     #[prost(int32, tag = "2")]
@@ -337,7 +346,7 @@ struct SeenRecord {
     timestamp: i64,
 }
 
-/// A table that cannot be used.
+/// An error from decoding a producer table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DecodeError(pub &'static str);
 
@@ -350,7 +359,7 @@ impl fmt::Display for DecodeError {
 impl std::error::Error for DecodeError {}
 
 impl Producers {
-    /// The whole table as bytes, for a checkpoint. Equal tables give equal bytes.
+    /// Encodes the table for a checkpoint. Equal tables give equal bytes.
     pub fn encode(&self) -> Bytes {
         let record = TableRecord {
             version: VERSION,
@@ -360,10 +369,10 @@ impl Producers {
         record.encode_to_vec().into()
     }
 
-    /// The inverse of [`Producers::encode`], with the bound of [`Producers::new`].
+    /// The inverse of [`Producers::encode`]. The table gets the default capacity.
     ///
     /// # Errors
-    /// If the bytes are of another version, or no table.
+    /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let record: TableRecord = decode_exact(bytes).map_err(|_| DecodeError("it can not be decoded"))?;
         if record.version != VERSION {
@@ -384,11 +393,11 @@ impl Producers {
 
 impl Producer {
     fn encode(&self, id: ProducerId) -> ProducerRecord {
-        let batches = self.batches.iter().map(|seen| SeenRecord {
-            first_sequence: seen.first_sequence,
-            last_sequence: seen.last_sequence,
-            base_offset: seen.base_offset.0,
-            timestamp: seen.timestamp.0,
+        let batches = self.batches.iter().map(|metadata| BatchRecord {
+            first_sequence: metadata.first_sequence,
+            last_sequence: metadata.last_sequence,
+            base_offset: metadata.base_offset.0,
+            timestamp: metadata.timestamp.0,
         });
         ProducerRecord {
             id: id.0,
@@ -400,9 +409,9 @@ impl Producer {
     }
 
     fn decode(record: &ProducerRecord) -> Option<Self> {
-        let batches: VecDeque<_> = record.batches.iter().map(SeenRecord::seen).collect();
-        let possible = |seen: &Seen| seen.first_sequence >= 0 && seen.last_sequence >= 0;
-        if batches.is_empty() || batches.len() > PRODUCER_BATCHES_REMEMBERED || !batches.iter().all(possible) {
+        let batches: VecDeque<_> = record.batches.iter().map(BatchRecord::metadata).collect();
+        let valid = |metadata: &BatchMetadata| metadata.first_sequence >= 0 && metadata.last_sequence >= 0;
+        if batches.is_empty() || batches.len() > PRODUCER_BATCHES_REMEMBERED || !batches.iter().all(valid) {
             return None;
         }
         let epoch = i16::try_from(record.epoch).ok()?;
@@ -410,9 +419,9 @@ impl Producer {
     }
 }
 
-impl SeenRecord {
-    fn seen(&self) -> Seen {
-        Seen {
+impl BatchRecord {
+    fn metadata(&self) -> BatchMetadata {
+        BatchMetadata {
             first_sequence: self.first_sequence,
             last_sequence: self.last_sequence,
             base_offset: Offset(self.base_offset),
@@ -422,13 +431,15 @@ impl SeenRecord {
 }
 
 impl Producers {
-    /// Asserts the invariants of the type, in a group whose time is this.
+    /// Asserts the invariants of [`Producers`] at the given Raft group time.
     pub(crate) fn check_table(&self, group_time: Timestamp) {
         assert_eq!(self.by_use.len(), self.len(), "each producer is listed once by its last use");
         for (last_used, id) in self.by_use.iter().rev().take(4) {
             let Producer { batches, run, last_used: used, .. } = &self.producers[id];
             assert!(used == last_used && *used <= group_time, "a producer is listed by its last use");
-            let records = batches.iter().map(|seen| ahead(seen.first_sequence, seen.last_sequence).unsigned_abs() + 1);
+            let records = batches
+                .iter()
+                .map(|metadata| ahead(metadata.first_sequence, metadata.last_sequence).unsigned_abs() + 1);
             let records: u64 = records.sum();
             assert!(batches.len() <= PRODUCER_BATCHES_REMEMBERED && records <= *run, "the last batches are remembered");
             assert!(batches.len() == PRODUCER_BATCHES_REMEMBERED || records == *run, "a run is what was seen");

@@ -1,41 +1,43 @@
-//! What of a log is over: by the age of its records, or by its size (Kafka: `retention.ms`, `retention.bytes`).
+//! Decides which segments to delete, from `retention.ms` and `retention.bytes`.
 //!
-//! Whole segments go, the oldest first. Says only what is to go: that is proposed by the leader, and done by each replica when it is applied.
+//! Only whole segments are deleted, oldest first. The leader proposes the new log start offset, and each replica
+//! deletes the segments when it applies that entry.
 
 use crate::controller::configs::TopicConfig;
 use crate::id::Offset;
 use crate::log::Extent;
 use crate::time::Timestamp;
 
-/// Where a log is to start instead.
+/// The new log start offset after deleting the expired segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Over {
+pub(crate) struct Expired {
     pub(crate) log_start: Offset,
-    /// Whether that is the end of the active segment, which has to be sealed first.
+    /// Whether the active segment has expired too, and must be rolled first.
     pub(crate) ends_segment: bool,
 }
 
-/// What of these segments, the oldest first, is over; for its age only if the time is known.
-pub(crate) fn over(segments: &[Extent], config: &TopicConfig, now: Option<Timestamp>) -> Option<Over> {
+/// Finds the expired prefix of `segments`, which are ordered oldest first. Time-based retention is skipped if `now` is
+/// `None`.
+pub(crate) fn expired(segments: &[Extent], config: &TopicConfig, now: Option<Timestamp>) -> Option<Expired> {
     let mut bytes: u64 = segments.iter().map(|segment| segment.bytes).sum();
     let bytes_max = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
     let is_old = |segment: &Extent| {
         let age = now.and_then(|now| Some(now.0.saturating_sub(newest(segment, now)?.0)));
         config.retention_ms >= 0 && age.is_some_and(|age| age > config.retention_ms)
     };
-    let goes = |segment: &&Extent| {
-        // As in Kafka, so much is left that one segment less would be too little.
+    let deletable = |segment: &&Extent| {
+        // As in Kafka, delete a segment only if at least `retention.bytes` remain.
         let rest = bytes - segment.bytes;
-        let goes = is_old(segment) || rest >= bytes_max;
+        let deletable = is_old(segment) || rest >= bytes_max;
         bytes = rest;
-        goes
+        deletable
     };
-    let last = segments.iter().take_while(goes).last()?;
-    Some(Over { log_start: last.end, ends_segment: !last.sealed })
+    let last = segments.iter().take_while(deletable).last()?;
+    Some(Expired { log_start: last.end, ends_segment: !last.sealed })
 }
 
-/// The time of the newest record of a segment. One that names no time, or one that is yet to come, counts from when it was appended: it must
-/// not keep its segment for ever.
+/// Returns the time from which a segment's age is measured. This is its largest timestamp, or its last append time if
+/// that timestamp is missing or in the future. Otherwise one bad timestamp could retain the segment forever.
 fn newest(segment: &Extent, now: Timestamp) -> Option<Timestamp> {
     let is_past = (Timestamp(0)..=now).contains(&segment.max_timestamp);
     if is_past { Some(segment.max_timestamp) } else { segment.appended }
@@ -45,7 +47,7 @@ fn newest(segment: &Extent, now: Timestamp) -> Option<Timestamp> {
 mod tests {
     use super::*;
 
-    /// Segments of ten offsets and 100 bytes each; the last is active.
+    /// Builds segments of ten offsets and 100 bytes each. The last one is active.
     fn segments(newest: &[i64]) -> Vec<Extent> {
         let segment = |(at, time): (usize, &i64)| Extent {
             end: Offset(10 * (at as i64 + 1)),
@@ -62,11 +64,12 @@ mod tests {
     }
 
     fn start(newest: &[i64], config: &TopicConfig, now: i64) -> Option<(i64, bool)> {
-        over(&segments(newest), config, Some(Timestamp(now))).map(|over| (over.log_start.0, over.ends_segment))
+        expired(&segments(newest), config, Some(Timestamp(now)))
+            .map(|expired| (expired.log_start.0, expired.ends_segment))
     }
 
     #[test]
-    fn segments_go_when_their_newest_record_is_too_old() {
+    fn segments_expire_when_their_newest_record_is_too_old() {
         let config = config(100, -1);
         assert_eq!(start(&[5, 9, 20], &config, 105), None);
         assert_eq!(start(&[5, 9, 20], &config, 106), Some((10, false)));
@@ -78,11 +81,11 @@ mod tests {
     }
 
     #[test]
-    fn a_record_without_a_time_that_has_been_counts_from_when_it_was_appended() {
+    fn missing_or_future_timestamps_fall_back_to_the_append_time() {
         let start = |time: i64, appended: Option<i64>, now: Option<i64>| {
             let mut segments = segments(&[time, 1_000]);
             segments[0].appended = appended.map(Timestamp);
-            over(&segments, &config(100, -1), now.map(Timestamp)).map(|over| over.log_start.0)
+            expired(&segments, &config(100, -1), now.map(Timestamp)).map(|expired| expired.log_start.0)
         };
         for time in [-1, 900, i64::MAX] {
             assert_eq!(start(time, Some(50), Some(150)), None, "{time}");
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn so_much_is_kept_at_least() {
+    fn at_least_retention_bytes_are_kept() {
         for (bytes, expected) in [(300, None), (201, None), (200, Some((10, false))), (0, Some((30, true)))] {
             assert_eq!(start(&[1, 2, 3], &config(-1, bytes), 4), expected, "{bytes}");
         }

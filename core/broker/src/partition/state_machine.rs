@@ -1,7 +1,8 @@
-//! The state machines that apply the logs of Raft groups: the metadata image, and the records of a partition.
+//! Applies the committed entries of a Raft group: batches to a partition, or commands to the metadata image.
 //!
-//! `apply` is a pure function of the entries: the same on every replica, at every time, after every restart. It sees no
-//! clock but the one the leader wrote into the entry, and no configuration: each broker learns of a new one at another moment.
+//! [`Machine::apply`] is a pure function of the entries, so it gives the same result on every replica and after every
+//! restart. Its only clock is the time that the leader wrote into the entry. It reads no topic config, because config
+//! changes reach each broker at a different time.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -29,83 +30,84 @@ use crate::raft::Committed;
 use crate::rng::mix;
 use crate::time::Timestamp;
 
-/// The state that a group keeps beside the records.
+/// The replicated state of a Raft group, apart from its records.
 #[derive(Debug)]
-pub(crate) enum Fold {
-    /// The controller: the metadata image.
+pub(crate) enum ReplicatedState {
+    /// The controller's metadata image.
     Controller(Box<Image>),
     /// A partition.
     Partition(Partition),
 }
 
-/// Where a batch went.
+/// The result of appending a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Placed {
-    /// Whether it was there already.
+pub(crate) struct AppendInfo {
+    /// Whether the batch was already in the log.
     pub(crate) duplicate: bool,
     pub(crate) base_offset: Offset,
-    /// -1 unless the topic stamps at append.
+    /// -1 unless the topic uses `LogAppendTime`.
     pub(crate) log_append_time: Timestamp,
     pub(crate) log_start: Offset,
 }
 
-/// What came of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// A leader's first entry, or another that has no outcome.
+    /// The entry has no result, like a new leader's no-op entry.
     Nothing,
-    /// A batch was placed, was there already, or was refused.
-    Produced(Result<Placed, ErrorCode>),
-    /// A command was carried out or refused.
-    Commanded(Option<Origin>, Box<Result<ImageApplied, Rejection>>),
-    /// Each change of a consumer group was accepted or refused.
-    Coordinated(Vec<Result<(), ErrorCode>>),
-    /// The log starts here.
-    Starts(Offset),
+    /// A batch was appended, recognized as a duplicate, or rejected.
+    Produced(Result<AppendInfo, ErrorCode>),
+    /// A controller command was applied or rejected.
+    Command(Option<Origin>, Box<Result<ImageApplied, Rejection>>),
+    /// The result of each consumer group change in the entry.
+    GroupChanges(Vec<Result<(), ErrorCode>>),
+    /// The log start offset after the entry.
+    LogStart(Offset),
 }
 
 impl Outcome {
-    /// The rare situation it is, if it is one.
-    pub(crate) fn mark(&self) -> Option<&'static str> {
+    /// Returns the coverage point that this outcome hits, if any.
+    pub(crate) fn coverage_point(&self) -> Option<&'static str> {
         match self {
-            Self::Produced(Ok(placed)) if placed.duplicate => Some(coverage::DUPLICATE_ANSWERED),
+            Self::Produced(Ok(info)) if info.duplicate => Some(coverage::DUPLICATE_ANSWERED),
             Self::Produced(Err(ErrorCode::OutOfOrderSequenceNumber)) => Some(coverage::SEQUENCE_GAP),
-            Self::Produced(Ok(_) | Err(_)) | Self::Nothing | Self::Commanded(..) | Self::Coordinated(_) => None,
-            Self::Starts(_) => Some(coverage::LOG_START_MOVED),
+            Self::Produced(Ok(_) | Err(_)) | Self::Nothing | Self::Command(..) | Self::GroupChanges(_) => None,
+            Self::LogStart(_) => Some(coverage::LOG_START_MOVED),
         }
     }
 }
 
-/// An entry that this version does not know: a newer one wrote it.
+/// The error for an entry that this version cannot decode, because a newer version wrote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Unknown(pub(crate) Index);
 
-/// What an entry says.
+/// A decoded entry. Each `Timestamp` is the leader's time at proposal, and each `bool` is whether to roll the active
+/// segment first.
 enum Content {
-    /// The members of the group change.
+    /// A Raft configuration change.
     Configuration,
-    /// A leader's first entry. It has no head.
-    TermBegins,
-    /// A record batch, when its leader proposed it, and whether it begins a segment.
+    /// A new leader's first entry, which has no header.
+    NoOp,
+    /// A record batch.
     Batch(Timestamp, Option<bool>),
-    /// A command for the controller, and when its leader proposed it.
+    /// A controller command.
     Command(Timestamp, Box<Command>),
-    /// Changes of consumer groups, when their leader proposed them, and whether they begin a segment.
+    /// Changes to consumer groups.
     Groups(Timestamp, bool, Vec<GroupWrite>),
-    /// Where the log is to start, when its leader proposed that, and whether a segment ends before.
+    /// A new log start offset.
     LogStart(Timestamp, bool, Offset),
-    /// How far the log is to be compacted, and when its leader proposed that.
+    /// A new compaction goal.
     Compact(Timestamp, Goal),
 }
 
 impl Content {
-    /// None if a version that knows feature levels up to `newest` does not know it.
+    /// Returns `None` if a broker that supports feature levels up to `newest` cannot decode the entry.
     fn of(entry: &Committed, newest: FeatureLevel) -> Option<Self> {
         if entry.change {
             return Some(Self::Configuration);
         }
         if entry.context.is_empty() {
-            return Some(Self::TermBegins);
+            return Some(Self::NoOp);
         }
         let EntryHead { kind, stamp, rolls } = EntryHead::decode(&entry.context)?;
         if rolls.is_some() && !newest.formats().rolls {
@@ -124,28 +126,28 @@ impl Content {
     }
 }
 
-/// A state machine: records, what is folded beside them, and a digest of it all.
+/// The state machine of one replica: its log, its other replicated state, and a digest of the applied entries.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) log: Log,
-    pub(crate) fold: Fold,
+    pub(crate) replicated: ReplicatedState,
     pub(crate) applied: Index,
     pub(crate) applied_term: Term,
-    /// The largest stamp applied: the group's time.
+    /// The Raft group's time: the largest leader timestamp applied so far.
     pub(crate) group_time: Timestamp,
     pub(crate) digest: u64,
-    /// Of a partition: producers with an id below this may begin anywhere. Comes from the image, and never changes.
-    heirs_below: ProducerId,
-    /// Of a partition: what it remembers of producers.
+    /// Unknown producers with a lower id may start at any sequence. Comes from the metadata image and never changes.
+    inherited_below: ProducerId,
+    /// The limits on a partition's producer state.
     bounds: Bounds,
-    /// The newest feature level that this broker knows.
+    /// The newest feature level that this broker supports.
     newest: FeatureLevel,
-    /// Of a partition: what came of the batch of the entry that was applied last, for events.
-    pub(crate) judged: Option<AppliedBatch>,
+    /// The validation result of the last applied entry's batch, for events.
+    pub(crate) last_batch: Option<AppliedBatch>,
     mutants: Mutants,
 }
 
-/// What a checkpoint keeps of a machine, beside the records.
+/// The encoding of a state machine in a checkpoint, excluding the records.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WireState {
     #[prost(uint32, tag = "1")]
@@ -154,17 +156,17 @@ struct WireState {
     digest: u64,
     #[prost(sint64, tag = "3")]
     group_time: i64,
-    /// Of version 1: the one part there was, and which.
+    /// Version 1 only: the single part. `controller` is set if it is the metadata image.
     #[prost(bytes = "bytes", tag = "4")]
-    fold: Bytes,
+    replicated: Bytes,
     #[prost(bool, tag = "5")]
     controller: bool,
-    /// From version 2 on.
+    /// Since version 2.
     #[prost(message, repeated, tag = "6")]
     parts: Vec<WirePart>,
 }
 
-/// A part of the state, by its name.
+/// One part of the state. `kind` is one of the constants below.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WirePart {
     #[prost(uint32, tag = "1")]
@@ -175,22 +177,22 @@ struct WirePart {
     bytes: Bytes,
 }
 
-/// The metadata image, in the versions of its snapshots.
+/// The metadata image. The part's version is the snapshot version.
 const IMAGE: u32 = 1;
 /// The producers of a partition.
 const PRODUCERS: u32 = 2;
 const PRODUCERS_VERSION: u32 = 1;
 /// The consumer groups that a partition coordinates.
 const GROUPS: u32 = 3;
-/// How far the log of a partition is to be compacted.
+/// The compaction goal of a partition.
 const GOAL: u32 = 4;
 const GOAL_VERSION: u32 = 1;
 
 impl WireState {
-    /// What there is, by name.
+    /// Returns the kind and bytes of each part, after checking that this broker supports it.
     fn parts(self, newest: FeatureLevel) -> Result<Vec<(u32, Bytes)>, Unreadable> {
         if self.version == 1 {
-            return Ok(vec![(if self.controller { IMAGE } else { PRODUCERS }, self.fold)]);
+            return Ok(vec![(if self.controller { IMAGE } else { PRODUCERS }, self.replicated)]);
         }
         let part = |part: WirePart| {
             match part.kind {
@@ -209,67 +211,78 @@ impl WireState {
     }
 }
 
-/// What a checkpoint kept of a machine.
+/// The state decoded from a checkpoint.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    /// The version of the checkpoint.
+    /// The checkpoint's format version.
     pub(crate) version: u32,
-    fold: Fold,
+    replicated: ReplicatedState,
     digest: u64,
     group_time: Timestamp,
 }
 
 impl Machine {
-    /// A machine that nothing was applied to. `newest` is the newest feature level that this broker knows.
-    pub(crate) fn new(mut log: Log, fold: Fold, bounds: Bounds, newest: FeatureLevel, mutants: Mutants) -> Self {
+    /// Creates a state machine with no applied entries. `newest` is the newest feature level that this broker supports.
+    pub(crate) fn new(
+        mut log: Log,
+        replicated: ReplicatedState,
+        bounds: Bounds,
+        newest: FeatureLevel,
+        mutants: Mutants,
+    ) -> Self {
         log.plant(mutants);
         Self {
             log,
-            fold,
+            replicated,
             applied: Index(0),
             applied_term: Term(0),
             group_time: Timestamp(0),
             digest: 0,
-            heirs_below: ProducerId(0),
+            inherited_below: ProducerId(0),
             bounds,
             newest,
-            judged: None,
+            last_batch: None,
             mutants,
         }
     }
 
-    /// Says which producers may continue in mid-sequence here, from the former topic of this name. Before anything is applied.
-    pub(crate) fn inherit(&mut self, heirs_below: ProducerId) {
-        self.heirs_below = heirs_below;
-        if let Fold::Partition(partition) = &mut self.fold {
-            partition.producers.inherit(heirs_below);
+    /// Lets producers of a deleted topic with the same name continue their sequences. See [`Producers::inherit`]. Must
+    /// be called before any entry is applied.
+    pub(crate) fn inherit(&mut self, inherited_below: ProducerId) {
+        self.inherited_below = inherited_below;
+        if let ReplicatedState::Partition(partition) = &mut self.replicated {
+            partition.producers.inherit(inherited_below);
         }
     }
 
-    /// Says what the partition is for, which only the image knows. A checkpoint holds what came of it.
-    pub(crate) fn take_kind(&mut self, kind: TopicKind) {
-        if let (Fold::Partition(partition), TopicKind::Offsets) = (&mut self.fold, kind) {
+    /// Creates the coordinator state if the topic's kind needs it and no checkpoint has restored it.
+    pub(crate) fn set_topic_kind(&mut self, kind: TopicKind) {
+        if let (ReplicatedState::Partition(partition), TopicKind::Offsets) = (&mut self.replicated, kind) {
             partition.coordinator.get_or_insert_with(|| Coordinator::Groups(Groups::default()));
         }
     }
 
-    /// The consumer groups that it coordinates, if it is for that.
+    /// Returns the consumer groups, if this is a partition of `__consumer_offsets`.
     pub(crate) fn groups(&self) -> Option<&Groups> {
-        let Fold::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) = &self.fold else {
+        let ReplicatedState::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) =
+            &self.replicated
+        else {
             return None;
         };
         Some(groups)
     }
 
-    /// What a checkpoint of this version keeps beside the records; [`Machine::read`] is its inverse.
+    /// Encodes the state for a checkpoint in format `version`. [`Machine::read`] is the inverse.
     pub(crate) fn state(&self, version: u32) -> Bytes {
         let part = |kind, version, bytes| WirePart { kind, version, bytes };
-        let mut parts = match &self.fold {
-            Fold::Controller(image) if self.mutants.planted(Mutant::TombstonesUnsaved) => {
+        let mut parts = match &self.replicated {
+            ReplicatedState::Controller(image) if self.mutants.planted(Mutant::TombstonesUnsaved) => {
                 vec![part(IMAGE, image.version(), image.encode_without_tombstones())]
             }
-            Fold::Controller(image) => vec![part(IMAGE, image.version(), image.encode())],
-            Fold::Partition(partition) => vec![part(PRODUCERS, PRODUCERS_VERSION, partition.producers.encode())],
+            ReplicatedState::Controller(image) => vec![part(IMAGE, image.version(), image.encode())],
+            ReplicatedState::Partition(partition) => {
+                vec![part(PRODUCERS, PRODUCERS_VERSION, partition.producers.encode())]
+            }
         };
         parts.extend(self.groups().map(|groups| part(GROUPS, table::VERSION, groups.encode())));
         let goal = Some(self.goal()).filter(|goal| *goal != Goal::default());
@@ -279,31 +292,31 @@ impl Machine {
         let state = match version {
             1 => {
                 let [WirePart { kind, bytes, .. }] = <[WirePart; 1]>::try_from(parts).expect("version 1 has one part");
-                WireState { fold: bytes, controller: kind == IMAGE, ..state }
+                WireState { replicated: bytes, controller: kind == IMAGE, ..state }
             }
             _ => WireState { parts, ..state },
         };
         state.encode_to_vec().into()
     }
 
-    /// Reads what a checkpoint kept; [`Machine::load`] takes it up.
+    /// Decodes the state from a checkpoint, to be passed to [`Machine::load`].
     pub(crate) fn read(&self, state: Bytes) -> Result<Loaded, Unreadable> {
         let state: WireState = decode_exact(state)?;
         Unreadable::version(state.version, self.newest.formats().checkpoint)?;
         let (version, digest, group_time) = (state.version, state.digest, Timestamp(state.group_time));
         let mut parts = state.parts(self.newest)?.into_iter().peekable();
-        let fold = match (&self.fold, parts.next()) {
-            (Fold::Controller(_), Some((IMAGE, bytes))) => {
+        let replicated = match (&self.replicated, parts.next()) {
+            (ReplicatedState::Controller(_), Some((IMAGE, bytes))) => {
                 let image = Image::decode(bytes, self.newest).map_err(|error| match error {
                     SnapshotError::Version(_) => Unreadable::Newer(error.to_string()),
                     error => Unreadable::malformed(error),
                 })?;
-                Fold::Controller(Box::new(image))
+                ReplicatedState::Controller(Box::new(image))
             }
-            (Fold::Partition(_), Some((PRODUCERS, bytes))) => {
+            (ReplicatedState::Partition(_), Some((PRODUCERS, bytes))) => {
                 let table = Producers::decode(bytes).map_err(Unreadable::malformed)?;
                 let mut table = producers(table, self.bounds, self.mutants);
-                table.inherit(self.heirs_below);
+                table.inherit(self.inherited_below);
                 let coordinator = match parts.next_if(|(kind, _)| *kind == GROUPS) {
                     Some((_, bytes)) => Some(Coordinator::Groups(Groups::decode(bytes)?)),
                     None => None,
@@ -312,22 +325,22 @@ impl Machine {
                     Some((_, bytes)) => Goal::decode(bytes)?,
                     None => Goal::default(),
                 };
-                Fold::Partition(Partition { producers: table, coordinator, goal })
+                ReplicatedState::Partition(Partition { producers: table, coordinator, goal })
             }
-            (Fold::Controller(_) | Fold::Partition(_), _) => {
+            (ReplicatedState::Controller(_) | ReplicatedState::Partition(_), _) => {
                 return Err(Unreadable::malformed("the state is of another kind of group"));
             }
         };
         if parts.next().is_some() {
             return Err(Unreadable::malformed("a part of the state is out of place"));
         }
-        Ok(Loaded { version, fold, digest, group_time })
+        Ok(Loaded { version, replicated, digest, group_time })
     }
 
-    /// Becomes what a checkpoint kept.
+    /// Replaces the state with that of a checkpoint.
     pub(crate) fn load(&mut self, applied: Index, applied_term: Term, loaded: Loaded) {
-        let Loaded { version: _, fold, digest, group_time } = loaded;
-        self.fold = fold;
+        let Loaded { version: _, replicated, digest, group_time } = loaded;
+        self.replicated = replicated;
         self.applied = applied;
         self.applied_term = applied_term;
         self.digest = digest;
@@ -337,29 +350,30 @@ impl Machine {
         }
     }
 
-    /// The one bound of what clients with isolation level `read_committed` are given: there are no transactions yet.
+    /// Returns the last stable offset, the limit for `read_committed` consumers. Without transactions, it is the log
+    /// end offset.
     pub(crate) fn last_stable(&self) -> Offset {
         self.log.next_offset()
     }
 
-    /// Folds one committed entry in.
+    /// Applies one committed entry.
     ///
     /// # Errors
     ///
-    /// If this version does not know what it says: nothing is folded in then. To pass over it would make this replica another than those
-    /// that do know.
+    /// If this version cannot decode the entry. The state is left unchanged, because skipping the entry would make this
+    /// replica diverge from those that can decode it.
     pub(crate) fn apply(&mut self, entry: &Committed) -> Result<Outcome, Unknown> {
         assert_eq!(entry.index, self.applied.next(), "entries are applied in order");
         let content = match Content::of(entry, self.newest) {
-            None if self.mutants.planted(Mutant::FieldDropped) => Content::TermBegins,
+            None if self.mutants.planted(Mutant::FieldDropped) => Content::NoOp,
             content => content.ok_or(Unknown(entry.index))?,
         };
         self.applied = entry.index;
         self.applied_term = entry.term;
-        self.judged = None;
+        self.last_batch = None;
         let outcome = match content {
             Content::Configuration => self.pass(entry.index),
-            Content::TermBegins => self.begin_term(entry),
+            Content::NoOp => self.begin_term(entry),
             Content::Batch(stamp, rolls) => {
                 self.group_time = self.group_time.max(stamp);
                 self.produce(entry, stamp, rolls)
@@ -370,47 +384,53 @@ impl Machine {
             }
             Content::Groups(stamp, rolls, parts) => {
                 self.group_time = self.group_time.max(stamp);
-                self.coordinate(entry, rolls, &parts)
+                self.apply_group_changes(entry, rolls, &parts)
             }
             Content::LogStart(stamp, rolls, offset) => {
                 self.group_time = self.group_time.max(stamp);
-                self.judged = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
-                self.start_log_at(entry.index, rolls, offset)
+                self.last_batch = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
+                self.advance_log_start(entry.index, rolls, offset)
             }
             Content::Compact(stamp, goal) => {
                 self.group_time = self.group_time.max(stamp);
-                self.judged = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
-                self.aim_at(entry.index, goal)
+                self.last_batch = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
+                self.set_compaction_goal(entry.index, goal)
             }
         };
-        let what = match &outcome {
+        let result_hash = match &outcome {
             Outcome::Nothing => 0,
-            Outcome::Produced(Ok(placed)) => placed.base_offset.0 as u64,
+            Outcome::Produced(Ok(info)) => info.base_offset.0 as u64,
             Outcome::Produced(Err(error)) => (1 << 62) | error.code() as u16 as u64,
-            Outcome::Commanded(..) => 2 << 62,
-            Outcome::Coordinated(results) => results.iter().fold(3 << 62, |what, result| {
-                mix(what ^ result.as_ref().map_or_else(|error| error.code() as u16 as u64, |()| 0))
+            Outcome::Command(..) => 2 << 62,
+            Outcome::GroupChanges(results) => results.iter().fold(3 << 62, |result_hash, result| {
+                mix(result_hash ^ result.as_ref().map_or_else(|error| error.code() as u16 as u64, |()| 0))
             }),
-            Outcome::Starts(offset) => mix(offset.0 as u64),
+            Outcome::LogStart(offset) => mix(offset.0 as u64),
         };
-        self.digest = [entry.index.0, entry.term.0, crate::raft::digest(entry), what, self.log.next_offset().0 as u64]
-            .iter()
-            .fold(self.digest, |digest, word| mix(digest.rotate_left(29) ^ mix(*word)));
+        self.digest =
+            [entry.index.0, entry.term.0, crate::raft::digest(entry), result_hash, self.log.next_offset().0 as u64]
+                .iter()
+                .fold(self.digest, |digest, value| mix(digest.rotate_left(29) ^ mix(*value)));
         Ok(outcome)
     }
 
     fn produce(&mut self, entry: &Committed, stamp: Timestamp, rolls: Option<bool>) -> Outcome {
-        match &self.fold {
-            Fold::Partition(_) => Outcome::Produced(self.place(entry, stamp, rolls)),
-            Fold::Controller(_) => self.pass(entry.index),
+        match &self.replicated {
+            ReplicatedState::Partition(_) => Outcome::Produced(self.append_batch(entry, stamp, rolls)),
+            ReplicatedState::Controller(_) => self.pass(entry.index),
         }
     }
 
-    fn place(&mut self, entry: &Committed, stamp: Timestamp, rolls: Option<bool>) -> Result<Placed, ErrorCode> {
-        let Fold::Partition(Partition { producers, .. }) = &mut self.fold else {
+    fn append_batch(
+        &mut self,
+        entry: &Committed,
+        stamp: Timestamp,
+        rolls: Option<bool>,
+    ) -> Result<AppendInfo, ErrorCode> {
+        let ReplicatedState::Partition(Partition { producers, .. }) = &mut self.replicated else {
             return Err(ErrorCode::InvalidRequest);
         };
-        // The leader checked it before it proposed.
+        // The leader validated the batch before proposing it.
         let batch = Batch::parse(entry.data.clone()).map_err(|_| ErrorCode::CorruptMessage)?;
         let silence_ms = match self.mutants.planted(Mutant::ExpiresSoon) {
             true => self.bounds.silence_ms / 2,
@@ -430,11 +450,11 @@ impl Machine {
         let rolls = rolls.filter(|_| !self.mutants.planted(Mutant::RollByOwnSize));
         let rolls = if self.mutants.planted(Mutant::NeverRolls) { Some(false) } else { rolls };
         if rolls == Some(true) {
-            // Also if the batch is refused: the leader counts on it.
+            // Roll even if the batch is rejected, because the leader's segment size accounting assumes it.
             self.log.roll();
         }
         let sequence = batch.producer_id().map(|id| (id, batch.producer_epoch(), batch.base_sequence()));
-        let judged = |fate| Some(AppliedBatch { stamp, sequence, count: batch.record_count(), fate });
+        let last_batch = |fate| Some(AppliedBatch { stamp, sequence, count: batch.record_count(), fate });
         let (base_offset, appended, duplicate) = match verdict {
             Verdict::Append => {
                 let base = self.log.next_offset();
@@ -454,21 +474,26 @@ impl Machine {
             }
             Verdict::Duplicate { base_offset, timestamp } => (base_offset, timestamp, true),
             Verdict::Reject(error) => {
-                self.judged = judged(BatchOutcome::Refused(error));
+                self.last_batch = last_batch(BatchOutcome::Refused(error));
                 return Err(error);
             }
         };
-        self.judged =
-            judged(if duplicate { BatchOutcome::Duplicate(base_offset) } else { BatchOutcome::Appended(base_offset) });
-        // What the topic wants was decided by the leader that proposed the batch.
+        self.last_batch = last_batch(if duplicate {
+            BatchOutcome::Duplicate(base_offset)
+        } else {
+            BatchOutcome::Appended(base_offset)
+        });
+        // The leader set the timestamp type in the batch header before proposing it.
         let stamped = batch.header().is_log_append_time();
         let log_append_time = if stamped { appended } else { Timestamp(NO_TIMESTAMP) };
-        Ok(Placed { duplicate, base_offset, log_append_time, log_start: self.log.log_start() })
+        Ok(AppendInfo { duplicate, base_offset, log_append_time, log_start: self.log.log_start() })
     }
 
-    /// Judges changes of consumer groups one after the other; the records of each that is accepted get the next offsets.
-    fn coordinate(&mut self, entry: &Committed, rolls: bool, parts: &[GroupWrite]) -> Outcome {
-        let Fold::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) = &mut self.fold else {
+    /// Applies consumer group changes in order, and appends the records of each accepted change to the log.
+    fn apply_group_changes(&mut self, entry: &Committed, rolls: bool, parts: &[GroupWrite]) -> Outcome {
+        let ReplicatedState::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) =
+            &mut self.replicated
+        else {
             return self.pass(entry.index);
         };
         if rolls {
@@ -480,52 +505,53 @@ impl Machine {
             self.log.append(batch.assign(self.log.next_offset(), epoch), self.group_time);
             Ok(())
         });
-        Outcome::Coordinated(results.collect())
+        Outcome::GroupChanges(results.collect())
     }
 
-    /// The log starts here from now on, or where it does already, or at its end. Nothing else ever moves its start, so that all replicas give
-    /// clients the same.
-    fn start_log_at(&mut self, index: Index, ends_segment: bool, offset: Offset) -> Outcome {
-        let Fold::Partition(_) = &self.fold else { return self.pass(index) };
+    /// Advances the log start offset to `offset`, capped at the log end offset. Only these entries move it, so all
+    /// replicas serve the same range.
+    fn advance_log_start(&mut self, index: Index, ends_segment: bool, offset: Offset) -> Outcome {
+        let ReplicatedState::Partition(_) = &self.replicated else { return self.pass(index) };
         if ends_segment {
             self.log.roll();
         }
         self.log.set_log_start(offset.min(self.log.next_offset()));
-        Outcome::Starts(self.log.log_start())
+        Outcome::LogStart(self.log.log_start())
     }
 
-    /// The log is to be compacted so far, by and by.
-    fn aim_at(&mut self, index: Index, goal: Goal) -> Outcome {
+    /// Stores a valid, higher compaction goal. The replica compacts its log later.
+    fn set_compaction_goal(&mut self, index: Index, goal: Goal) -> Outcome {
         let end = self.log.next_offset();
-        let Fold::Partition(partition) = &mut self.fold else { return self.pass(index) };
+        let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
         if goal.compacted.to <= end && goal.compacted.to > partition.goal.compacted.to {
             partition.goal = goal;
         }
         Outcome::Nothing
     }
 
-    /// The first version of a checkpoint that can say all of the state.
+    /// Returns the lowest checkpoint version that can represent the state.
     pub(crate) fn version_min(&self) -> u32 {
         if self.groups().is_some() || self.goal() != Goal::default() { 2 } else { 1 }
     }
 
-    /// How far the log is to be compacted.
+    /// Returns the compaction goal.
     pub(crate) fn goal(&self) -> Goal {
-        match &self.fold {
-            Fold::Partition(partition) => partition.goal,
-            Fold::Controller(_) => Goal::default(),
+        match &self.replicated {
+            ReplicatedState::Partition(partition) => partition.goal,
+            ReplicatedState::Controller(_) => Goal::default(),
         }
     }
 
-    /// Whether the partition would take the batch for the first of its producer, in mid-sequence, as far as is applied.
-    pub(crate) fn begins_anywhere(&self, batch: &Batch) -> bool {
-        let Fold::Partition(Partition { producers, .. }) = &self.fold else { return false };
+    /// Returns whether, in the applied state, the batch would be accepted from an unknown producer with a sequence
+    /// above 0.
+    pub(crate) fn starts_mid_sequence(&self, batch: &Batch) -> bool {
+        let ReplicatedState::Partition(Partition { producers, .. }) = &self.replicated else { return false };
         let unknown = batch.producer_id().is_some_and(|id| producers.last(id).is_none());
         unknown && batch.base_sequence() > 0 && producers.verdict(batch) == Verdict::Append
     }
 
     fn command(&mut self, index: Index, mut command: Command) -> Outcome {
-        let Fold::Controller(image) = &mut self.fold else {
+        let ReplicatedState::Controller(image) = &mut self.replicated else {
             return Outcome::Nothing;
         };
         if let (true, Command::CreateTopic(create)) = (self.mutants.planted(Mutant::AlwaysThreeReplicas), &mut command)
@@ -537,26 +563,26 @@ impl Machine {
             image.forget_commands();
         }
         let origin = command.origin();
-        Outcome::Commanded(origin, Box::new(image.apply(index, command)))
+        Outcome::Command(origin, Box::new(image.apply(index, command)))
     }
 
-    /// A leader's term begins, with records or without.
+    /// Starts a leader epoch, even if the term will have no records.
     fn begin_term(&mut self, entry: &Committed) -> Outcome {
         self.log.start_epoch(i32::try_from(entry.term.0).expect("a term fits a leader epoch"));
         self.pass(entry.index)
     }
 
     fn pass(&mut self, index: Index) -> Outcome {
-        if let Fold::Controller(image) = &mut self.fold {
+        if let ReplicatedState::Controller(image) = &mut self.replicated {
             image.pass(index);
         }
         Outcome::Nothing
     }
 
-    /// A batch is proposed: gives its bytes for the log, and lets planted bugs do what comes too early.
+    /// Returns the entry data for a batch being proposed. Also a hook for planted bugs that act before the commit.
     pub(crate) fn proposed(&mut self, batch: &Batch) -> Bytes {
-        if let (true, Fold::Partition(Partition { producers, .. })) =
-            (self.mutants.planted(Mutant::ProducersEarly), &mut self.fold)
+        if let (true, ReplicatedState::Partition(Partition { producers, .. })) =
+            (self.mutants.planted(Mutant::ProducersEarly), &mut self.replicated)
             && producers.verdict(batch) == Verdict::Append
         {
             producers.record(batch, self.log.next_offset(), self.group_time);
@@ -568,17 +594,17 @@ impl Machine {
         batch.bytes()
     }
 
-    /// A replica begins to lead.
-    pub(crate) fn lead(&mut self) {
+    /// A hook for a planted bug, called when the replica becomes leader.
+    pub(crate) fn on_elected(&mut self) {
         if self.mutants.planted(Mutant::ProducersForgotten)
-            && let Fold::Partition(Partition { producers, .. }) = &mut self.fold
+            && let ReplicatedState::Partition(Partition { producers, .. }) = &mut self.replicated
         {
             *producers = Producers::default();
         }
     }
 }
 
-/// The table with its bounds, and the number of batches it remembers, which a planted bug makes too small.
+/// Applies the limits and any planted bugs to a producer table.
 pub(crate) fn producers(mut producers: Producers, bounds: Bounds, mutants: Mutants) -> Producers {
     producers.bound(bounds.producers);
     producers.plant(mutants);
@@ -596,7 +622,7 @@ mod tests {
 
     fn partition(segment_bytes: u64) -> Machine {
         let (bounds, mutants) = (Bounds::default(), Mutants::default());
-        let fold = producers(Producers::default(), bounds, mutants);
+        let replicated = producers(Producers::default(), bounds, mutants);
         let settings = Settings {
             segment_bytes,
             index_interval_bytes: 512,
@@ -606,10 +632,16 @@ mod tests {
             compaction_keys: 100,
             compaction_bytes: 1_000,
         };
-        Machine::new(Log::new(settings), Fold::Partition(fold.into()), bounds, FeatureLevel::NEWEST, mutants)
+        Machine::new(
+            Log::new(settings),
+            ReplicatedState::Partition(replicated.into()),
+            bounds,
+            FeatureLevel::NEWEST,
+            mutants,
+        )
     }
 
-    /// Where the sealed segments of a replica end whose leader says this of each batch.
+    /// Applies one batch per roll flag, and returns the end offsets of the sealed segments.
     fn ends(segment_bytes: u64, rolls: &[Option<bool>]) -> Vec<Offset> {
         let mut machine = partition(segment_bytes);
         for (index, rolls) in (1..).zip(rolls) {
@@ -630,18 +662,18 @@ mod tests {
     }
 
     #[test]
-    fn segments_begin_where_the_leader_says() {
-        let said = [false, false, true, false, true].map(Some);
+    fn segments_roll_where_the_leader_decides() {
+        let rolls = [false, false, true, false, true].map(Some);
         for segment_bytes in [1, 400, 100_000] {
-            assert_eq!(ends(segment_bytes, &said), [Offset(2), Offset(4)], "whatever a replica would do");
+            assert_eq!(ends(segment_bytes, &rolls), [Offset(2), Offset(4)], "whatever a replica would do");
         }
-        // Up to feature level 1 leaders say nothing.
+        // Up to feature level 1, entries have no roll flag.
         assert_eq!(ends(400, &[None; 5]), [Offset(2), Offset(4)]);
         assert_eq!(ends(100_000, &[None; 5]), []);
     }
 
     #[test]
-    fn a_state_of_a_newer_version_is_told_from_a_damaged_one() {
+    fn newer_state_is_distinguished_from_malformed_state() {
         let (machine, newest) = (partition(4_096), FeatureLevel::NEWEST);
         for version in 1..=newest.formats().checkpoint {
             assert!(machine.read(machine.state(version)).is_ok_and(|loaded| loaded.version == version));
@@ -654,7 +686,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_knows_the_entries_of_its_levels_and_no_others() {
+    fn entry_kinds_require_their_feature_level() {
         let known = |kind, rolls, data: &Bytes| {
             let context = EntryHead { kind, stamp: Timestamp(1), rolls }.encode();
             let entry =
@@ -670,7 +702,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_knows_the_parts_of_its_levels_and_each_in_its_place() {
+    fn state_parts_require_their_feature_level_and_order() {
         let machine = partition(4_096);
         let state = WireState::decode(machine.state(FeatureLevel::NEWEST.formats().checkpoint)).expect("a state");
         let with = |more: &[&WirePart]| {

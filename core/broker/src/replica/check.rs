@@ -10,7 +10,7 @@ use crate::journal::{Journal, Ticket};
 use crate::level::FeatureLevel;
 use crate::log::Extent;
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::partition::state_machine::Fold;
+use crate::partition::state_machine::ReplicatedState;
 use crate::peer::SnapshotMessage;
 use crate::time::{Instant, Timestamp};
 
@@ -69,7 +69,7 @@ impl Replica {
             log.active_since() <= Some(machine.group_time),
             "the active segment is not newer than the Raft group's time"
         );
-        if let Fold::Partition(partition) = &machine.fold {
+        if let ReplicatedState::Partition(partition) = &machine.replicated {
             partition.producers.check_table(machine.group_time);
         }
     }

@@ -16,7 +16,7 @@ use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
-use crate::log::{Compacted, NotNow};
+use crate::log::{Compacted, CompactionNotStarted};
 use crate::mutants::Mutant;
 use crate::partition::compaction::{Goal, due};
 use crate::partition::entry::{EntryHead, EntryKind};
@@ -128,7 +128,7 @@ impl Replica {
             self.horizon.forget(*replica);
         }
         self.horizon.restarts = self.mutants.planted(Mutant::HorizonRestarts);
-        let compacted = self.machine.log.marked_compacted().to;
+        let compacted = self.machine.log.recorded_compaction().to;
         let (due, lagging) = self.horizon.advance(compacted, &others, retention, now);
         (due, members.into_iter().filter(|(_, replica)| lagging.contains(replica)).collect())
     }
@@ -191,7 +191,7 @@ impl Replicas {
         if replica.mutants.planted(Mutant::LevelNeverReported) {
             return;
         }
-        let compacted = if settled { replica.machine.log.marked_compacted().to } else { Offset(0) };
+        let compacted = if settled { replica.machine.log.recorded_compaction().to } else { Offset(0) };
         let message = message(replica, to, index, SnapshotBody::Compacted(compacted));
         self.send_snapshot_message(node, message);
     }
@@ -229,7 +229,7 @@ impl Replicas {
                     return;
                 }
                 // The next retention pass queues the log again if necessary.
-                Err(NotNow::Done | NotNow::NotReady) => {}
+                Err(CompactionNotStarted::Done | CompactionNotStarted::NotReady) => {}
             }
         }
     }
@@ -277,7 +277,7 @@ impl Replicas {
         if !replica.config.compacts && replica.machine.groups().is_none() {
             assert!(since.is_empty(), "an uncompacted log has no tombstone horizon");
         } else if raft.serving() && replica.transfer.is_idle() {
-            let own = replica.machine.log.marked_compacted().to;
+            let own = replica.machine.log.recorded_compaction().to;
             let mut all = own;
             for (node, member) in raft.conf().nodes.iter().filter(|(_, member)| *member != raft.replica()) {
                 let to = reported.get(member).copied().unwrap_or(Offset(0));

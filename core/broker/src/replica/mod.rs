@@ -206,7 +206,7 @@ impl Replica {
                     break;
                 }
             };
-            if let Some(mark) = outcome.mark() {
+            if let Some(mark) = outcome.coverage_point() {
                 out.event(Event::Sometimes(mark));
             }
             emit_applied(self.raft.id(), &mut self.machine, out);
@@ -221,7 +221,7 @@ impl Replica {
         self.raft.applied(self.machine.applied.min(self.raft.commit()), out, output);
         self.raft.release();
         if !was_serving && self.raft.serving() {
-            self.machine.lead();
+            self.machine.on_elected();
         }
     }
 
@@ -366,14 +366,14 @@ impl Replica {
     /// files can then be removed.
     pub(crate) fn checkpoint_durable(&mut self, durable: Ticket, out: &mut Effects) {
         if let Some((_, manifest)) = self.removing.take_if(|(ticket, _)| *ticket <= durable) {
-            self.machine.log.removal_marked(&manifest);
+            self.machine.log.removal_recorded(&manifest);
         }
         if let Checkpoint::Recording { ticket, applied } = self.checkpoint
             && ticket <= durable
         {
             self.checkpoint = Checkpoint::Idle;
             (self.checkpoint_index, self.checkpoint_term) = applied;
-            self.machine.log.checkpoint_marked();
+            self.machine.log.checkpoint_recorded();
             self.checkpoint_conf = self.conf.clone();
             self.raft.checkpointed(applied.0, applied.1, &self.checkpoint_conf);
             out.event(Event::Checkpointed { group: self.raft.id(), applied: applied.0 });
@@ -392,7 +392,7 @@ impl Replica {
 
     /// Returns whether the replica has no pending file work: no write, checkpoint, removal, repair or transfer.
     fn is_storage_idle(&self, checkpoint_bytes: u64) -> bool {
-        self.machine.log.is_at_rest()
+        self.machine.log.is_idle()
             && self.checkpoint == Checkpoint::Idle
             && self.removing.is_none()
             && self.machine.log.removal().is_none()
@@ -437,7 +437,7 @@ impl Replica {
 
 /// Emits the events for an applied entry and for its batch.
 fn emit_applied(group: RaftGroupId, machine: &mut Machine, out: &mut Effects) {
-    if let Some(judged) = machine.judged.take() {
+    if let Some(judged) = machine.last_batch.take() {
         out.event(Event::Judged { group, index: machine.applied, judged });
     }
     out.event(applied_event(group, machine));

@@ -210,7 +210,7 @@ impl Replicas {
         }
         while let Some(group) = self.scrubs.first().copied() {
             let idle = config.mutants.planted(Mutant::ScrubIdle);
-            if !idle && self.running.get_mut(&group).is_some_and(|replica| replica.machine.log.scrub_on()) {
+            if !idle && self.running.get_mut(&group).is_some_and(|replica| replica.machine.log.continue_scrub()) {
                 if config.mutants.planted(Mutant::ScrubOnce) {
                     self.scrubs.remove(&group);
                 }

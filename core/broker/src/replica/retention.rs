@@ -10,7 +10,7 @@ use crate::controller::configs::TopicConfig;
 use crate::id::{Offset, RaftGroupId};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
-use crate::partition::retention::{Over, over};
+use crate::partition::retention::{Expired, expired};
 use crate::raft::Token;
 use crate::requests::Waiter;
 use crate::time::Timestamp;
@@ -27,12 +27,12 @@ impl Replica {
     }
 
     /// Returns the prefix of the log that has expired, if any.
-    fn over(&self, now: Option<Timestamp>) -> Option<Over> {
+    fn expired(&self, now: Option<Timestamp>) -> Option<Expired> {
         let log = &self.machine.log;
         if !log.is_usable() || !self.config.deletes || self.machine.groups().is_some() {
             return None;
         }
-        over(&log.extents().collect::<Vec<_>>(), &self.config, now)
+        expired(&log.extents().collect::<Vec<_>>(), &self.config, now)
     }
 }
 
@@ -66,7 +66,7 @@ impl Replicas {
             let time = if by_group_time { Some(replica.machine.group_time) } else { now };
             self.schedule_compaction(group, time, stamp, cx);
             let Some(replica) = self.running.get_mut(&group) else { continue };
-            let Some(Over { log_start, ends_segment }) = replica.over(time) else { continue };
+            let Some(Expired { log_start, ends_segment }) = replica.expired(time) else { continue };
             if cx.config.mutants.planted(Mutant::LocalLogStart) {
                 if !ends_segment {
                     replica.machine.log.set_log_start(log_start);

@@ -27,7 +27,7 @@ use crate::level::FeatureLevel;
 use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE};
 use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
-use crate::partition::state_machine::{Fold, Unknown};
+use crate::partition::state_machine::{ReplicatedState, Unknown};
 use crate::peer::{GroupMessage, SnapshotMessage};
 
 /// The files of a removed replica. They are deleted once the journal has durably dropped the Raft group and no disk
@@ -173,11 +173,11 @@ impl Replicas {
     /// Returns the metadata image, or `None` until the controller's state is available on this broker.
     pub(crate) fn image(&self) -> Option<&Image> {
         let replica = self.running.get(&RaftGroupId::CONTROLLER)?;
-        match &replica.machine.fold {
+        match &replica.machine.replicated {
             // This is only an empty placeholder for the lost state.
-            Fold::Controller(_) if replica.is_state_lost() => None,
-            Fold::Controller(image) => Some(image),
-            Fold::Partition(_) => None,
+            ReplicatedState::Controller(_) if replica.is_state_lost() => None,
+            ReplicatedState::Controller(image) => Some(image),
+            ReplicatedState::Partition(_) => None,
         }
     }
 
@@ -358,8 +358,10 @@ impl Replicas {
 
     /// Planted bug: saves a deleted topic's producer table under its partition name.
     pub(crate) fn keep_by_name(&mut self, group: RaftGroupId, name: (String, usize), cx: &Cx<'_>) {
-        let fold = self.running.get(&group).map(|replica| &replica.machine.fold);
-        if let (true, Some(Fold::Partition(partition))) = (cx.config.mutants.planted(Mutant::NameNotId), fold) {
+        let fold = self.running.get(&group).map(|replica| &replica.machine.replicated);
+        if let (true, Some(ReplicatedState::Partition(partition))) =
+            (cx.config.mutants.planted(Mutant::NameNotId), fold)
+        {
             self.by_name.insert(name, partition.producers.clone());
         }
     }
@@ -369,7 +371,7 @@ impl Replicas {
         if let Some(found) = self.by_name.remove(name)
             && let Some(replica) = self.running.get_mut(&group)
         {
-            replica.machine.fold = Fold::Partition(found.into());
+            replica.machine.replicated = ReplicatedState::Partition(found.into());
         }
     }
 

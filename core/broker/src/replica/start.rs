@@ -16,7 +16,7 @@ use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, Term}
 use crate::journal::{self, RecoveredGroup};
 use crate::log::{self, Log};
 use crate::partition::producers::Producers;
-use crate::partition::state_machine::{Fold, Machine, producers};
+use crate::partition::state_machine::{Machine, ReplicatedState, producers};
 use crate::raft::Setup;
 
 /// A replica that the metadata image assigns to this broker.
@@ -52,9 +52,11 @@ fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecor
         let founding = bootstrap.members.iter().map(|voter| {
             (voter.node, Controller { replica: voter.replica, directory: voter.directory, voter: true, renewed: 0 })
         });
-        Fold::Controller(Box::new(Image::new(bootstrap.cluster).founded_by(bootstrap.level, founding)))
+        ReplicatedState::Controller(Box::new(
+            Image::new(bootstrap.cluster).with_initial_members(bootstrap.level, founding),
+        ))
     } else {
-        Fold::Partition(producers(Producers::default(), bounds, config.mutants).into())
+        ReplicatedState::Partition(producers(Producers::default(), bounds, config.mutants).into())
     };
     Machine::new(Log::new(log_settings(config)), fold, bounds, config.newest_level, config.mutants)
 }
@@ -156,7 +158,7 @@ impl Replicas {
             Recovering::of(empty_machine(group, cx.config, bootstrap), empty)
         });
         recovering.machine.inherit(heirs_below);
-        recovering.machine.take_kind(kind);
+        recovering.machine.set_topic_kind(kind);
         let settings = &cx.config.settings;
         let setup = Setup {
             group,

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::handler::Handler;
 use super::pending::{Key, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, features};
-use crate::controller::answers;
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::describe::{self, BrokerSettings};
+use crate::controller::responses;
 use crate::id::RaftGroupId;
 use crate::kafka::messages::{DescribeClusterRequest, DescribeConfigsRequest, MetadataRequest};
 use crate::kafka::{ErrorCode, api_versions_response};
@@ -27,7 +27,7 @@ impl AutoCreates {
         };
         let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
         let version = caller.header.api_version;
-        let result = answers::metadata(image, &|group| cx.view.leader(group), controller, version, request);
+        let result = responses::metadata(image, &|group| cx.view.leader(group), controller, version, request);
         let mut response = result.response;
         if cx.planted(Mutant::PreferredUntold) {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -59,7 +59,7 @@ impl AutoCreates {
             configs: BTreeMap::new(),
             defaults: cx.config.settings.defaults,
             heirs: true,
-            kind: cx.view.image().and_then(|image| image.kind_to_say(TopicKind::Records)),
+            kind: cx.view.image().and_then(|image| image.encodable_kind(TopicKind::Records)),
         });
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
         cx.actions.push(Action::Command { waiter, command, deadline });
@@ -102,7 +102,7 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    cx.respond(caller, answers::describe_cluster(image, controller, request));
+    cx.respond(caller, responses::describe_cluster(image, controller, request));
 }
 
 pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeConfigsRequest) {

@@ -50,7 +50,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{Candidate, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
-use crate::partition::state_machine::Placed;
+use crate::partition::state_machine::AppendInfo;
 use crate::raft::Token;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use connections::{Connections, Reply};
@@ -161,7 +161,7 @@ pub(crate) enum Outcome {
     /// The batch was appended or rejected. An error can also mean that leadership was lost and the result is unknown.
     Applied {
         index: Index,
-        result: Result<Placed, ErrorCode>,
+        result: Result<AppendInfo, ErrorCode>,
     },
     /// The result of each consumer group write, in order.
     GroupWritesApplied(Vec<Result<(), ErrorCode>>),

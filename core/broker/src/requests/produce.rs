@@ -19,7 +19,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
 use crate::mutants::Mutant;
-use crate::partition::state_machine::Placed;
+use crate::partition::state_machine::AppendInfo;
 use crate::time::{Instant, Timestamp};
 
 const ACKS_NONE: i16 = 0;
@@ -43,9 +43,9 @@ enum Slot {
         group: RaftGroupId,
         index: Index,
         needed: usize,
-        placed: Placed,
+        placed: AppendInfo,
     },
-    Done(Result<Placed, ErrorCode>),
+    Done(Result<AppendInfo, ErrorCode>),
     /// Rejected because of invalid records.
     Rejected(RejectedRecords),
 }
@@ -378,7 +378,7 @@ impl Produce {
     }
 }
 
-fn success_response(cx: &Cx<'_>, partition: i32, placed: &Placed) -> PartitionProduceResponse {
+fn success_response(cx: &Cx<'_>, partition: i32, placed: &AppendInfo) -> PartitionProduceResponse {
     let wrong = if cx.planted(Mutant::BeginsBehind) { placed.base_offset.0 + 1 } else { 0 };
     PartitionProduceResponse {
         index: partition,

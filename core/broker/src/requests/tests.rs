@@ -9,10 +9,10 @@ use super::connections::Connections;
 use super::view::{ControllerView, PartitionView, View};
 use super::{Action, Caller, Cx, IdAllocator, Key, Outcome, Requests, Search, Waiter};
 use crate::config::{Config, Settings};
-use crate::controller::answers::Leader;
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Applied, Image};
+use crate::controller::responses::Leader;
 use crate::effect::{Effect, Effects};
 use crate::id::{ClusterId, ConnId, DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, RequestId, Term};
 use crate::kafka::batch::{Batch, Builder, validate};
@@ -27,7 +27,7 @@ use crate::level::{FEATURE, FeatureLevel};
 use crate::log::{Lookup, Read, ReadId};
 use crate::mutants::Mutants;
 use crate::partition::producers::Producers;
-use crate::partition::state_machine::Placed;
+use crate::partition::state_machine::AppendInfo;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 
 const HERE: NodeId = NodeId(1);
@@ -308,7 +308,7 @@ impl Output {
 }
 
 fn applied_at(base_offset: i64) -> Outcome {
-    let appended = Placed {
+    let appended = AppendInfo {
         duplicate: false,
         base_offset: Offset(base_offset),
         log_append_time: Timestamp(-1),
@@ -352,7 +352,7 @@ fn produce_responds_when_its_batch_is_applied() {
 #[test]
 fn delete_records_succeeds_with_a_zero_timeout() {
     let mut harness = Harness::new();
-    harness.view.image = harness.view.image.clone().founded_by(FeatureLevel::NEWEST, []);
+    harness.view.image = harness.view.image.clone().with_initial_members(FeatureLevel::NEWEST, []);
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 0 };

@@ -1,8 +1,8 @@
 //! The read-only interface through which handlers see the broker. Tests substitute a fake.
 
-use crate::controller::answers::Leader;
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::Image;
+use crate::controller::responses::Leader;
 use crate::coordinator::groups::table::Groups;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;

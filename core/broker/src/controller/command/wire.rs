@@ -1,4 +1,4 @@
-//! The commands of the controller as they are written: protobuf messages. A tag is never given twice.
+//! The protobuf messages of controller commands. Field tags must never be reused.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +120,7 @@ pub(in crate::controller) struct Create {
     pub(in crate::controller) default_replication_factor: i32,
     #[prost(bool, tag = "9")]
     pub(in crate::controller) heirs: bool,
-    /// From version 3 on.
+    /// Since version 3.
     #[prost(uint32, tag = "10")]
     pub(in crate::controller) kind: u32,
 }
@@ -161,7 +161,7 @@ pub(in crate::controller) struct Renew {
     pub(in crate::controller) directory: Bytes,
     #[prost(uint64, repeated, tag = "3")]
     pub(in crate::controller) groups: Vec<u64>,
-    /// The groups are those that are whole.
+    /// If set, `groups` lists the intact Raft groups instead of the affected ones.
     #[prost(bool, tag = "4")]
     pub(in crate::controller) all_but: bool,
     #[prost(uint64, tag = "5")]

@@ -1,11 +1,12 @@
-//! What holds of a copy between two steps: each byte is written, on its way to the disk, asked for, or yet to be.
+//! Invariant checks for a snapshot transfer. Every byte is written, queued for writing, requested, or not yet
+//! requested.
 
 use super::{Op, Received, SnapshotReceiver, Stage};
 use crate::id::FileId;
 use crate::limits::COPY_PULLS_MAX;
 
 impl SnapshotReceiver {
-    /// Panics with what does not hold. Adds the files of the log in use that it keeps.
+    /// Asserts the receiver's invariants, and adds the local files that it pins to `pinned`.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
         pinned.extend(&self.pinned);
         if let Some((_, Op::Stale { reads })) = &self.op {
@@ -13,34 +14,35 @@ impl SnapshotReceiver {
         }
         assert!(self.op.is_some() || self.discards.is_empty(), "what is given up is removed");
         assert!(self.op.as_ref().is_none_or(|(tag, _)| *tag < self.next_tag), "a tag is used once");
-        assert!(self.asked.len() <= COPY_PULLS_MAX, "few pieces are asked for at a time");
-        assert!(self.asked.iter().all(|asked| asked.sent), "what is wanted was asked for");
-        let unasked = match self.stage {
+        assert!(self.requested.len() <= COPY_PULLS_MAX, "few pieces are asked for at a time");
+        assert!(self.requested.iter().all(|requested| requested.sent), "what is wanted was asked for");
+        let unrequested = match self.stage {
             Stage::Failed(_) => {
-                let left = self.items.len() + self.salvage.len() + self.asked.len() + self.pieces.len();
+                let left = self.items.len() + self.salvage.len() + self.requested.len() + self.chunks.len();
                 assert_eq!(left + self.pinned.len(), 0, "nothing is kept of a copy that failed");
                 return;
             }
             Stage::Blob => {
                 assert!(
-                    self.state.is_none() && self.items.is_empty() && self.pieces.is_empty(),
+                    self.state.is_none() && self.items.is_empty() && self.chunks.is_empty(),
                     "the state comes first"
                 );
-                self.manifest.state_len - self.blob_pulled
+                self.manifest.state_len - self.blob_requested_to
             }
             Stage::Files | Stage::Sync | Stage::Store { .. } | Stage::Ready { .. } => {
                 assert!(self.salvage.is_empty(), "parts of an earlier offer are used or given up");
-                self.items.iter().map(|item| item.len - item.pulled).sum()
+                self.items.iter().map(|item| item.len - item.requested_to).sum()
             }
         };
-        let awaited: u64 = self.asked.iter().filter(|it| it.bytes.is_none()).map(|it| u64::from(it.ask.len)).sum();
+        let awaited: u64 =
+            self.requested.iter().filter(|it| it.bytes.is_none()).map(|it| u64::from(it.request.len)).sum();
         let (copied, total) = self.bytes();
-        assert_eq!(copied + awaited + unasked, total, "bytes that travel are counted");
+        assert_eq!(copied + awaited + unrequested, total, "bytes that travel are counted");
         let busy = self.op.is_some() || self.full;
         assert!(busy || awaited > 0 || matches!(self.stage, Stage::Ready { .. }), "a copy goes on");
-        assert!(busy || unasked == 0 || self.asked.len() == COPY_PULLS_MAX, "pieces are asked for ahead");
+        assert!(busy || unrequested == 0 || self.requested.len() == COPY_PULLS_MAX, "pieces are asked for ahead");
         let writing = if let Some((_, Op::Write { bytes, .. })) = &self.op { bytes.len() } else { 0 };
-        let queued = writing + self.pieces.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
+        let queued = writing + self.chunks.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
         assert_eq!(
             self.items.iter().map(|it| it.queued - it.at).sum::<u64>(),
             queued as u64,
@@ -50,13 +52,13 @@ impl SnapshotReceiver {
         assert!(!self.distrust || (self.reused && self.pinned.is_empty()), "a disk is distrusted for its own bytes");
         for item in &self.items {
             assert!(item.local.is_none_or(|(file, _)| self.pinned.contains(&file)), "what is copied from stays");
-            assert!(!item.allocated || item.room >= item.len, "a file has room for all of it");
+            assert!(!item.allocated || item.capacity >= item.len, "a file has room for all of it");
         }
     }
 }
 
 impl Received {
-    /// Adds the files of the log in use that it keeps.
+    /// Asserts the snapshot's invariants, and adds the local files that it pins to `pinned`.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
         assert!(self.state.segments.iter().all(|it| it.synced == it.len), "what was received is synced");
         pinned.extend(&self.pinned);

@@ -123,7 +123,7 @@ impl Replica {
             }
             SnapshotBody::HowCompacted => {
                 let stays = self.transfer.download.is_none() && self.transfer.installing.is_none();
-                let to = if stays { self.machine.log.marked_compacted().to } else { Offset(0) };
+                let to = if stays { self.machine.log.recorded_compaction().to } else { Offset(0) };
                 assert!(
                     sent.iter().any(|it| it.body == SnapshotBody::Compacted(to)),
                     "a follower reports its durable compacted offset"

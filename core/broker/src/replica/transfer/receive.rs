@@ -132,7 +132,7 @@ impl Replicas {
             return true;
         };
         // An unexpected piece is not an error: a retried pull produces a duplicate.
-        if download.files.piece(file, at, bytes, &mut replica.machine.log, cx.files).is_ok() {
+        if download.files.receive_chunk(file, at, bytes, &mut replica.machine.log, cx.files).is_ok() {
             download.idle_ticks = 0;
             self.advance_download(group, cx);
         }
@@ -169,7 +169,7 @@ impl Replicas {
         let (from, node, index) = (download.from, download.node, download.offered.index);
         match download.files.progress() {
             Progress::Going => {
-                let asks = download.files.asks();
+                let asks = download.files.chunk_requests();
                 let (copied, total) = download.files.bytes();
                 let tenths = (copied.saturating_mul(10)).checked_div(total).unwrap_or(0);
                 // Log progress only for large snapshots. Small ones are logged when they finish.
@@ -190,7 +190,7 @@ impl Replicas {
                 // If local data turned out to be corrupt, keep the download, so that the next offer does not reuse that
                 // data.
                 let needs = repairs_files || replica.raft.needs(index, download.offered.index_term);
-                if download.files.is_over() && !(download.files.distrusts() && needs) {
+                if download.files.is_cleaned_up() && !(download.files.distrusts() && needs) {
                     replica.transfer.download = None;
                 }
                 if !already_reported {
@@ -212,7 +212,7 @@ impl Replicas {
         let Some(download) = &mut replica.transfer.download else { return };
         if !regress && !repairs_files && !replica.raft.needs(download.offered.index, download.offered.index_term) {
             download.tenths_reported = u64::MAX;
-            download.files.give_up("the replica has already caught up", &mut replica.machine.log);
+            download.files.abort("the replica has already caught up", &mut replica.machine.log);
             return self.advance_download(group, cx);
         }
         download.idle_ticks = download.idle_ticks.saturating_add(1);
@@ -254,7 +254,7 @@ impl Replicas {
                 if matches!(detail, Unreadable::Newer(_)) {
                     self.newer = Some((group, None));
                 }
-                replica.machine.log.give_back(&received);
+                replica.machine.log.discard_snapshot(&received);
                 let name = self.name_of(group);
                 cx.out.event(Event::Note(format!("cannot read the snapshot of {name} from broker {node}: {detail}")));
                 self.unneeded.extend(received.own_files());

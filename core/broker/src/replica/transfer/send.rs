@@ -11,7 +11,7 @@ use crate::coverage;
 use crate::event::Event;
 use crate::id::{FileId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
-use crate::log::{CopyId, PinnedSnapshot};
+use crate::log::{PinnedSnapshot, SnapshotReadId};
 use crate::mutants::Mutant;
 use crate::peer::{Offer, SnapshotBody};
 use crate::raft::Conf;
@@ -46,7 +46,7 @@ pub(crate) struct Pull {
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     waiting: VecDeque<Pull>,
-    reading: BTreeMap<CopyId, Pull>,
+    reading: BTreeMap<SnapshotReadId, Pull>,
     next: u64,
     /// The number of snapshot messages rejected as invalid.
     pub(crate) refused: u64,
@@ -196,9 +196,9 @@ impl Replicas {
             let Some(replica) = self.running.get_mut(&pull.group) else { continue };
             let pinned = replica.transfer.leases.get(&pull.to).is_some_and(|lease| lease.pinned.has(pull.file));
             if pinned {
-                let copy = CopyId(self.pulls.next);
+                let copy = SnapshotReadId(self.pulls.next);
                 self.pulls.next += 1;
-                replica.machine.log.copy(copy, pull.file, pull.at, u64::from(pull.len));
+                replica.machine.log.read_pinned(copy, pull.file, pull.at, u64::from(pull.len));
                 self.pulls.reading.insert(copy, pull);
                 self.disk_pending.insert(pull.group);
             }
@@ -206,7 +206,7 @@ impl Replicas {
     }
 
     /// Sends a piece that was read. After a failed read nothing is sent, so the member retries or its lease expires.
-    pub(crate) fn piece_read(&mut self, copy: CopyId, bytes: Option<Bytes>) {
+    pub(crate) fn piece_read(&mut self, copy: SnapshotReadId, bytes: Option<Bytes>) {
         let Some(pull) = self.pulls.reading.remove(&copy) else { return };
         let Some(replica) = self.running.get(&pull.group) else { return };
         let Some(lease) = replica.transfer.leases.get(&pull.to) else { return };

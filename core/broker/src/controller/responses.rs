@@ -1,7 +1,8 @@
-//! Answers Metadata and DescribeCluster, Kafka's requests about brokers and topics, from a metadata image.
+//! Builds Metadata and DescribeCluster responses from a metadata image.
 //!
-//! Promises answers in Kafka's shape for every version served: the codec drops what a version lacks. Does not know which clients
-//! may ask, nor how old the image is, and creates nothing: it says which topics would have to be created.
+//! One response serves every API version, because the codec drops the fields that a version lacks. This module does not
+//! check authorization or the freshness of the image. It does not auto-create topics either: it returns their names to
+//! the caller.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +16,18 @@ use crate::kafka::messages::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 
-/// The leader of a partition, as far as the answering broker has heard.
+/// The leader of a partition, according to the responding broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leader {
-    /// The broker.
+    /// The leader's broker id.
     pub node: NodeId,
-    /// Its leader epoch: the Raft term.
+    /// The leader epoch, which is the Raft term.
     pub epoch: i32,
 }
 
-/// What a broker has heard of leaders. Any `Fn(GroupId) -> Option<Leader>` is one.
+/// A broker's view of partition leaders. Implemented for every `Fn(RaftGroupId) -> Option<Leader>`.
 pub trait Routes {
-    /// The leader of a group, if one is known.
+    /// Returns the leader of a Raft group, if known.
     fn leader(&self, group: RaftGroupId) -> Option<Leader>;
 }
 
@@ -36,31 +37,33 @@ impl<F: Fn(RaftGroupId) -> Option<Leader>> Routes for F {
     }
 }
 
-/// An answer to Metadata.
+/// The result of handling a Metadata request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Metadata {
-    /// What to answer.
+    /// The response to send.
     pub response: MetadataResponse,
-    /// Names that were asked for, are allowed and free, and that the client would like to be created. Empty if it would not.
+    /// The requested topics that do not exist and could be auto-created. Empty unless the request allows auto-creation.
     pub missing: Vec<String>,
 }
 
-/// The version of Metadata from which topics may be asked for by id (KIP-516).
+/// The first Metadata version that can request topics by id (KIP-516).
 const METADATA_BY_ID: i16 = 12;
-/// Every operation on a topic, as bits: what a client may do where nothing is forbidden (KIP-430).
+/// The bit set of all topic operations. Without ACLs, every operation is authorized (KIP-430).
 const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// Every operation on the cluster, as bits.
+/// The bit set of all cluster operations.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
-/// The value for the allowed operations if the client did not ask for them.
-const NOT_ASKED: i32 = i32::MIN;
+/// The value of an authorized-operations field that the client did not request.
+const OPERATIONS_OMITTED: i32 = i32::MIN;
 
-/// Whether a topic belongs to the brokers themselves.
+/// Returns whether `name` is reserved for an internal topic.
 pub fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 
-/// Answers Metadata. `controller` is the broker to name as the controller, if it is registered; else another is named, as
-/// any broker passes requests on.
+/// Handles a Metadata request.
+///
+/// The response names `controller` as the controller if that broker is registered. Otherwise it names another broker,
+/// which works because every broker forwards requests to the controller.
 pub fn metadata(
     image: &Image,
     routes: &impl Routes,
@@ -70,18 +73,18 @@ pub fn metadata(
 ) -> Metadata {
     let mut missing = Vec::new();
     let mut topics = match &request.topics {
-        None => image.topics_by_name().map(|topic| known(image, routes, topic)).collect(),
-        Some(asked) if version < METADATA_BY_ID && asked.iter().any(names_an_id) => {
-            // One bad topic fails them all, as in Kafka.
-            asked
+        None => image.topics_by_name().map(|topic| describe_topic(image, routes, topic)).collect(),
+        Some(requested) if version < METADATA_BY_ID && requested.iter().any(uses_topic_id) => {
+            // As in Kafka, one invalid topic fails all topics of the request.
+            requested
                 .iter()
-                .map(|topic| refused(topic.name.clone().unwrap_or_default(), ErrorCode::InvalidRequest))
+                .map(|topic| topic_error(topic.name.clone().unwrap_or_default(), ErrorCode::InvalidRequest))
                 .collect()
         }
-        Some(asked) => {
+        Some(requested) => {
             let mut seen = BTreeSet::new();
-            let distinct = asked.iter().filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
-            distinct.map(|topic| one(image, routes, topic, &mut missing)).collect::<Vec<_>>()
+            let distinct = requested.iter().filter(|topic| seen.insert((topic.topic_id, topic.name.as_deref())));
+            distinct.map(|topic| look_up_topic(image, routes, topic, &mut missing)).collect::<Vec<_>>()
         }
     };
     if request.include_topic_authorized_operations {
@@ -113,43 +116,43 @@ pub fn metadata(
     Metadata { response, missing }
 }
 
-fn names_an_id(topic: &MetadataRequestTopic) -> bool {
+fn uses_topic_id(topic: &MetadataRequestTopic) -> bool {
     topic.name.is_none() || topic.topic_id != TopicId::ZERO
 }
 
-fn one(
+fn look_up_topic(
     image: &Image,
     routes: &impl Routes,
-    asked: &MetadataRequestTopic,
+    requested: &MetadataRequestTopic,
     missing: &mut Vec<String>,
 ) -> MetadataResponseTopic {
-    if asked.topic_id != TopicId::ZERO {
-        return match image.topic(asked.topic_id) {
-            Some(topic) => known(image, routes, topic),
+    if requested.topic_id != TopicId::ZERO {
+        return match image.topic(requested.topic_id) {
+            Some(topic) => describe_topic(image, routes, topic),
             None => MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicId.code(),
                 name: None,
-                topic_id: asked.topic_id,
+                topic_id: requested.topic_id,
                 ..MetadataResponseTopic::default()
             },
         };
     }
-    let Some(name) = &asked.name else {
-        return refused(String::new(), ErrorCode::InvalidRequest);
+    let Some(name) = &requested.name else {
+        return topic_error(String::new(), ErrorCode::InvalidRequest);
     };
     if let Some(topic) = image.topic_named(name) {
-        return known(image, routes, topic);
+        return describe_topic(image, routes, topic);
     }
     if names::validate(name).is_err() {
-        return refused(name.clone(), ErrorCode::InvalidTopicException);
+        return topic_error(name.clone(), ErrorCode::InvalidTopicException);
     }
     if image.collision(name).is_none() && !is_internal(name) {
         missing.push(name.clone());
     }
-    refused(name.clone(), unknown_topic_name().error)
+    topic_error(name.clone(), unknown_topic_name().error)
 }
 
-fn refused(name: String, error: ErrorCode) -> MetadataResponseTopic {
+fn topic_error(name: String, error: ErrorCode) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: error.code(),
         is_internal: is_internal(&name),
@@ -158,9 +161,9 @@ fn refused(name: String, error: ErrorCode) -> MetadataResponseTopic {
     }
 }
 
-fn known(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> MetadataResponseTopic {
+fn describe_topic(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> MetadataResponseTopic {
     let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
-        // A leader that clients cannot reach, as it is not among the brokers, is none to them.
+        // Clients have no address for an unregistered broker, so report the partition as leaderless.
         let leader = routes.leader(partition.group).filter(|leader| image.brokers().contains_key(&leader.node));
         let replicas: Vec<i32> = partition.replicas.iter().map(|(node, _)| wire(*node)).collect();
         let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
@@ -180,12 +183,12 @@ fn known(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> MetadataResp
         topic_id: topic.id,
         is_internal: is_internal(&topic.name),
         partitions: partitions.collect(),
-        topic_authorized_operations: NOT_ASKED,
+        topic_authorized_operations: OPERATIONS_OMITTED,
     }
 }
 
-fn operations(asked: bool) -> i32 {
-    if asked { CLUSTER_OPERATIONS } else { NOT_ASKED }
+fn operations(requested: bool) -> i32 {
+    if requested { CLUSTER_OPERATIONS } else { OPERATIONS_OMITTED }
 }
 
 fn controller_id(image: &Image, controller: Option<NodeId>) -> i32 {
@@ -193,12 +196,12 @@ fn controller_id(image: &Image, controller: Option<NodeId>) -> i32 {
     listed.or_else(|| image.brokers().keys().next().copied()).map_or(-1, wire)
 }
 
-/// A broker's id as clients see it.
+/// Converts a broker id to its type in the Kafka protocol.
 pub(super) fn wire(node: NodeId) -> i32 {
     i32::try_from(node.0).expect("node ids fit")
 }
 
-/// Answers DescribeCluster. `controller` as in [`metadata`].
+/// Handles a DescribeCluster request. `controller` has the same meaning as in [`metadata`].
 pub fn describe_cluster(
     image: &Image,
     controller: Option<NodeId>,
@@ -206,7 +209,7 @@ pub fn describe_cluster(
 ) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
     const CONTROLLERS: i8 = 2;
-    let refuse = |error: ErrorCode, message: String| DescribeClusterResponse {
+    let reject = |error: ErrorCode, message: String| DescribeClusterResponse {
         error_code: error.code(),
         error_message: Some(message),
         endpoint_type: request.endpoint_type,
@@ -217,10 +220,10 @@ pub fn describe_cluster(
         CONTROLLERS => {
             let message =
                 "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
-            return refuse(ErrorCode::MismatchedEndpointType, message.to_owned());
+            return reject(ErrorCode::MismatchedEndpointType, message.to_owned());
         }
         other => {
-            return refuse(ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}"));
+            return reject(ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}"));
         }
     }
     DescribeClusterResponse {
@@ -245,5 +248,5 @@ pub fn describe_cluster(
 }
 
 #[cfg(test)]
-#[path = "answers_tests.rs"]
+#[path = "responses_tests.rs"]
 mod tests;

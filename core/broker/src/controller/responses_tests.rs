@@ -1,4 +1,4 @@
-//! What clients learn of brokers and topics.
+//! Tests of the Metadata and DescribeCluster responses.
 
 use super::*;
 use crate::controller::command::{Command, CreateTopic, Defaults, Origin, RegisterBroker};
@@ -36,7 +36,7 @@ fn create(image: &mut Image, name: &str, partitions: i32) -> TopicId {
     }
 }
 
-/// Two brokers, the topics `b` and `a`.
+/// Returns an image with two brokers and the topics `b` and `a`, and the id of `a`.
 fn image() -> (Image, TopicId) {
     let mut image = Image::new(ClusterId([3; 16]));
     register(&mut image, 1);
@@ -46,7 +46,7 @@ fn image() -> (Image, TopicId) {
     (image, a)
 }
 
-fn led(_: RaftGroupId) -> Option<Leader> {
+fn leader_is_broker_2(_: RaftGroupId) -> Option<Leader> {
     Some(Leader { node: NodeId(2), epoch: 7 })
 }
 
@@ -60,8 +60,8 @@ fn by_id(id: TopicId) -> MetadataRequest {
     MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() }
 }
 
-fn ask(version: i16, request: &MetadataRequest) -> Metadata {
-    metadata(&image().0, &led, Some(NodeId(2)), version, request)
+fn request_metadata(version: i16, request: &MetadataRequest) -> Metadata {
+    metadata(&image().0, &leader_is_broker_2, Some(NodeId(2)), version, request)
 }
 
 fn named(metadata: &Metadata) -> Vec<(Option<&str>, i16)> {
@@ -70,19 +70,19 @@ fn named(metadata: &Metadata) -> Vec<(Option<&str>, i16)> {
 
 #[test]
 fn null_is_all_topics_and_an_empty_list_is_none() {
-    let all = ask(13, &MetadataRequest::default());
+    let all = request_metadata(13, &MetadataRequest::default());
     assert_eq!(named(&all), [(Some("a"), 0), (Some("b"), 0)]);
-    let none = ask(13, &by_name(&[]));
+    let none = request_metadata(13, &by_name(&[]));
     assert!(none.response.topics.is_empty());
     assert_eq!(none.response.brokers.len(), 2);
     assert_eq!(none.response.cluster_id.as_deref(), Some("03030303030303030303030303030303"));
 }
 
 #[test]
-fn a_topic_is_told_with_leaders_and_replicas() {
+fn topic_metadata_lists_leaders_and_replicas() {
     let (image, a) = image();
-    let answer = metadata(&image, &led, None, 13, &by_name(&["a"])).response;
-    let topic = &answer.topics[0];
+    let result = metadata(&image, &leader_is_broker_2, None, 13, &by_name(&["a"])).response;
+    let topic = &result.topics[0];
     assert_eq!((topic.topic_id, topic.is_internal, topic.partitions.len()), (a, false, 2));
     for (number, partition) in (0..).zip(&topic.partitions) {
         assert_eq!((partition.error_code, partition.partition_index), (0, number));
@@ -96,74 +96,76 @@ fn a_topic_is_told_with_leaders_and_replicas() {
 }
 
 #[test]
-fn a_leader_that_is_unknown_or_not_listed_is_none() {
+fn unknown_or_unregistered_leader_is_reported_as_not_available() {
     let (image, _) = image();
-    let stranger = |_| Some(Leader { node: NodeId(9), epoch: 7 });
-    let nobody = |_| None;
-    for answer in
-        [metadata(&image, &stranger, None, 9, &by_name(&["b"])), metadata(&image, &nobody, None, 9, &by_name(&["b"]))]
-    {
-        let partition = &answer.response.topics[0].partitions[0];
+    let unregistered = |_| Some(Leader { node: NodeId(9), epoch: 7 });
+    let unknown = |_| None;
+    for result in [
+        metadata(&image, &unregistered, None, 9, &by_name(&["b"])),
+        metadata(&image, &unknown, None, 9, &by_name(&["b"])),
+    ] {
+        let partition = &result.response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, partition.leader_epoch), (-1, -1));
         assert_eq!(partition.error_code, ErrorCode::LeaderNotAvailable.code());
-        assert_eq!(answer.response.topics[0].error_code, 0);
+        assert_eq!(result.response.topics[0].error_code, 0);
     }
 }
 
 #[test]
-fn unknown_names_are_told_apart_from_bad_ones_and_offered_for_creation() {
+fn only_valid_unknown_names_are_offered_for_auto_creation() {
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     let invalid = ErrorCode::InvalidTopicException.code();
     let mut request = by_name(&["c", "a b", "", "c", "a"]);
-    let answer = ask(1, &request);
+    let result = request_metadata(1, &request);
     let expected = [(Some("c"), unknown), (Some("a b"), invalid), (Some(""), invalid), (Some("a"), 0)];
-    assert_eq!(named(&answer), expected);
-    assert_eq!(answer.missing, ["c"]);
+    assert_eq!(named(&result), expected);
+    assert_eq!(result.missing, ["c"]);
     request.allow_auto_topic_creation = false;
-    let answer = ask(4, &request);
-    assert_eq!(named(&answer), expected);
-    assert!(answer.missing.is_empty());
+    let result = request_metadata(4, &request);
+    assert_eq!(named(&result), expected);
+    assert!(result.missing.is_empty());
 }
 
 #[test]
 fn a_name_that_collides_is_not_offered_for_creation() {
     let (mut image, _) = image();
     create(&mut image, "x.y", 1);
-    let answer = metadata(&image, &led, None, 13, &by_name(&["x_y"]));
-    assert_eq!(named(&answer), [(Some("x_y"), ErrorCode::UnknownTopicOrPartition.code())]);
-    assert!(answer.missing.is_empty());
+    let result = metadata(&image, &leader_is_broker_2, None, 13, &by_name(&["x_y"]));
+    assert_eq!(named(&result), [(Some("x_y"), ErrorCode::UnknownTopicOrPartition.code())]);
+    assert!(result.missing.is_empty());
 }
 
 #[test]
-fn ids_are_answered_from_version_12() {
+fn topic_ids_are_supported_from_version_12() {
     let (_, a) = image();
-    assert_eq!(named(&ask(12, &by_id(a))), [(Some("a"), 0)]);
-    let unknown = ask(12, &by_id(TopicId([9; 16])));
+    assert_eq!(named(&request_metadata(12, &by_id(a))), [(Some("a"), 0)]);
+    let unknown = request_metadata(12, &by_id(TopicId([9; 16])));
     assert_eq!(named(&unknown), [(None, ErrorCode::UnknownTopicId.code())]);
     assert_eq!(unknown.response.topics[0].topic_id, TopicId([9; 16]));
     assert!(unknown.missing.is_empty());
     let invalid = ErrorCode::InvalidRequest.code();
-    assert_eq!(named(&ask(11, &by_id(a))), [(Some(""), invalid)]);
+    assert_eq!(named(&request_metadata(11, &by_id(a))), [(Some(""), invalid)]);
     let mut by_both = by_id(a);
     by_both.topics.as_mut().expect("one")[0].name = Some("a".into());
-    assert_eq!(named(&ask(11, &by_both)), [(Some("a"), invalid)]);
-    assert_eq!(named(&ask(13, &by_id(TopicId::ZERO))), [(Some(""), invalid)]);
+    assert_eq!(named(&request_metadata(11, &by_both)), [(Some("a"), invalid)]);
+    assert_eq!(named(&request_metadata(13, &by_id(TopicId::ZERO))), [(Some(""), invalid)]);
 }
 
 #[test]
 fn the_controller_is_a_listed_broker() {
     let (image, _) = image();
-    let told = |controller| metadata(&image, &led, controller, 9, &by_name(&[])).response.controller_id;
-    assert_eq!((told(Some(NodeId(2))), told(Some(NodeId(9))), told(None)), (2, 1, 1));
+    let controller_id =
+        |controller| metadata(&image, &leader_is_broker_2, controller, 9, &by_name(&[])).response.controller_id;
+    assert_eq!((controller_id(Some(NodeId(2))), controller_id(Some(NodeId(9))), controller_id(None)), (2, 1, 1));
     let empty = Image::new(ClusterId([3; 16]));
-    assert_eq!(metadata(&empty, &led, Some(NodeId(1)), 9, &by_name(&[])).response.controller_id, -1);
+    assert_eq!(metadata(&empty, &leader_is_broker_2, Some(NodeId(1)), 9, &by_name(&[])).response.controller_id, -1);
 }
 
 #[test]
-fn operations_are_told_when_asked_for() {
+fn authorized_operations_are_included_on_request() {
     let mut request = by_name(&["a", "c"]);
     let operations = |request: &MetadataRequest| {
-        let response = ask(9, request).response;
+        let response = request_metadata(9, request).response;
         let topics: Vec<i32> = response.topics.iter().map(|topic| topic.topic_authorized_operations).collect();
         (response.cluster_authorized_operations, topics)
     };
@@ -177,19 +179,19 @@ fn operations_are_told_when_asked_for() {
 fn internal_topics_are_marked() {
     let (mut image, _) = image();
     create(&mut image, "__consumer_offsets", 1);
-    let answer = metadata(&image, &led, None, 9, &by_name(&["__consumer_offsets"]));
-    assert!(answer.response.topics[0].is_internal);
+    let result = metadata(&image, &leader_is_broker_2, None, 9, &by_name(&["__consumer_offsets"]));
+    assert!(result.response.topics[0].is_internal);
 }
 
 #[test]
-fn the_cluster_is_described_to_those_who_ask_for_brokers() {
+fn describe_cluster_supports_only_broker_endpoints() {
     let (image, _) = image();
     let request =
         |endpoint_type| DescribeClusterRequest { include_cluster_authorized_operations: false, endpoint_type };
-    let answer = describe_cluster(&image, Some(NodeId(2)), &request(1));
-    assert_eq!((answer.error_code, answer.controller_id, answer.cluster_authorized_operations), (0, 2, i32::MIN));
+    let result = describe_cluster(&image, Some(NodeId(2)), &request(1));
+    assert_eq!((result.error_code, result.controller_id, result.cluster_authorized_operations), (0, 2, i32::MIN));
     let brokers: Vec<(i32, &str, i32)> =
-        answer.brokers.iter().map(|broker| (broker.broker_id, broker.host.as_str(), broker.port)).collect();
+        result.brokers.iter().map(|broker| (broker.broker_id, broker.host.as_str(), broker.port)).collect();
     assert_eq!(brokers, [(1, "h1", 9092), (2, "h2", 9092)]);
     let error = |endpoint_type| describe_cluster(&image, None, &request(endpoint_type)).error_code;
     assert_eq!(error(2), ErrorCode::MismatchedEndpointType.code());

@@ -1,0 +1,87 @@
+//! Disk space allocation for segment files.
+//!
+//! A file starts small, doubles until it reaches the allocation step, and then grows one step at a time. A small
+//! partition therefore wastes little space, and a large one rarely waits for an allocation.
+//!
+//! Unused space is truncated when a segment is sealed and after a restart, once no write to the file is pending.
+//! Truncation never removes written data.
+
+use super::op::Op;
+use super::{Log, Settings};
+use crate::disk::{DiskCommand, DiskError, DiskResult};
+use crate::id::FileId;
+use crate::mutants::Mutant;
+
+impl Settings {
+    /// Returns the file length to allocate for an active segment with `written` bytes.
+    pub(super) fn allocation(&self, written: u64) -> u64 {
+        let step = self.allocate_step;
+        let mut allocation = self.allocate_first.clamp(1, step);
+        while allocation < written.min(step) {
+            allocation = allocation.saturating_mul(2).min(step);
+        }
+        if written > step {
+            allocation = written.checked_next_multiple_of(step).expect("files are shorter than that");
+        }
+        // A segment exceeds `segment_bytes` only if it holds one larger batch, or the leader used a different setting.
+        if written <= self.segment_bytes { allocation.min(self.segment_bytes) } else { allocation }
+    }
+
+    /// Returns the smaller length to allocate after the disk was full.
+    pub(super) fn minimal_allocation(&self, written: u64) -> u64 {
+        written.next_multiple_of(self.allocate_first.max(1)).min(self.segment_bytes.max(written))
+    }
+
+    /// Returns the largest expected file length. A file is extended before it is full, so it can be one step ahead.
+    fn allocation_max(&self, written: u64) -> u64 {
+        self.allocation(self.allocation(written).saturating_add(1))
+    }
+}
+
+impl Log {
+    /// Truncates the unused space of oversized segment files, one at a time.
+    pub(super) fn poll_trim(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        while self.trimming.is_none()
+            && let Some(base) = self.oversized.front().copied()
+        {
+            let Some(at) = self.position_of(base).filter(|at| self.segments[*at].base == base) else {
+                self.oversized.pop_front();
+                continue;
+            };
+            let segment = &mut self.segments[at];
+            if segment.written < segment.len || self.allocating == Some(base) {
+                return;
+            }
+            self.oversized.pop_front();
+            let len = if segment.sealed { segment.len } else { self.settings.allocation_max(segment.written) };
+            let Some(file) = segment.file.filter(|file| !self.damaged.contains_key(file)) else { continue };
+            if segment.allocated <= len || self.mutants.planted(Mutant::SealedKeepsRoom) {
+                continue;
+            }
+            // Lower `allocated` now, so that no write goes past `len` without a new allocation.
+            segment.allocated = len;
+            self.trimming = Some(base);
+            self.issue(Op::Trim, DiskCommand::Truncate { file, len }, out);
+        }
+    }
+
+    /// Handles a completed truncation. A missing file is ignored, because the next read reports it as damage.
+    pub(super) fn trimmed(&mut self, result: DiskResult) -> Result<(), DiskError> {
+        self.trimming = None;
+        match result {
+            Ok(_) | Err(DiskError::Missing) => Ok(()),
+            Err(error @ (DiskError::Full | DiskError::Io(_))) => Err(error),
+        }
+    }
+
+    /// Returns each fully written file, with its written length and whether it can still grow. For external invariant
+    /// checks.
+    pub fn written_files(&self) -> impl Iterator<Item = (FileId, u64, bool)> + '_ {
+        let complete = self.segments.iter().filter(|segment| segment.written == segment.len);
+        let segments = complete.filter_map(|segment| Some((segment.file?, segment.written, !segment.sealed)));
+        let companions = self.segments.iter().flat_map(super::Segment::companions);
+        let companions = companions.map(|companion| (companion.file, companion.len, false));
+        let state = self.recorded.iter().map(|recorded| (recorded.manifest.state, recorded.manifest.state_len, false));
+        segments.chain(companions).chain(state)
+    }
+}
