@@ -80,7 +80,7 @@ fn overrides(pairs: &[(&str, &str)]) -> Overrides {
 #[test]
 fn no_client_makes_a_topic_of_the_brokers() {
     let cluster = cluster();
-    assert_rejected(create(&cluster, OFFSETS, "1"), ErrorCode::InvalidTopicException, "belong to the brokers");
+    assert_rejected(create(&cluster, OFFSETS, "1"), ErrorCode::InvalidTopicException, "reserved for an internal topic");
     let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
     let topics = Some(vec![topic(OFFSETS), topic("new")]);
     let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..MetadataRequest::default() };
@@ -127,7 +127,7 @@ fn an_empty_assignment_adds_no_partitions() {
     assert_rejected(
         widen(&cluster(), vec![topic]).remove(0),
         ErrorCode::InvalidReplicaAssignment,
-        "names no partition",
+        "assignment is empty",
     );
 }
 

@@ -110,7 +110,7 @@ fn a_state_that_no_log_can_have_is_corrupt() {
 fn a_state_that_names_an_empty_file_is_not_copied() {
     let (theirs, manifest) = stored(|state| state.segments[1].companions[0].len = 0);
     let (mut ours, mut files) = (Replica::new(3, 0), SnapshotReceiver::new(manifest, PIECE_BYTES));
-    assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Failed("a file is empty"));
+    assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Failed("the state blob lists an empty file"));
     ours.has_no_other_files();
 }
 

@@ -183,9 +183,9 @@ fn who_lends_a_file_notices_that_it_is_short_or_gone() {
         assert_eq!(damage(&mut theirs, len + 1), None);
         theirs.cut(file, 20);
         assert_eq!(damage(&mut theirs, 20), None);
-        assert_eq!(damage(&mut theirs, 21), Some((file, "it ends after 20 bytes".into())));
+        assert_eq!(damage(&mut theirs, 21), Some((file, "the file is truncated to 20 bytes".into())));
         theirs.disk.files.remove(&file);
-        assert_eq!(damage(&mut theirs, 1), Some((file, "it is missing".into())));
+        assert_eq!(damage(&mut theirs, 1), Some((file, "the file is missing".into())));
     }
 }
 

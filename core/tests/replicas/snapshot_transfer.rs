@@ -277,7 +277,11 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
     house.settle();
     house.pass(Duration::from_secs(5));
     assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 0);
-    assert!(house.notes.iter().any(|(_, text)| text.contains("not what its owner says")), "{:?}", house.notes);
+    assert!(
+        house.notes.iter().any(|(_, text)| text.contains("does not match the sender's checksum")),
+        "{:?}",
+        house.notes
+    );
     house.spoils = |_| {};
     house.pass(Duration::from_secs(5));
     same(&house, first, away);

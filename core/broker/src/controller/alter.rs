@@ -112,7 +112,8 @@ fn step(
         TOPIC => {}
         BROKER => {
             return Err(invalid(
-                "A broker has the settings that it was started with: change them there, and start it again.",
+                "Broker configs cannot be changed at runtime. Change the broker's startup settings and \
+                     restart it.",
             ));
         }
         other => return Err(invalid(format!("Unsupported resource type: {other}"))),
@@ -135,7 +136,10 @@ fn step(
     if command.encode().len() > COMMAND_BYTES_MAX {
         // An oversized command is usually invalid as well, and the validation error is more useful.
         image.altered_configs(&alter)?;
-        return Err(Rejection::new(ErrorCode::PolicyViolation, "The configuration is too large."));
+        return Err(Rejection::new(
+            ErrorCode::PolicyViolation,
+            "The config changes exceed the limit of {COMMAND_BYTES_MAX} bytes. Send fewer changes per request.",
+        ));
     }
     Ok(Step::Propose(command))
 }
@@ -197,10 +201,15 @@ pub fn partition_steps(
             return match (empty, request.validate_only) {
                 (true, _) => Err(Rejection::new(
                     ErrorCode::InvalidReplicaAssignment,
-                    "The manual partition assignment names no partition.",
+                    "The manual partition assignment is empty. List the replicas of each new partition, or \
+                         omit the assignment.",
                 )),
                 (false, true) => Ok(Step::Answer(Ok(()))),
-                (false, false) => Err(Rejection::new(ErrorCode::PolicyViolation, "The assignment is too large.")),
+                (false, false) => Err(Rejection::new(
+                    ErrorCode::PolicyViolation,
+                    "The manual partition assignment exceeds the limit of {COMMAND_BYTES_MAX} bytes. Add fewer \
+                     partitions per request.",
+                )),
             };
         }
         Ok(Step::Propose(Command::CreatePartitions(create)))

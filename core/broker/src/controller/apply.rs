@@ -293,7 +293,7 @@ impl Image {
     fn alter_configs(&mut self, alter: &AlterConfigs) -> Result<Applied, Rejection> {
         self.admit(alter.origin)?;
         let (id, configs) = self.altered_configs(alter)?;
-        self.topics.get_mut(&id).expect("it was found").configs = configs;
+        self.topics.get_mut(&id).expect("the topic was just validated").configs = configs;
         Ok(Applied::TopicAltered { id })
     }
 

@@ -297,11 +297,11 @@ pub enum CommandError {
 impl std::fmt::Display for CommandError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Malformed(reason) => write!(f, "not a controller command: {reason}"),
+            Self::Malformed(reason) => write!(f, "malformed controller command: {reason}"),
             Self::Version(version) => {
-                write!(f, "controller command of version {version}, which this broker does not know")
+                write!(f, "controller command version {version} is not supported by this broker")
             }
-            Self::Field(field) => write!(f, "controller command with a bad {field}"),
+            Self::Field(field) => write!(f, "controller command has an invalid {field}"),
         }
     }
 }
@@ -423,11 +423,11 @@ impl Command {
         }
         // Protobuf skips unknown fields silently, so detect them by length.
         if command.encoded_len() < length {
-            return Err(CommandError::Field("field, which this broker does not know"));
+            return Err(CommandError::Field("field (unknown to this broker)"));
         }
         let command = Self::of(command.kind.ok_or(CommandError::Field("kind"))?)?;
         if matches!(&command, Self::RaiseLevel(raise) if raise.level > newest) {
-            return Err(CommandError::Field("feature level, which this broker does not know"));
+            return Err(CommandError::Field("feature level (not supported by this broker)"));
         }
         // Accept only the canonical version.
         if command.version() == version { Ok(command) } else { Err(CommandError::Field("version")) }

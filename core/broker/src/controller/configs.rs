@@ -172,71 +172,103 @@ macro_rules! definitions {
 
 definitions! {
     "cleanup.policy", List, Rule::ListOf(&["compact", "delete"]), "delete", Effective, Some("log.cleanup.policy"),
-        "What happens to old records: delete lets them go as retention.ms and retention.bytes say, compact those that newer ones of the same keys replaced.";
+        "The retention policy for old records. The delete policy discards old segments when the retention.ms \
+             or retention.bytes limit is reached. The compact policy retains the latest record for each key. Both \
+             may be listed, separated by a comma.";
     "compression.gzip.level", Int, Rule::IntBetween(-1, 9), "-1", Given, Some("compression.gzip.level"),
-        "The gzip level of a broker that recompresses; batches are kept as the producer compressed them.";
+        "The compression level to use if compression.type is gzip. Ignored, because tidelog never \
+             recompresses batches.";
     "compression.lz4.level", Int, Rule::IntBetween(1, 17), "9", Given, Some("compression.lz4.level"),
-        "The lz4 level of a broker that recompresses; batches are kept as the producer compressed them.";
+        "The compression level to use if compression.type is lz4. Ignored, because tidelog never recompresses \
+             batches.";
     "compression.type", String, Rule::OneOf(COMPRESSION_TYPES), "producer", Fixed, Some("compression.type"),
-        "How batches are compressed on disk: always as the producer compressed them.";
+        "The compression codec of stored batches. Only the value producer is supported, which retains the \
+             codec chosen by the producer.";
     "compression.zstd.level", Int, Rule::IntBetween(-131_072, 22), "3", Given, Some("compression.zstd.level"),
-        "The zstd level of a broker that recompresses; batches are kept as the producer compressed them.";
+        "The compression level to use if compression.type is zstd. Ignored, because tidelog never \
+             recompresses batches.";
     "delete.retention.ms", Long, Rule::Long(0), "86400000", Effective, Some("log.cleaner.delete.retention.ms"),
-        "How long compaction keeps tombstones at least, in milliseconds, once no replica has the records any more that they replaced.";
+        "The minimum time, in milliseconds, to retain tombstones in a compacted topic. The time starts when \
+             all replicas have removed the records that the tombstone deletes.";
     "file.delete.delay.ms", Long, Rule::Long(0), "60000", Given, Some("log.segment.delete.delay.ms"),
-        "How long a file stays after it was given up, in milliseconds: here until nobody reads it.";
+        "The time, in milliseconds, to wait before deleting a file from the file system. Ignored, because \
+             tidelog deletes a file as soon as it is no longer in use.";
     "flush.messages", Long, Rule::Long(1), FOREVER, Given, Some("log.flush.interval.messages"),
-        "After how many records the log is made durable: here always before they are acknowledged.";
+        "The number of records after which the log is synced to disk. Ignored, because tidelog always syncs \
+             records before acknowledging them.";
     "flush.ms", Long, Rule::Long(0), FOREVER, Given, None,
-        "After how many milliseconds the log is made durable: here always before records are acknowledged.";
+        "The time, in milliseconds, after which the log is synced to disk. Ignored, because tidelog always \
+             syncs records before acknowledging them.";
     "follower.replication.throttled.replicas", List, Rule::List, "", Fixed, None,
-        "Followers whose replication is throttled. Not here yet.";
+        "The replicas for which replication is throttled on the follower side. Replication throttling is not \
+             supported.";
     "index.interval.bytes", Int, Rule::Int(0), "4096", Given, Some("log.index.interval.bytes"),
-        "How many bytes lie between entries of the offset index: the brokers choose.";
+        "The number of bytes between entries of the offset index. Ignored, because tidelog uses one interval \
+             for all topics.";
     "leader.replication.throttled.replicas", List, Rule::List, "", Fixed, None,
-        "Leaders whose replication is throttled. Not here yet.";
+        "The replicas for which replication is throttled on the leader side. Replication throttling is not \
+             supported.";
     "local.retention.bytes", Long, Rule::Long(-2), "-2", Given, Some("log.local.retention.bytes"),
-        "How many bytes tiered storage keeps on local disk; of no meaning without tiered storage, which is not here.";
+        "The maximum size of a partition on local disk when tiered storage is enabled. Ignored, because \
+             tiered storage is not supported.";
     "local.retention.ms", Long, Rule::Long(-2), "-2", Given, Some("log.local.retention.ms"),
-        "How long tiered storage keeps records on local disk, in milliseconds; of no meaning without tiered storage.";
+        "The time, in milliseconds, to keep records on local disk when tiered storage is enabled. Ignored, \
+             because tiered storage is not supported.";
     "max.compaction.lag.ms", Long, Rule::Long(1), FOREVER, Effective, Some("log.cleaner.max.compaction.lag.ms"),
-        "How long a record may stay uncompacted once its segment has ended, in milliseconds; then min.cleanable.dirty.ratio does not count.";
+        "The maximum time, in milliseconds, that a closed segment stays uncompacted, measured from its last \
+             append. After this time the log is compacted regardless of min.cleanable.dirty.ratio.";
     "max.message.bytes", Int, Rule::Int(0), "1048588", Effective, Some("message.max.bytes"),
-        "The largest record batch a producer may send, in bytes, as compressed by it.";
+        "The largest record batch that a producer may send, in bytes, after compression.";
     "message.timestamp.after.max.ms", Long, Rule::Long(0), "3600000", Effective, Some("log.message.timestamp.after.max.ms"),
-        "How far a record's timestamp may be ahead of the leader's clock, in milliseconds. Not of records that carry the leader's own.";
+        "The maximum time, in milliseconds, by which a record's timestamp may be later than the leader's \
+             clock. Records that exceed it are rejected. Does not apply if message.timestamp.type is \
+             LogAppendTime.";
     "message.timestamp.before.max.ms", Long, Rule::Long(0), FOREVER, Effective, Some("log.message.timestamp.before.max.ms"),
-        "How far a record's timestamp may be behind the leader's clock, in milliseconds. Not of records that carry the leader's own.";
+        "The maximum time, in milliseconds, by which a record's timestamp may be earlier than the leader's \
+             clock. Records that exceed it are rejected. Does not apply if message.timestamp.type is \
+             LogAppendTime.";
     "message.timestamp.type", String, Rule::OneOf(TIMESTAMP_TYPES), "CreateTime", Effective, Some("log.message.timestamp.type"),
-        "Whose time a record carries: CreateTime is the producer's, LogAppendTime the leader's.";
+        "The source of record timestamps. CreateTime keeps the timestamp set by the producer. LogAppendTime \
+             replaces it with the time at which the leader appends the record.";
     "min.cleanable.dirty.ratio", Double, Rule::Fraction, "0.5", Effective, Some("log.cleaner.min.cleanable.ratio"),
-        "The part of a log that must be new before it is compacted again.";
+        "The fraction of a log's bytes that must be uncompacted before the log is compacted again. A higher \
+             ratio means less frequent compaction and more disk usage.";
     "min.compaction.lag.ms", Long, Rule::Long(0), "0", Effective, Some("log.cleaner.min.compaction.lag.ms"),
-        "How long a record stays uncompacted at least, in milliseconds.";
+        "The minimum time, in milliseconds, that a record stays uncompacted after it is appended.";
     "min.insync.replicas", Int, Rule::Int(1), "1", Effective, Some("min.insync.replicas"),
-        "How many replicas must hold a batch before acks=all is answered; never fewer than a majority of them.";
+        "The minimum number of replicas that must store a batch before a produce request with acks=all \
+             succeeds. A majority of the replicas is always required, even if this value is lower.";
     "preallocate", Boolean, Rule::Boolean, "true", Given, Some("log.preallocate"),
-        "Whether space for a segment is set aside before it is written: always.";
+        "Whether to allocate disk space for a segment before writing to it. Ignored, because tidelog always \
+             allocates space ahead of writes.";
     "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether copying to tiered storage is off. Tiered storage is not here.";
+        "Whether to stop copying segments to tiered storage. Tiered storage is not supported.";
     "remote.log.delete.on.disable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether data in tiered storage goes when that is disabled. Tiered storage is not here.";
+        "Whether to delete remote data when tiered storage is disabled. Tiered storage is not supported.";
     "remote.storage.enable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether tiered storage is on. Tiered storage is not here.";
+        "Whether to enable tiered storage for the topic. Tiered storage is not supported.";
     "retention.bytes", Long, Rule::Long(i64::MIN), "-1", Effective, Some("log.retention.bytes"),
-        "How many bytes of a partition are kept, give or take a segment; -1 sets no bound.";
+        "The size, in bytes, above which a partition's oldest segments are deleted under the delete policy. \
+             Only whole segments are deleted, so a partition can exceed this size by up to one segment. A value of \
+             -1 means no size limit.";
     "retention.ms", Long, Rule::Long(-1), WEEK, Effective, Some("log.retention.ms"),
-        "How long records are kept, in milliseconds, by their timestamps; -1 keeps them for ever.";
+        "The time, in milliseconds, to retain records under the delete policy. A segment is deleted when its \
+             newest record timestamp is older than this. A value of -1 means no time limit.";
     "segment.bytes", Int, Rule::Int(SEGMENT_BYTES_MIN), "1073741824", Effective, Some("log.segment.bytes"),
-        "How many bytes a segment file may hold before the next one is begun.";
+        "The maximum size of a segment file, in bytes. Retention and compaction work on whole segments, so \
+             smaller segments give finer control but more files.";
     "segment.index.bytes", Int, Rule::Int(4), "10485760", Given, Some("log.index.size.max.bytes"),
-        "How large the index of a segment may be: here as large as it gets, a small part of its segment.";
+        "The maximum size of a segment's index, in bytes. Ignored, because tidelog sizes each index to fit \
+             its segment.";
     "segment.jitter.ms", Long, Rule::Long(0), "0", Given, Some("log.roll.jitter.ms"),
-        "How much the age at which segments end varies, in milliseconds: here not at all, as many files may end at once.";
+        "The maximum random jitter, in milliseconds, subtracted from segment.ms. Ignored, because tidelog can \
+             roll many segments at the same time.";
     "segment.ms", Long, Rule::Long(1), WEEK, Effective, Some("log.roll.ms"),
-        "The age at which a segment ends with the next batch, in milliseconds.";
+        "The time, in milliseconds, after which the active segment is rolled even if it is not full. The roll \
+             happens when the next batch is appended.";
     "unclean.leader.election.enable", Boolean, Rule::Boolean, "false", Fixed, Some("unclean.leader.election.enable"),
-        "Whether a replica that misses acknowledged records may lead: never.";
+        "Whether a replica that lacks acknowledged records may be elected leader. Unclean leader election is \
+             not supported.";
 }
 
 /// The reason a config is rejected. The message is Kafka's, except for features that tidelog lacks.
@@ -553,10 +585,10 @@ impl TopicConfig {
     pub fn of(topic: &Overrides, broker: &Overrides) -> Self {
         let value = |name: &str| topic.get(name).or_else(|| broker.get(name)).map(|value| value.trim());
         let int = |name: &str, default: i32| {
-            value(name).map_or(default, |value| value.parse().expect("an override was validated"))
+            value(name).map_or(default, |value| value.parse().expect("overrides are validated"))
         };
         let long = |name: &str, default: i64| {
-            value(name).map_or(default, |value| value.parse().expect("an override was validated"))
+            value(name).map_or(default, |value| value.parse().expect("overrides are validated"))
         };
         let default = Self::default();
         Self {
@@ -576,7 +608,7 @@ impl TopicConfig {
             compacts: value("cleanup.policy").is_some_and(|policy| items(policy).contains(&"compact")),
             delete_retention_ms: long("delete.retention.ms", default.delete_retention_ms),
             min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
-                .map_or(default.min_cleanable_dirty_ratio, |ratio| parts(ratio).expect("an override was validated")),
+                .map_or(default.min_cleanable_dirty_ratio, |ratio| parts(ratio).expect("overrides are validated")),
             min_compaction_lag_ms: long("min.compaction.lag.ms", default.min_compaction_lag_ms),
             max_compaction_lag_ms: long("max.compaction.lag.ms", default.max_compaction_lag_ms),
         }

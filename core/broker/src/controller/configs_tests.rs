@@ -5,7 +5,7 @@ use super::*;
 const NEWEST: FeatureLevel = FeatureLevel::NEWEST;
 
 fn text(name: &str, value: &str) -> String {
-    validate(name, value, NEWEST).expect_err("refused").to_string()
+    validate(name, value, NEWEST).expect_err("rejected").to_string()
 }
 
 #[test]
@@ -146,7 +146,8 @@ fn retention_configs_are_fixed_below_the_retention_feature_level() {
         assert_eq!(definition.default_at(NEWEST), definition.default);
         assert_eq!(validate(name, legacy, before), Ok(()));
     }
-    let rejected = validate("retention.ms", "604800000", before).expect_err("nothing goes yet").to_string();
+    let rejected =
+        validate("retention.ms", "604800000", before).expect_err("retention is not enabled at this level").to_string();
     let reason = "retention.ms=604800000 needs feature level 4; below it, only retention.ms=-1 is accepted. \
                Run `tidelog cluster upgrade` once all brokers run this version.";
     assert_eq!(rejected, reason);

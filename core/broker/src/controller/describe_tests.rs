@@ -63,7 +63,7 @@ fn no_list_or_an_empty_one_is_all_configs() {
     }
     let result = describe_resource(TOPIC, "a", Some(&["retention.ms", "nonsense"]), false);
     assert_eq!(result.configs.len(), 1);
-    assert_eq!(result.configs[0].value.as_deref(), Some("-1"), "nothing is deleted yet");
+    assert_eq!(result.configs[0].value.as_deref(), Some("-1"), "retention is disabled at feature level 0");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn default_omits_synonyms_and_documentation_unless_requested() {
 fn broker_describes_only_its_own_configs() {
     let result = describe_resource(BROKER, "1", None, true);
     assert_eq!(result.error_code, 0);
-    assert!(result.configs.windows(2).all(|pair| pair[0].name < pair[1].name), "each once, in order");
+    assert!(result.configs.windows(2).all(|pair| pair[0].name < pair[1].name), "configs are sorted and unique");
     assert!(result.configs.iter().all(|config| config.read_only));
     let value = |name: &str| {
         let config = result.configs.iter().find(|config| config.name == name).expect("listed");
@@ -103,7 +103,7 @@ fn broker_describes_only_its_own_configs() {
     assert_eq!(value("broker.rack"), None);
     assert_eq!(value("log.retention.ms"), Some("-1"));
     assert_eq!(value("message.max.bytes"), Some("1048588"));
-    assert!(describe_resource(BROKER, "", None, true).configs.is_empty(), "nothing was set for all brokers");
+    assert!(describe_resource(BROKER, "", None, true).configs.is_empty(), "there are no cluster-wide dynamic defaults");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn error_messages_match_kafka() {
         let result = describe_resource(resource_type, name, None, true);
         assert!(result.configs.is_empty());
         let error = ErrorCode::from_code(result.error_code).expect("an error");
-        (error, result.error_message.expect("a text"))
+        (error, result.error_message.expect("an error message"))
     };
     let unknown = "This server does not host this topic-partition.".to_owned();
     assert_eq!(rejected(TOPIC, "nope"), (ErrorCode::UnknownTopicOrPartition, unknown));

@@ -393,7 +393,7 @@ impl Image {
         level: FeatureLevel,
         members: impl IntoIterator<Item = (NodeId, Controller)>,
     ) -> Self {
-        assert!(self.controllers.is_empty(), "a cluster is founded once");
+        assert!(self.controllers.is_empty(), "the initial controller members are set once");
         self.level = level;
         self.controllers.extend(members);
         let last = self.controllers.values().map(|member| member.replica.0).max().unwrap_or(0);
@@ -551,26 +551,26 @@ impl Image {
     pub(super) fn insert_topic(&mut self, topic: TopicInfo) {
         for (partition, info) in (0..).zip(&topic.partitions) {
             let former = self.groups.insert(info.group, (topic.id, partition));
-            assert!(former.is_none(), "group {} is given twice", info.group);
+            assert!(former.is_none(), "Raft group id {} is already in use", info.group);
         }
-        assert!(self.names.insert(topic.name.clone(), topic.id).is_none(), "a name belongs to one topic");
-        assert!(self.unified.insert(names::unified(&topic.name), topic.id).is_none(), "names collide");
-        assert!(self.topics.insert(topic.id, topic).is_none(), "a topic id is given twice");
+        assert!(self.names.insert(topic.name.clone(), topic.id).is_none(), "topic names are unique");
+        assert!(self.unified.insert(names::unified(&topic.name), topic.id).is_none(), "topic names do not collide");
+        assert!(self.topics.insert(topic.id, topic).is_none(), "topic ids are unique");
     }
 
     /// Adds partitions to a topic.
     pub(super) fn add_partitions(&mut self, id: TopicId, partitions: Vec<PartitionInfo>) {
-        let topic = self.topics.get_mut(&id).expect("the caller has found it");
+        let topic = self.topics.get_mut(&id).expect("the topic exists");
         for partition in partitions {
             let former = self.groups.insert(partition.group, (id, topic.partition_count()));
-            assert!(former.is_none(), "group {} is given twice", partition.group);
+            assert!(former.is_none(), "Raft group id {} is already in use", partition.group);
             topic.partitions.push(partition);
         }
     }
 
     /// Removes a topic and updates the lookup maps.
     pub(super) fn remove_topic(&mut self, id: TopicId) -> TopicInfo {
-        let topic = self.topics.remove(&id).expect("the caller has found it");
+        let topic = self.topics.remove(&id).expect("the topic exists");
         self.names.remove(&topic.name);
         self.unified.remove(&names::unified(&topic.name));
         for partition in &topic.partitions {
@@ -586,7 +586,7 @@ impl Image {
         self.last_deletions.insert(tombstone.name.clone(), index);
         assert!(self.tombstones.insert(index, tombstone).is_none(), "an index is applied once");
         while self.tombstone_groups > TOMBSTONE_GROUPS_MAX && self.tombstones.len() > 1 {
-            let (index, oldest) = self.tombstones.pop_first().expect("there are several");
+            let (index, oldest) = self.tombstones.pop_first().expect("there is more than one tombstone");
             self.tombstone_groups -= oldest.groups.len() as u64;
             self.tombstone_index.remove(&oldest.id);
             if self.last_deletions.get(&oldest.name) == Some(&index) {
@@ -600,56 +600,70 @@ impl Image {
     /// # Panics
     /// If an invariant is violated.
     pub fn check(&self) {
-        assert_eq!(self.names.len(), self.topics.len(), "a name belongs to one topic");
-        assert_eq!(self.unified.len(), self.topics.len(), "names that differ only in . and _ count as one");
+        assert_eq!(self.names.len(), self.topics.len(), "topic names are unique");
+        assert_eq!(self.unified.len(), self.topics.len(), "topic names are unique when . and _ are treated as equal");
         let mut partitions = 0;
         for (id, topic) in &self.topics {
             assert_eq!(*id, topic.id);
             assert_eq!(self.names.get(&topic.name), Some(id));
             assert_eq!(self.unified.get(&names::unified(&topic.name)), Some(id));
-            assert!(topic.created_index <= self.applied, "ids come from indexes that were applied");
+            assert!(topic.created_index <= self.applied, "topic ids are derived from applied indexes");
             assert_eq!(*id, self.topic_id(topic.created_index));
             assert!(
                 topic.former_deleted.is_none_or(|index| index < topic.created_index),
-                "a former topic is gone before"
+                "a topic is created after its predecessor is deleted"
             );
             assert!(!topic.partitions.is_empty(), "every topic has a partition");
             assert!(names::validate(&topic.name).is_ok(), "a topic has a legal name");
             assert!(validate_all(&topic.configs, self.level).is_ok(), "configs were validated");
             for (number, partition) in (0..).zip(&topic.partitions) {
                 partitions += 1;
-                assert_eq!(self.groups.get(&partition.group), Some(&(*id, number)), "a group belongs to one partition");
+                assert_eq!(
+                    self.groups.get(&partition.group),
+                    Some(&(*id, number)),
+                    "a Raft group belongs to one partition"
+                );
                 assert!((Index(1)..=self.applied).contains(&Self::created_at(partition.group)));
                 let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
                 let assigned = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
-                assert_eq!(assigned.count(), partition.founding.len(), "a group begins with distinct replicas");
+                assert_eq!(
+                    assigned.count(),
+                    partition.founding.len(),
+                    "initial replica ids are distinct and below next_replica"
+                );
                 assert!(!partition.replicas.is_empty(), "every partition has a replica");
-                assert!(!partition.founding.is_empty(), "every group begins with a replica");
+                assert!(!partition.founding.is_empty(), "every partition has an initial replica");
                 let mut nodes = BTreeSet::new();
                 let mut replicas = BTreeSet::new();
                 for (node, replica) in &partition.replicas {
                     assert!(self.brokers.contains_key(node), "replicas are on registered brokers");
                     assert!(nodes.insert(node) && replicas.insert(replica), "replicas are distinct");
-                    assert!(replica.0 >= 1 && *replica < partition.next_replica, "replica ids are below the next");
+                    assert!(replica.0 >= 1 && *replica < partition.next_replica, "replica ids are below next_replica");
                 }
             }
         }
         for BrokerInfo { window, .. } in self.brokers.values() {
             let span = window.applied.first().zip(window.applied.last()).map(|(first, last)| last - first);
-            assert!(span < Some(ORIGIN_WINDOW), "only the last commands of a broker are remembered");
+            assert!(span < Some(ORIGIN_WINDOW), "sequence numbers fit in the deduplication window");
         }
         let mut members: Vec<ReplicaId> = self.controllers.values().map(|member| member.replica).collect();
         members.sort_unstable();
-        assert!(members.windows(2).all(|pair| pair[0] < pair[1]), "members of the controller are distinct");
+        assert!(members.windows(2).all(|pair| pair[0] < pair[1]), "controller replica ids are distinct");
         let assigned = ReplicaId(1)..self.next_controller;
-        assert!(members.iter().all(|member| assigned.contains(member)), "replica ids are below the next");
+        assert!(
+            members.iter().all(|member| assigned.contains(member)),
+            "controller replica ids are below next_controller"
+        );
         assert_eq!(self.groups.len(), partitions);
         assert_eq!(self.tombstone_index.len(), self.tombstones.len());
         for (index, tombstone) in &self.tombstones {
             assert!(*index <= self.applied);
             assert_eq!(self.tombstone_index.get(&tombstone.id), Some(index));
-            assert!(!self.topics.contains_key(&tombstone.id), "a deleted topic is not there");
-            assert!(tombstone.groups.iter().all(|group| !self.groups.contains_key(group)), "its groups are not in use");
+            assert!(!self.topics.contains_key(&tombstone.id), "a deleted topic is not in the image");
+            assert!(
+                tombstone.groups.iter().all(|group| !self.groups.contains_key(group)),
+                "the Raft groups of a deleted topic are not in use"
+            );
         }
         let tombstone_index: u64 = self.tombstones.values().map(|tombstone| tombstone.groups.len() as u64).sum();
         assert_eq!(self.tombstone_groups, tombstone_index);

@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn error_messages_match_kafka() {
-        let text = |name: &str| validate(name).expect_err("refused").to_string();
+        let text = |name: &str| validate(name).expect_err("rejected").to_string();
         assert_eq!(text(""), "Topic name is invalid: the empty string is not allowed");
         assert_eq!(text("."), "Topic name is invalid: '.' is not allowed");
         assert_eq!(text(".."), "Topic name is invalid: '..' is not allowed");
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn long_name_is_truncated_in_the_error() {
-        assert!(validate(&"é".repeat(1_000_000)).expect_err("refused").to_string().len() < 1_000);
+        assert!(validate(&"é".repeat(1_000_000)).expect_err("rejected").to_string().len() < 1_000);
     }
 
     #[test]

@@ -198,7 +198,7 @@ fn controller_id(image: &Image, controller: Option<NodeId>) -> i32 {
 
 /// Converts a broker id to its type in the Kafka protocol.
 pub(super) fn wire(node: NodeId) -> i32 {
-    i32::try_from(node.0).expect("node ids fit")
+    i32::try_from(node.0).expect("node ids fit in an i32")
 }
 
 /// Handles a DescribeCluster request. `controller` has the same meaning as in [`metadata`].

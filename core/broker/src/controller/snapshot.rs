@@ -33,11 +33,11 @@ pub enum SnapshotError {
 impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Malformed(reason) => write!(f, "not a controller snapshot: {reason}"),
+            Self::Malformed(reason) => write!(f, "malformed controller snapshot: {reason}"),
             Self::Version(version) => {
-                write!(f, "controller snapshot of version {version}, which this broker does not know")
+                write!(f, "controller snapshot version {version} is not supported by this broker")
             }
-            Self::Field(field) => write!(f, "controller snapshot with a bad {field}"),
+            Self::Field(field) => write!(f, "controller snapshot has an invalid {field}"),
         }
     }
 }
@@ -68,7 +68,7 @@ impl Image {
     /// Asserts that the image survives an encoding round trip.
     pub(crate) fn check_snapshot(&self) {
         let read = Self::decode(self.encode(), self.level);
-        assert!(read.as_ref().is_ok_and(|read| read == self), "an image is read as it was written: {read:?}");
+        assert!(read.as_ref().is_ok_and(|read| read == self), "the image survives an encoding round trip: {read:?}");
     }
 
     /// For a planted bug: encodes the image without its tombstones.
@@ -107,7 +107,7 @@ impl Image {
         }
         // Protobuf skips unknown fields silently, so detect them by length.
         if snapshot.encoded_len() < length || snapshot.level > newest.0 {
-            return Err(SnapshotError::Field("field, which this broker does not know"));
+            return Err(SnapshotError::Field("field (unknown to this broker)"));
         }
         if snapshot.version < 2 && snapshot.topics.iter().any(|topic| topic.former_deleted.is_some()) {
             return Err(SnapshotError::Field("former deletion"));

@@ -89,7 +89,8 @@ fn create_step(
     names::validate(&topic.name)
         .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
     if is_internal(&topic.name) {
-        let message = "Topics of this name belong to the brokers, which make them when they are needed.";
+        let message =
+            "This name is reserved for an internal topic, which the brokers create on demand. Choose another name.";
         return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
     }
     if let Some(config) = topic.configs.iter().find(|config| config.value.is_none()) {
@@ -121,7 +122,10 @@ fn create_step(
     if Command::CreateTopic(create.clone()).encode().len() > COMMAND_BYTES_MAX {
         // An oversized command is usually invalid as well, and the validation error is more useful.
         image.validate_create(&create)?;
-        return Err(Rejection::new(ErrorCode::PolicyViolation, "The description of the topic is too large."));
+        return Err(Rejection::new(
+            ErrorCode::PolicyViolation,
+            "The topic's replica assignment and configs exceed the limit of {COMMAND_BYTES_MAX} bytes.",
+        ));
     }
     Ok(CreateStep::Propose(create))
 }
@@ -145,7 +149,7 @@ pub fn create_result(
             // The topic was created and has since been deleted.
             None => create_error(name.to_owned(), &apply::unknown_topic_name()),
         },
-        Ok(other) => panic!("{other:?} does not come of CreateTopic"),
+        Ok(other) => panic!("unexpected result for CreateTopic: {other:?}"),
     }
 }
 
@@ -232,7 +236,7 @@ pub fn delete_result(topic: &TopicRef, applied: &Result<Applied, Rejection>) -> 
             error_code: ErrorCode::None.code(),
             error_message: None,
         },
-        Ok(other) => panic!("{other:?} does not come of DeleteTopic"),
+        Ok(other) => panic!("unexpected result for DeleteTopic: {other:?}"),
     }
 }
 

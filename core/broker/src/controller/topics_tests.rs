@@ -63,7 +63,7 @@ fn create_request_becomes_a_command_and_its_result_a_response() {
     let id = image.topic_named("a").expect("created").id;
     assert_eq!((result.error_code, result.error_message, result.topic_id), (0, None, id));
     assert_eq!((result.num_partitions, result.replication_factor), (3, 1));
-    let configs = result.configs.expect("told");
+    let configs = result.configs.expect("configs are returned");
     assert_eq!(configs.len(), crate::controller::configs::DEFINITIONS.len());
     let config = configs.iter().find(|config| config.name == "segment.bytes").expect("listed");
     assert_eq!((config.value.as_deref(), config.config_source), (Some("1048576"), 1));
@@ -106,7 +106,7 @@ fn validate_only_returns_results_without_proposing() {
             ),
         ]
     );
-    let CreateStep::Answer(result) = &all[0] else { panic!("answered") };
+    let CreateStep::Answer(result) = &all[0] else { panic!("expected an immediate result") };
     assert_eq!((result.topic_id, result.num_partitions, result.replication_factor), (TopicId::ZERO, 1, 1));
 }
 

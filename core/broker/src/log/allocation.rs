@@ -21,7 +21,7 @@ impl Settings {
             allocation = allocation.saturating_mul(2).min(step);
         }
         if written > step {
-            allocation = written.checked_next_multiple_of(step).expect("files are shorter than that");
+            allocation = written.checked_next_multiple_of(step).expect("file lengths do not overflow");
         }
         // A segment exceeds `segment_bytes` only if it holds one larger batch, or the leader used a different setting.
         if written <= self.segment_bytes { allocation.min(self.segment_bytes) } else { allocation }

@@ -17,11 +17,11 @@ impl Log {
     pub(crate) fn check_settled(&self, pinned: &[FileId], in_flight: usize, leads: bool) {
         let mut pins = BTreeMap::new();
         pinned.iter().for_each(|file| *pins.entry(*file).or_default() += 1);
-        assert_eq!(self.pins, pins, "files are pinned for those who copy them");
-        assert_eq!(self.ops.len(), in_flight, "commands that are out are at the disk");
-        assert_eq!(self.has_readers, leads, "clients read from leaders");
-        assert!(self.stale.iter().all(|tag| self.ops.contains_key(tag)), "stale commands are out");
-        assert!(self.queued_snapshot_reads.is_empty(), "pieces that are wanted are being read");
+        assert_eq!(self.pins, pins, "pin counts match the snapshot transfers");
+        assert_eq!(self.ops.len(), in_flight, "tracked commands match the disk's in-flight commands");
+        assert_eq!(self.has_readers, leads, "only a leader expects readers");
+        assert!(self.stale.iter().all(|tag| self.ops.contains_key(tag)), "stale commands are in flight");
+        assert!(self.queued_snapshot_reads.is_empty(), "queued snapshot reads have been issued");
         self.check_writes();
         self.check_segments();
         self.check_active_index();
@@ -32,13 +32,16 @@ impl Log {
         self.check_compaction();
         self.tail.check(self.next_offset);
         let epochs = self.epochs.entries();
-        assert!(epochs.get(1).is_none_or(|second| second.1 >= self.log_start), "epochs that are over are forgotten");
+        assert!(
+            epochs.get(1).is_none_or(|second| second.1 >= self.log_start),
+            "epochs below the log start offset are dropped"
+        );
     }
 
     /// Asserts the number of in-flight commands of one kind, ignoring stale ones from before a snapshot was installed.
     pub(super) fn check_in_flight(&self, expected: impl Into<usize>, kind: &str, matches_kind: impl Fn(&Op) -> bool) {
         let in_flight = self.ops.iter().filter(|(tag, op)| matches_kind(op) && !self.stale.contains(tag));
-        assert_eq!(in_flight.count(), expected.into(), "it is known whether {kind} is out");
+        assert_eq!(in_flight.count(), expected.into(), "tracked state matches the in-flight commands for {kind}");
     }
 
     fn check_writes(&self) {
@@ -47,31 +50,47 @@ impl Log {
         self.check_in_flight(self.trimming.is_some(), "a truncation", |op| matches!(op, Op::Trim));
         let (resizes, full) = (self.allocating.or(self.trimming).is_some(), self.condition == Condition::Full);
         let due = self.flush_to > self.written || self.unwritten_bytes >= self.settings.write_threshold.max(1);
-        assert!(due || !self.writing, "little is not written unless that is asked for");
-        assert!(!due || self.writing || resizes || full, "what is due is being written, or waits for room");
-        assert!(self.flush_to <= self.next_offset, "only what is there is flushed");
-        assert!(self.oversized.is_empty() || resizes || self.unwritten_bytes > 0, "room is given back at once");
-        assert_eq!(self.is_full(), full, "a full disk is told");
+        assert!(due || !self.writing, "a write below the threshold requires a flush");
+        assert!(!due || self.writing || resizes || full, "a due write is in flight or waiting for disk space");
+        assert!(self.flush_to <= self.next_offset, "the flush offset is within the log");
+        assert!(
+            self.oversized.is_empty() || resizes || self.unwritten_bytes > 0,
+            "oversized files are truncated without delay"
+        );
+        assert_eq!(self.is_full(), full, "is_full reports a full disk");
     }
 
     fn check_segments(&self) {
         for segment in &self.segments {
             assert_eq!(segment.written == segment.len, segment.next <= self.written, "segments are written in order");
-            assert!(segment.file.is_some() || segment.allocated == 0, "room is in a file");
+            assert!(segment.file.is_some() || segment.allocated == 0, "a segment with allocated space has a file");
             assert!(segment.sealed || !segment.sparse, "the active segment is not compacted");
-            assert!(segment.appended.is_none_or(|at| at.first <= at.last), "the time of a group does not go back");
+            assert!(segment.appended.is_none_or(|at| at.first <= at.last), "append times do not decrease");
             if segment.sealed && segment.allocated > segment.len && self.damaged.is_empty() {
-                assert!(self.oversized.contains(&segment.base), "a sealed segment gives its room back");
+                assert!(
+                    self.oversized.contains(&segment.base),
+                    "a sealed segment with unused space is queued for truncation"
+                );
             }
         }
         if self.segments.front().is_some_and(|first| first.sealed && first.next <= self.log_start) {
             let blocks_removal =
                 |op: &Op| !matches!(op, Op::Read { .. } | Op::Copy { .. } | Op::Scrub { .. } | Op::Remove);
-            assert!(self.ops.values().any(blocks_removal), "a segment that is over stays only for a command");
+            assert!(
+                self.ops.values().any(blocks_removal),
+                "only an in-flight command delays dropping an expired segment"
+            );
         }
         let served = self.segments.iter().skip_while(|segment| segment.next <= self.log_start);
-        assert!(served.clone().map(|it| it.next).eq(self.extents().map(|it| it.end)), "what is served is told");
-        assert_eq!(served.map(|segment| segment.len).sum::<u64>(), self.total_bytes(), "what is served is counted");
+        assert!(
+            served.clone().map(|it| it.next).eq(self.extents().map(|it| it.end)),
+            "extents lists the live segments"
+        );
+        assert_eq!(
+            served.map(|segment| segment.len).sum::<u64>(),
+            self.total_bytes(),
+            "total_bytes counts the live segments"
+        );
     }
 
     /// Asserts that the newest batches have an index entry exactly where an index interval starts.
@@ -86,7 +105,7 @@ impl Log {
             assert_eq!(
                 rest.first().is_some_and(|it| it.position == position),
                 starts_interval,
-                "index entries keep their distance"
+                "index entries are one interval apart"
             );
         }
     }
@@ -97,37 +116,50 @@ impl Log {
             matches!(op, Op::Sync { .. })
         });
         let stores = matches!(step, Some(Store::Allocating | Store::Writing));
-        self.check_in_flight(stores, "a state", |op| matches!(op, Op::AllocateState | Op::WriteState));
-        assert!(step.is_none() || stores || self.condition == Condition::Full, "a state waits only for room");
+        self.check_in_flight(stores, "a state blob", |op| matches!(op, Op::AllocateState | Op::WriteState));
+        assert!(
+            step.is_none() || stores || self.condition == Condition::Full,
+            "a state blob waits only for disk space"
+        );
         if let Checkpoint::Gathering(_) = self.checkpoint {
             assert!(self.flush_to > self.written || self.index_job.is_some(), "a checkpoint waits only for writes");
         }
         let recorded = self.recorded.as_ref().map_or(Offset(0), |recorded| recorded.manifest.next_offset);
-        assert_eq!(self.unsynced_bytes() == 0, recorded == self.next_offset, "what no checkpoint covers is counted");
+        assert_eq!(
+            self.unsynced_bytes() == 0,
+            recorded == self.next_offset,
+            "unsynced_bytes counts the data after the recorded checkpoint"
+        );
     }
 
     fn check_files(&self) {
         let files: BTreeSet<FileId> = self.files().collect();
-        assert_eq!(files.len(), self.files().count(), "a file has one purpose");
+        assert_eq!(files.len(), self.files().count(), "no file is listed twice");
         let referenced: BTreeSet<FileId> = self.recorded.iter().flat_map(|recorded| recorded.files()).collect();
-        assert!(referenced.is_subset(&files), "what a mark names stays");
-        assert!(self.retired.is_empty() || !self.stale.is_empty(), "replaced files stay only for commands");
+        assert!(referenced.is_subset(&files), "the files of the recorded checkpoint are retained");
+        assert!(self.retired.is_empty() || !self.stale.is_empty(), "only stale commands delay removing replaced files");
         for file in &self.removable {
-            assert!(!referenced.contains(file), "what a mark names is not removed");
-            assert!(self.pins.contains_key(file) || self.reads.is_reading(*file), "what nobody needs is removed");
+            assert!(!referenced.contains(file), "no file of the recorded checkpoint is removable");
+            assert!(
+                self.pins.contains_key(file) || self.reads.is_reading(*file),
+                "a removable file remains only while it is pinned or being read"
+            );
         }
-        assert!(self.pins.keys().all(|file| files.contains(file)), "what is pinned stays");
+        assert!(self.pins.keys().all(|file| files.contains(file)), "pinned files are retained");
         if matches!(self.checkpoint, Checkpoint::Idle) && !self.replaced {
-            assert!(self.obsolete.iter().all(|file| referenced.contains(file)), "what is over stays only for a mark");
+            assert!(
+                self.obsolete.iter().all(|file| referenced.contains(file)),
+                "an obsolete file remains only while the recorded checkpoint references it"
+            );
             assert_eq!(self.compacted, self.recorded_compaction(), "a checkpoint follows compaction");
         }
         let recorded = self.recorded.as_ref().map_or(Offset(0), |recorded| recorded.manifest.next_offset);
         for segment in &self.segments {
             let covered = segment.next <= recorded && segment.file.is_some_and(|file| referenced.contains(&file));
-            assert!(!covered || segment.synced == segment.len, "what a mark names is synced");
+            assert!(!covered || segment.synced == segment.len, "the segments of the recorded checkpoint are synced");
             assert!(
                 segment.companions().all(|it| it.synced || !referenced.contains(&it.file)),
-                "named indexes are synced"
+                "the indexes of the recorded checkpoint are synced"
             );
         }
     }

@@ -96,8 +96,8 @@ impl Log {
     /// # Panics
     /// If the log is not usable, or a checkpoint is in progress ([`Log::is_checkpointing`]).
     pub fn checkpoint(&mut self, extra: Bytes, version: u32) {
-        assert!(self.is_usable(), "a checkpoint of a log that is not restored");
-        assert!(!self.is_checkpointing(), "one checkpoint at a time");
+        assert!(self.is_usable(), "cannot checkpoint a log that is restoring or has failed");
+        assert!(!self.is_checkpointing(), "a checkpoint is already in progress");
         self.drop_expired_segments();
         self.version = self.version.max(version);
         self.replaced = false;
@@ -127,7 +127,7 @@ impl Log {
     pub fn checkpoint_recorded(&mut self) {
         let Checkpoint::Ready { pending, appended_bytes } = std::mem::replace(&mut self.checkpoint, Checkpoint::Idle)
         else {
-            panic!("no manifest was ready to be marked");
+            panic!("no manifest is waiting to be recorded");
         };
         self.removable.extend(self.recorded.replace(pending).map(|before| before.manifest.state));
         self.release_obsolete();
@@ -183,7 +183,7 @@ impl Log {
     pub(super) fn drop_expired_segments(&mut self) {
         let before = self.segments.len();
         while self.has_expired_segment() {
-            let first = self.segments.pop_front().expect("there is one");
+            let first = self.segments.pop_front().expect("an expired segment exists");
             self.unwritten_bytes -= first.len - first.written;
             self.written = self.written.max(first.next);
             let index = self.forget_index(first.base);
@@ -246,7 +246,7 @@ impl Log {
 
     fn is_gathered(&self, capture: &Capture) -> bool {
         let indexed = |captured: &Segment| {
-            let segment = self.segment_of(captured.base).expect("captured segments stay");
+            let segment = self.segment_of(captured.base).expect("captured segments are retained");
             !captured.sealed || matches!(segment.index, Index::File(_))
         };
         self.written >= capture.state.next_offset && capture.state.segments.iter().all(indexed)
@@ -256,7 +256,7 @@ impl Log {
         let mut files = Vec::new();
         let mut segments = Vec::new();
         for captured in &capture.state.segments {
-            let segment = self.segment_of(captured.base).expect("captured segments stay");
+            let segment = self.segment_of(captured.base).expect("captured segments are retained");
             let mut touched = false;
             if segment.synced < captured.len {
                 files.extend(segment.file);
@@ -286,7 +286,7 @@ impl Log {
             segment.synced = segment.synced.max(*written);
         }
         let Checkpoint::Syncing(capture) = std::mem::replace(&mut self.checkpoint, Checkpoint::Idle) else {
-            panic!("only a checkpoint syncs");
+            panic!("a sync completed without a syncing checkpoint");
         };
         for captured in capture.state.segments.iter().filter(|captured| captured.sealed) {
             self.segment_mut(captured.base).companions_mut().for_each(|companion| companion.synced = true);
@@ -297,7 +297,7 @@ impl Log {
 
     fn begin_store(&mut self, mut capture: Capture, ids: &mut FileIds) {
         for captured in &mut capture.state.segments {
-            let segment = self.segment_of(captured.base).expect("captured segments stay");
+            let segment = self.segment_of(captured.base).expect("captured segments are retained");
             captured.file = segment.file;
             captured.allocated = segment.allocated;
             if captured.sealed {
@@ -346,7 +346,7 @@ impl Log {
 
     /// Handles the result of allocating the state blob. `allocated` is false if the disk was full.
     pub(super) fn state_allocated(&mut self, allocated: bool) {
-        let Checkpoint::Storing { step, .. } = &mut self.checkpoint else { panic!("no blob is being stored") };
+        let Checkpoint::Storing { step, .. } = &mut self.checkpoint else { panic!("no state blob is being stored") };
         *step = if allocated { Store::Write } else { Store::Allocate };
     }
 
@@ -355,7 +355,7 @@ impl Log {
         let Checkpoint::Storing { pending, appended_bytes, .. } =
             std::mem::replace(&mut self.checkpoint, Checkpoint::Idle)
         else {
-            panic!("no blob is being stored");
+            panic!("no state blob is being stored");
         };
         let manifest = pending.manifest.clone();
         self.checkpoint = Checkpoint::Ready { pending, appended_bytes };
@@ -364,7 +364,7 @@ impl Log {
 
     /// Finishes restoring the log from its state blob.
     pub(super) fn restored(&mut self, blob: Bytes) -> Done {
-        let Condition::Restoring { manifest, .. } = self.condition.clone() else { panic!("the log is restored") };
+        let Condition::Restoring { manifest, .. } = self.condition.clone() else { panic!("the log is not restoring") };
         let state = match State::decode(blob, &manifest) {
             Ok(state) => state,
             Err(reason) => {

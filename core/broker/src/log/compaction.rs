@@ -202,7 +202,7 @@ impl Log {
         let Step::Compute(batches) = std::mem::replace(&mut compaction.step, Step::Waiting(None)) else { return None };
         Some(match &mut compaction.keys {
             Keys::Gathering(last) => {
-                Job::LastOffsets { batches, last: last.take().expect("one computation is out at a time") }
+                Job::LastOffsets { batches, last: last.take().expect("only one compaction job runs at a time") }
             }
             Keys::Known(last) => {
                 let Compacted { to, tombstones_to } = compaction.goal;
@@ -240,7 +240,7 @@ impl Log {
                 None
             }
             Output::LastOffsets(Err(damage)) | Output::Compacted(Err(damage)) => Some(damage),
-            Output::FoundTimestamp(_) => unreachable!("compaction looks for no timestamp"),
+            Output::FoundTimestamp(_) => unreachable!("compaction does not start timestamp searches"),
         };
         if let Some(damage) = damage {
             compaction.step = Step::Next;
@@ -255,7 +255,7 @@ impl Log {
         let first_base = self.first_base();
         let Some(compaction) = &mut self.compaction else { return };
         if let Keys::Gathering(last) = &mut compaction.keys {
-            let last = last.take().expect("no computation is out");
+            let last = last.take().expect("no compaction job is running");
             compaction.goal = Compacted { to, tombstones_to: compaction.goal.tombstones_to.min(to) };
             compaction.keys = Keys::Known(Arc::new(last));
             compaction.inputs.retain(|base| *base >= first_base);
@@ -344,7 +344,7 @@ impl Log {
 
     /// Moves to the next input, and seals the output if that input does not fit in it.
     fn end_input(&mut self) {
-        let input = self.input().expect("it was read").clone();
+        let input = self.input().expect("the input segment was just read").clone();
         let Some(compaction) = &mut self.compaction else { return };
         (compaction.input, compaction.at) = (compaction.input + 1, 0);
         let is_last = compaction.input == compaction.inputs.len();
@@ -384,7 +384,7 @@ impl Log {
         }
         let appended = output.appended;
         for view in views(batches.clone(), Check::Header) {
-            let batch = view.expect("it was made just now").to_stored();
+            let batch = view.expect("compaction produces valid batches").to_stored();
             output.append(&batch, batch.max_timestamp, self.settings.index_interval_bytes);
         }
         output.appended = appended;
@@ -399,7 +399,7 @@ impl Log {
     /// # Errors
     /// If an allocation or write failed for a reason other than a full disk.
     pub(super) fn compaction_done(&mut self, op: &Op, result: DiskResult) -> Result<(), DiskError> {
-        let Some(compaction) = &mut self.compaction else { panic!("a compaction stays until its commands have ended") };
+        let Some(compaction) = &mut self.compaction else { panic!("a compaction outlives its disk commands") };
         if let Op::CompactionRead { file } = op {
             self.reads.release(*file);
             let discard = matches!(compaction.ahead, ReadAhead::Reading { discard: true }) || compaction.abandoned;
@@ -416,12 +416,12 @@ impl Log {
             return Ok(());
         }
         let Step::Waiting(batches) = std::mem::replace(&mut compaction.step, Step::Next) else {
-            panic!("one command is out at a time for the output")
+            panic!("only one output command is in flight at a time")
         };
         match (op, result) {
             (Op::CompactionAllocate { len }, Ok(_)) => {
                 compaction.output.allocated = *len;
-                compaction.step = Step::Write(batches.expect("they wait for room"));
+                compaction.step = Step::Write(batches.expect("batches are waiting for the allocation"));
             }
             // Leave the remaining space to appends. The owner retries the compaction later.
             (_, Err(DiskError::Full)) => self.abandon_compaction(),
@@ -444,7 +444,10 @@ impl Log {
         let damage = loop {
             match Header::read(&bytes[whole..]) {
                 Ok(header) if header.base_offset < reached.0 || header.last_offset() >= end.0 => {
-                    break Some(format!("offset {} where {reached} or a later one was written", header.base_offset));
+                    break Some(format!(
+                        "found offset {}, expected {reached} or higher within the segment",
+                        header.base_offset
+                    ));
                 }
                 Ok(header) if header.total_bytes() <= bytes.len() - whole => {
                     whole += header.total_bytes();
@@ -462,9 +465,7 @@ impl Log {
         let requested = compaction.chunk_bytes.min(left);
         match damage {
             _ if (bytes.len() as u64) < requested => self.report_input_damage(Damage::Short),
-            None if whole as u64 == left && running_crc != crc => {
-                self.report_input_damage("it is not what its checksum says")
-            }
+            None if whole as u64 == left && running_crc != crc => self.report_input_damage("checksum mismatch"),
             None if whole > 0 => {
                 (compaction.at, compaction.verified) = (compaction.at + whole as u64, (running_crc, reached));
                 compaction.chunk_bytes = self.settings.compaction_bytes;
@@ -524,18 +525,18 @@ impl Log {
         let reads = self.ops.values().filter(|op| matches!(op, Op::CompactionRead { .. })).count();
         let Some(compaction) = &self.compaction else { return };
         let Compaction { step, ahead, output, .. } = compaction;
-        assert_eq!(reads, usize::from(matches!(ahead, ReadAhead::Reading { .. })), "one piece is read ahead");
+        assert_eq!(reads, usize::from(matches!(ahead, ReadAhead::Reading { .. })), "at most one chunk is read ahead");
         let waits = reads > 0 || matches!(step, Step::Waiting(_));
         if compaction.abandoned {
-            assert!(waits, "a compaction that is given up ends");
+            assert!(waits, "an aborted compaction ends once nothing is in flight");
             return;
         }
         let held = self.replaced || self.is_checkpointing() || self.is_full() || !self.ops.is_empty();
-        assert!(waits || (matches!(step, Step::Written) && held), "a compaction goes on");
-        assert_eq!(output.sealed, matches!(step, Step::Written), "what is written to its end is sealed");
-        assert!(output.len <= output.allocated, "what is left is written into allocated space");
+        assert!(waits || (matches!(step, Step::Written) && held), "a compaction makes progress");
+        assert_eq!(output.sealed, matches!(step, Step::Written), "the output is sealed exactly when it is complete");
+        assert!(output.len <= output.allocated, "the output is written into allocated space");
         if let (Step::Waiting(_), ReadAhead::Unread, Some(input)) = (step, ahead, self.input()) {
-            assert_eq!(compaction.at, input.len, "the next piece is read meanwhile");
+            assert_eq!(compaction.at, input.len, "the next chunk is read ahead");
         }
     }
 }

@@ -47,13 +47,13 @@ impl Log {
     /// Checks a restored log against the file lengths found on disk, and starts a scrub. Files that are missing or too
     /// short are reported as damaged.
     pub fn compare(&mut self, listed: &BTreeMap<FileId, u64>) {
-        assert!(self.is_usable(), "the files of a log that is not restored are not known");
+        assert!(self.is_usable(), "cannot check the files of a log that is restoring or has failed");
         let companions = self.segments.iter().flat_map(Segment::companions);
         let companions = companions.map(|companion| (companion.file, companion.len));
         let segments = self.segments.iter().filter_map(|segment| Some((segment.file?, segment.written)));
         let missing = segments.chain(companions).filter_map(|(file, len)| match listed.get(&file) {
-            None => Some((file, "it is missing".to_owned())),
-            Some(actual) if *actual < len => Some((file, format!("it ends after {actual} bytes of {len}"))),
+            None => Some((file, "the file is missing".to_owned())),
+            Some(actual) if *actual < len => Some((file, format!("the file has {actual} bytes, expected {len}"))),
             Some(_) => None,
         });
         self.damaged = missing.collect();
@@ -78,8 +78,8 @@ impl Log {
         let what = match error {
             ReadError::OutOfRange => return,
             ReadError::Damaged { file: _, what } => what.clone(),
-            ReadError::Disk(DiskError::Missing) => "it is missing".to_owned(),
-            ReadError::Disk(error) => format!("it can not be read: {error:?}"),
+            ReadError::Disk(DiskError::Missing) => "the file is missing".to_owned(),
+            ReadError::Disk(error) => format!("read failed: {error:?}"),
         };
         // Damage to a file that is no longer part of the log does not matter.
         if self.condition != Condition::Failed && self.files().any(|own| own == file) {
@@ -161,7 +161,7 @@ impl Log {
                     return;
                 }
                 let same = bytes.len() as u64 == len && scrub.running_crc == target.crc;
-                let what = "its bytes are not those that were written".to_owned();
+                let what = "checksum or length mismatch".to_owned();
                 (!same).then_some(ReadError::Damaged { file, what })
             }
             Err(error) => Some(ReadError::Disk(error)),
@@ -186,8 +186,8 @@ impl Log {
             matches!(op, Op::Scrub { .. })
         });
         let Some(scrub) = &self.scrub else { return };
-        assert!(scheduled, "a scrub is not forgotten");
-        assert!(scrub.out || scrub.budget == 0, "a scrub reads what it may");
-        assert!(scrub.budget <= SCRUB_BYTES, "a scrub reads little at a time");
+        assert!(scheduled, "a running scrub is scheduled");
+        assert!(scrub.out || scrub.budget == 0, "a scrub with budget has a read in flight");
+        assert!(scrub.budget <= SCRUB_BYTES, "the scrub budget is bounded");
     }
 }

@@ -22,7 +22,7 @@ impl Epochs {
     pub(super) fn start(&mut self, epoch: i32, at: Offset) {
         match self.last() {
             Some(last) if last == epoch => return,
-            Some(last) => assert!(last < epoch, "leader epochs went back"),
+            Some(last) => assert!(last < epoch, "leader epochs must not decrease"),
             None => {}
         }
         // Drop a previous epoch that has no records.

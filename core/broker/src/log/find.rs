@@ -55,7 +55,9 @@ impl Log {
             Outcome::Candidate(Some(candidate)) => Lookup::Found(candidate),
             Outcome::Candidate(None) => Lookup::None,
             Outcome::Need(need) => Lookup::Pending(self.reads.begin(Goal::Find(search), need)),
-            Outcome::Batches(_) | Outcome::Missing(_) | Outcome::Failed(_) => unreachable!("a plan reads nothing"),
+            Outcome::Batches(_) | Outcome::Missing(_) | Outcome::Failed(_) => {
+                unreachable!("planning a search performs no read")
+            }
         }
     }
 
@@ -123,7 +125,7 @@ impl Log {
         // In a compacted segment, resume at the next interval even if the offsets before it are missing.
         let gaps = segment.gaps().map(|next| following.map_or(next, |following| following.offset));
         Some(Need {
-            file: segment.file.expect("what is not in the tail is written"),
+            file: segment.file.expect("batches below the tail are in a file"),
             at: entry.position,
             len: end - entry.position,
             purpose: Purpose::Batches(Piece { expect: entry.offset, end, gaps }),
@@ -143,7 +145,7 @@ impl Log {
                 Err(damage) => return need.damaged(damage),
             };
             if !(Piece { expect: next, ..piece }).fits(view.base_offset()) {
-                return need.damaged(format_args!("offset {} where {next} was written", view.base_offset()));
+                return need.damaged(format_args!("found offset {}, expected {next}", view.base_offset()));
             }
             next = Offset(view.last_offset().0.saturating_add(1));
             if view.last_offset() >= search.from && view.max_timestamp() >= search.at_least {

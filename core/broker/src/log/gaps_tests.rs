@@ -69,7 +69,7 @@ impl Fixture {
             for (times, survives) in specs {
                 let mut builder = Builder::new();
                 times.iter().for_each(|time| builder.push(Timestamp(*time), None, Some(b"some value"), &[]));
-                let stored = validate(Some(builder.build())).expect("a batch").assign(next, 1);
+                let stored = validate(Some(builder.build())).expect("the batch is valid").assign(next, 1);
                 next = Offset(stored.last_offset.0 + 1);
                 surviving.extend(survives.then_some(stored));
             }
@@ -81,7 +81,7 @@ impl Fixture {
                 continue;
             }
             let mut built = segment((base, next), &surviving, !is_active, &mut ids);
-            files.insert(built.file.expect("it is made"), bytes(&surviving));
+            files.insert(built.file.expect("the segment has a file"), bytes(&surviving));
             if let (Index::Memory(entries), false) = (&built.index, is_active) {
                 let (bytes, file) = (encode_index(entries), ids.mint(FileKind::SegmentIndex));
                 let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
@@ -92,7 +92,7 @@ impl Fixture {
             all.extend(surviving);
             base = next;
         }
-        let epochs = Epochs::restored(vec![(1, Offset(0))]).expect("they ascend");
+        let epochs = Epochs::restored(vec![(1, Offset(0))]).expect("the epochs are sorted");
         let log_start = segments.first().map_or(next, |first| first.base);
         let state = State {
             version: 2,
@@ -143,8 +143,9 @@ impl Fixture {
             Read::OutOfRange => panic!("{from} is out of range"),
         };
         let bytes = Bytes::from(batches.concat());
-        let mut bases = views(bytes.clone(), Check::Crc).map(|view| view.expect("whole batches").base_offset());
-        assert!(bases.all(|base| base < below), "nothing from {below} on");
+        let mut bases =
+            views(bytes.clone(), Check::Crc).map(|view| view.expect("reads return complete batches").base_offset());
+        assert!(bases.all(|base| base < below), "all batches start below {below}");
         if bytes.is_empty() {
             return None;
         }

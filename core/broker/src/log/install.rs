@@ -19,7 +19,7 @@ impl Log {
     ///
     /// The snapshot's manifest must already be durable in the journal. Pending reads are dropped without a result.
     pub fn install(&mut self, received: Received) -> Bytes {
-        assert!(self.is_usable(), "a log that is not restored is not replaced");
+        assert!(self.is_usable(), "cannot install a snapshot in a log that is restoring or has failed");
         let Received { manifest, state, pinned } = received;
         self.abandon_compaction();
         let before: BTreeSet<_> = self.files().collect();

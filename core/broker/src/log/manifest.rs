@@ -43,7 +43,7 @@ pub struct ManifestError(pub &'static str);
 
 impl fmt::Display for ManifestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "log manifest: {}", self.0)
+        write!(f, "invalid log manifest: {}", self.0)
     }
 }
 
@@ -87,18 +87,18 @@ impl Manifest {
     /// # Errors
     /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: Bytes) -> Result<Self, ManifestError> {
-        let record: ManifestRecord = decode_exact(bytes).map_err(|_| ManifestError("it can not be decoded"))?;
+        let record: ManifestRecord = decode_exact(bytes).map_err(|_| ManifestError("cannot be decoded"))?;
         if record.version != VERSION {
-            return Err(ManifestError("its version is unknown"));
+            return Err(ManifestError("unsupported version"));
         }
         if record.log_start < 0 || record.log_start > record.next_offset {
-            return Err(ManifestError("the log starts behind its end"));
+            return Err(ManifestError("the log start offset is out of range"));
         }
         if !(0..=record.next_offset).contains(&record.removed_below) {
-            return Err(ManifestError("more was removed than there was"));
+            return Err(ManifestError("the offset of the removed segments is out of range"));
         }
         Ok(Self {
-            state: file(record.state, FileKind::State).ok_or(ManifestError("it names no state blob"))?,
+            state: file(record.state, FileKind::State).ok_or(ManifestError("invalid file id for the state blob"))?,
             state_len: record.state_len,
             state_crc: record.state_crc,
             next_offset: Offset(record.next_offset),
@@ -231,7 +231,7 @@ impl State {
         let compacted = self.compacted;
         assert!(
             self.version >= 3 || compacted == Compacted::default(),
-            "what version 2 cannot say is not there at its level"
+            "compaction progress requires state blob version 3"
         );
         let record = StateRecord {
             compacted_to: compacted.to.0,
@@ -257,23 +257,21 @@ impl State {
     /// Decodes a state blob and validates it against its manifest.
     pub(super) fn decode(bytes: Bytes, manifest: &Manifest) -> Result<Self, &'static str> {
         if bytes.len() as u64 != manifest.state_len || crc32c::crc32c(&bytes) != manifest.state_crc {
-            return Err("the state blob is not what the mark names");
+            return Err("the state blob's length or checksum does not match the manifest");
         }
         let len = bytes.len();
-        let record = StateRecord::decode(bytes).map_err(|_| "the state blob can not be decoded")?;
+        let record = StateRecord::decode(bytes).map_err(|_| "the state blob cannot be decoded")?;
         // Protobuf skips unknown fields silently, so detect them by length.
         if !(1..=STATE_VERSION).contains(&record.version) || record.encoded_len() < len {
             return Err("the state blob has an unknown version");
         }
         if (record.log_start, record.next_offset) != (manifest.log_start.0, manifest.next_offset.0) {
-            return Err("the state blob is not of the log the mark names");
+            return Err("the state blob's offsets do not match the manifest");
         }
         let epochs = record.epochs.iter().map(|entry| (entry.epoch, Offset(entry.start))).collect();
         let mut segments = VecDeque::with_capacity(record.segments.len());
         for segment in &record.segments {
-            segments.push_back(
-                segment_of(segment, record.version).ok_or("the state blob names a segment that can not be")?,
-            );
+            segments.push_back(segment_of(segment, record.version).ok_or("the state blob lists an invalid segment")?);
         }
         if let Some(Segment { index: Index::Memory(entries), .. }) = segments.back_mut() {
             entries.extend(record.active_index.iter().map(|entry| Entry {
@@ -286,13 +284,13 @@ impl State {
             version: record.version,
             log_start: manifest.log_start,
             next_offset: manifest.next_offset,
-            epochs: Epochs::restored(epochs).ok_or("the leader epochs do not ascend")?,
+            epochs: Epochs::restored(epochs).ok_or("the leader epochs are not in ascending order")?,
             compacted: Compacted { to: Offset(record.compacted_to), tombstones_to: Offset(record.tombstones_to) },
             segments,
             extra: record.extra,
         };
         if !state.is_contiguous(manifest.removed_below) {
-            return Err("the segments do not follow each other");
+            return Err("the segments are not contiguous");
         }
         state.segments.retain(|segment| segment.next > manifest.removed_below);
         Ok(state)
@@ -323,7 +321,10 @@ fn segment_record(segment: &Segment, version: u32) -> SegmentRecord {
         ..SegmentRecord::default()
     };
     if version == 1 {
-        assert!(!segment.sparse && companions.len() <= 1, "what version 1 cannot say is not there at its level");
+        assert!(
+            !segment.sparse && companions.len() <= 1,
+            "compacted segments and multiple companion files require state blob version 2"
+        );
         return SegmentRecord { index: companions.pop(), ..record };
     }
     let appended = segment.appended.map(|it| AppendedRecord { first: it.first.0, last: it.last.0 });

@@ -240,7 +240,7 @@ enum Condition {
 impl Log {
     /// Creates an empty log that starts at offset 0.
     pub fn new(settings: Settings) -> Self {
-        assert!(settings.allocate_first > 0 && settings.allocate_step > 0, "files grow by something");
+        assert!(settings.allocate_first > 0 && settings.allocate_step > 0, "allocation sizes must be positive");
         Self {
             settings,
             log_start: Offset(0),
@@ -341,14 +341,14 @@ impl Log {
     /// If the log is not usable, the batch does not start at the log end offset, or its leader epoch is lower than the
     /// last one.
     pub fn append(&mut self, batch: Stored, at: Timestamp) {
-        assert!(self.is_usable(), "appended to a log that is not restored");
-        assert_eq!(batch.base_offset, self.next_offset, "a batch was placed elsewhere");
+        assert!(self.is_usable(), "cannot append to a log that is restoring or has failed");
+        assert_eq!(batch.base_offset, self.next_offset, "a batch must start at the log end offset");
         self.start_epoch(batch.leader_epoch);
         let len = batch.len();
         if self.active().is_none() {
             self.segments.push_back(Segment::new(self.next_offset));
         }
-        let active = self.segments.back_mut().expect("there is one now");
+        let active = self.segments.back_mut().expect("an active segment exists");
         active.append(&batch, at, self.settings.index_interval_bytes);
         self.next_offset = active.next;
         self.unwritten_bytes += len;
@@ -367,7 +367,7 @@ impl Log {
     /// Seals the active segment, if there is one, so that retention can remove it.
     pub fn roll(&mut self) {
         if self.active().is_some() {
-            let active = self.segments.back_mut().expect("there is one");
+            let active = self.segments.back_mut().expect("an active segment exists");
             active.sealed = true;
             self.unindexed.push_back(active.base);
             self.oversized.push_back(active.base);
@@ -400,7 +400,7 @@ impl Log {
     /// # Panics
     /// If `to` is beyond the log end offset.
     pub fn set_log_start(&mut self, to: Offset) {
-        assert!(to <= self.next_offset, "the log can not start behind its end");
+        assert!(to <= self.next_offset, "the log start offset cannot exceed the log end offset");
         self.log_start = self.log_start.max(to);
         self.epochs.cut_below(self.log_start);
     }
@@ -520,9 +520,9 @@ impl Log {
 
     /// Returns the segment with this base offset. It must exist: segments with a command in flight are never dropped.
     fn segment_mut(&mut self, base: Offset) -> &mut Segment {
-        let at = self.position_of(base).expect("a segment with work outstanding stays");
+        let at = self.position_of(base).expect("a segment with pending work is retained");
         let segment = &mut self.segments[at];
-        assert_eq!(segment.base, base, "a segment with work outstanding stays");
+        assert_eq!(segment.base, base, "a segment with pending work is retained");
         segment
     }
 
@@ -551,21 +551,21 @@ impl Log {
         for segment in &self.segments {
             assert!(end.is_none_or(|end| end == segment.base), "segments are contiguous");
             assert!(segment.base < segment.next, "no segment is empty");
-            assert!(segment.synced <= segment.written && segment.written <= segment.len, "written in order");
+            assert!(segment.synced <= segment.written && segment.written <= segment.len, "synced <= written <= len");
             assert!(segment.written <= segment.allocated, "everything is written into allocated space");
             end = Some(segment.next);
         }
         assert!(end.is_none_or(|end| end == self.next_offset), "the last segment ends where the log does");
-        assert!(self.segments.iter().rev().skip(1).all(|segment| segment.sealed), "only the last is active");
+        assert!(self.segments.iter().rev().skip(1).all(|segment| segment.sealed), "only the last segment is active");
         assert!(
             self.tail_start() <= self.written && self.written <= self.next_offset,
-            "the tail holds what is unwritten"
+            "the tail holds all unwritten batches"
         );
         let unwritten: u64 = self.segments.iter().map(|segment| segment.len - segment.written).sum();
-        assert_eq!(unwritten, self.unwritten_bytes, "unwritten bytes are counted");
+        assert_eq!(unwritten, self.unwritten_bytes, "unwritten_bytes matches the segments");
         // A damaged state blob is exempt, because the next checkpoint replaces it.
         let mut damaged = self.damaged.keys().filter(|file| file.kind() != FileKind::State);
         let stray = damaged.find(|file| !self.files().any(|own| own == **file));
-        assert_eq!(stray, None, "a damaged file is a part of the log");
+        assert_eq!(stray, None, "damaged files belong to the log");
     }
 }

@@ -35,6 +35,6 @@ pub(super) enum Op {
 pub(super) fn bytes_of(output: DiskOutput) -> Bytes {
     match output {
         DiskOutput::Read(bytes) => bytes,
-        DiskOutput::Listed(_) | DiskOutput::Done => panic!("a read was answered with something else"),
+        DiskOutput::Listed(_) | DiskOutput::Done => panic!("a read completed with the output of another command"),
     }
 }

@@ -61,7 +61,7 @@ impl Log {
 
     pub(super) fn unpin(&mut self, files: &BTreeSet<FileId>) {
         for file in files {
-            let count = self.pins.get_mut(file).expect("what is unpinned was pinned");
+            let count = self.pins.get_mut(file).expect("only pinned files are unpinned");
             *count -= 1;
             if *count == 0 {
                 self.pins.remove(file);
@@ -74,7 +74,7 @@ impl Log {
     /// # Panics
     /// If the file is not pinned.
     pub fn read_pinned(&mut self, copy: SnapshotReadId, file: FileId, at: u64, len: u64) {
-        assert!(self.pins.contains_key(&file), "only what was pinned is copied");
+        assert!(self.pins.contains_key(&file), "cannot read a snapshot file that is not pinned");
         let file = if self.mutants.planted(Mutant::LendCurrentFiles) { self.successor(file) } else { file };
         self.queued_snapshot_reads.push(QueuedRead { copy, file, at, len });
     }
@@ -127,7 +127,7 @@ impl Log {
                 if file_end < end && self.written(file).is_some_and(|written| file_end < written) {
                     self.record_damage(
                         file,
-                        &ReadError::Damaged { file, what: format!("it ends after {file_end} bytes") },
+                        &ReadError::Damaged { file, what: format!("the file is truncated to {file_end} bytes") },
                     );
                 }
                 Some(bytes)
@@ -144,7 +144,7 @@ impl Log {
 impl PinnedSnapshot {
     /// Asserts the snapshot's invariants and adds its files to `pinned`.
     pub(crate) fn check(&self, pinned: &mut Vec<FileId>) {
-        assert!(self.files.contains(&self.manifest.state), "the state is lent with its segments");
+        assert!(self.files.contains(&self.manifest.state), "a pinned snapshot includes its state blob");
         pinned.extend(&self.files);
     }
 }

@@ -55,9 +55,9 @@ pub enum ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OutOfRange => f.write_str("the log starts later"),
+            Self::OutOfRange => f.write_str("the offset is below the log start offset"),
             Self::Damaged { file, what } => write!(f, "{file} is damaged: {what}"),
-            Self::Disk(error) => write!(f, "the disk failed: {error:?}"),
+            Self::Disk(error) => write!(f, "disk read failed: {error:?}"),
         }
     }
 }

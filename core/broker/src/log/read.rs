@@ -80,7 +80,7 @@ impl Reads {
     }
 
     pub(super) fn release(&mut self, file: FileId) {
-        let count = self.outstanding.get_mut(&file).expect("a read that ended was out");
+        let count = self.outstanding.get_mut(&file).expect("a completed read was counted");
         *count -= 1;
         if *count == 0 {
             self.outstanding.remove(&file);
@@ -116,7 +116,9 @@ impl Log {
             Outcome::Batches(batches) => Read::Ready(batches),
             Outcome::Need(need) => Read::Pending(self.reads.begin(Goal::Fetch(fetch), need)),
             Outcome::Failed(_) => Read::OutOfRange,
-            Outcome::Candidate(_) | Outcome::Missing(_) => unreachable!("a fetch finds batches"),
+            Outcome::Candidate(_) | Outcome::Missing(_) => {
+                unreachable!("planning a fetch yields batches, a read or an error")
+            }
         }
     }
 
@@ -132,7 +134,7 @@ impl Log {
 
     pub(super) fn read_done(&mut self, id: ReadId, file: FileId, result: DiskResult) -> Option<Done> {
         self.reads.release(file);
-        let Pending { mut goal, need } = self.reads.pending.remove(&id).expect("a read that ended was pending");
+        let Pending { mut goal, need } = self.reads.pending.remove(&id).expect("a completed read was pending");
         let outcome = match result {
             Ok(output) => self.advance(&mut goal, &need, bytes_of(output)),
             Err(error) => Outcome::Failed(ReadError::Disk(error)),
@@ -141,7 +143,7 @@ impl Log {
             self.record_damage(file, error);
         }
         match (outcome, &goal) {
-            (Outcome::Missing(_), _) => unreachable!("a goal goes on behind what is missing"),
+            (Outcome::Missing(_), _) => unreachable!("advance continues past offset gaps"),
             (Outcome::Need(need), _) => {
                 self.reads.resume(id, goal, need);
                 None
@@ -155,7 +157,7 @@ impl Log {
 
     fn advance(&mut self, goal: &mut Goal, need: &Need, bytes: Bytes) -> Outcome {
         if (bytes.len() as u64) < need.len {
-            return need.damaged("the file is shorter than what was written");
+            return need.damaged("the file is truncated");
         }
         match need.purpose {
             Purpose::Index(index) => match decode_index(bytes, &index) {
@@ -213,7 +215,7 @@ impl Log {
         let gaps = segment.gaps().filter(|_| !self.mutants.planted(Mutant::GapIsDamage));
         let wanted = self.settings.index_interval_bytes.saturating_add(fetch.chunk_bytes());
         Outcome::Need(Need {
-            file: segment.file.expect("what is not in the tail is written"),
+            file: segment.file.expect("batches below the tail are in a file"),
             at: entry.position,
             len: wanted.min(end - entry.position),
             purpose: Purpose::Batches(Piece { expect: entry.offset, end, gaps }),
@@ -234,7 +236,7 @@ impl Fetch {
                 let len = min_bytes.max(self.chunk_bytes()).min(left);
                 Outcome::Need(Need { at, len, purpose: Purpose::Batches(piece), ..*need })
             }
-            _ => need.damaged(format_args!("offset {} is not where it was written", self.from)),
+            _ => need.damaged(format_args!("offset {} was not found at its indexed position", self.from)),
         }
     }
 }
@@ -260,7 +262,7 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
                 break;
             }
             let (base, expect) = (header.base_offset, piece.expect);
-            return need.damaged(format_args!("offset {base} where {expect} was written"));
+            return need.damaged(format_args!("found offset {base}, expected {expect}"));
         }
         if header.base_offset >= fetch.below.0 {
             break;
@@ -310,10 +312,10 @@ impl Log {
             | Op::CompactionRead { file } = op
             {
                 *outstanding.entry(*file).or_default() += 1;
-                assert!(self.files().any(|own| own == *file), "a file that is read stays");
+                assert!(self.files().any(|own| own == *file), "a file being read is retained");
             }
         }
-        assert_eq!(self.reads.outstanding, outstanding, "reads of files are counted");
+        assert_eq!(self.reads.outstanding, outstanding, "read counts match the in-flight reads");
         self.check_in_flight(self.reads.pending.len(), "a read", |op| matches!(op, Op::Read { .. }));
     }
 }

@@ -201,7 +201,7 @@ impl fmt::Debug for SnapshotReceiver {
 impl SnapshotReceiver {
     /// Starts receiving the checkpoint of `manifest`, in chunks of at most `chunk_bytes`.
     pub fn new(manifest: Manifest, chunk_bytes: u32) -> Self {
-        assert!(chunk_bytes > 0, "pieces have bytes");
+        assert!(chunk_bytes > 0, "the chunk size must be positive");
         let mut receiver = Self {
             chunk_bytes,
             manifest,
@@ -238,7 +238,7 @@ impl SnapshotReceiver {
         self.total = self.manifest.state_len;
         self.copied = 0;
         if self.manifest.state_len == 0 || self.manifest.state_len > COPIED_STATE_BYTES_MAX {
-            self.stage = Stage::Failed("the state is empty or too large");
+            self.stage = Stage::Failed("the state blob is empty or too large");
         }
     }
 
@@ -336,9 +336,9 @@ impl SnapshotReceiver {
     /// Unless [`SnapshotReceiver::progress`] is [`Progress::Ready`].
     pub fn take(self) -> Received {
         let (Stage::Ready { manifest }, Some(state)) = (self.stage, self.state) else {
-            panic!("only what is ready is taken")
+            panic!("the snapshot is not ready")
         };
-        assert!(self.op.is_none() && self.discards.is_empty(), "nothing is left to do");
+        assert!(self.op.is_none() && self.discards.is_empty(), "the receiver has no pending disk work");
         Received { manifest, state, pinned: self.pinned }
     }
 
@@ -500,7 +500,7 @@ impl SnapshotReceiver {
         ids: &mut FileIds,
     ) -> Result<(), &'static str> {
         if len == 0 {
-            return Err("a file is empty");
+            return Err("the state blob lists an empty file");
         }
         let sparse = local.is_none();
         let kept = self.salvage.remove(&(kind, base));
@@ -638,12 +638,14 @@ impl SnapshotReceiver {
     /// # Errors
     /// If the command failed and the content of the disk is unknown.
     pub fn done(&mut self, tag: u64, result: DiskResult, local: &mut Log, ids: &mut FileIds) -> Result<(), DiskError> {
-        let Some((_, op)) = self.op.take_if(|(out, _)| *out == tag) else { panic!("a command ends once") };
+        let Some((_, op)) = self.op.take_if(|(out, _)| *out == tag) else {
+            panic!("no disk command with this tag is in flight")
+        };
         match (op, result) {
             (Op::Stale { reads: Some(file) }, _) => local.unpin(&BTreeSet::from([file])),
             (Op::Remove | Op::Stale { reads: None }, Ok(_) | Err(DiskError::Missing | DiskError::Full)) => {}
             (Op::Allocate(_) | Op::AllocateState, Err(DiskError::Full)) => self.full = true,
-            (Op::ReadLocal { .. }, Err(_)) => self.fail("the disk does not give back what is here", local),
+            (Op::ReadLocal { .. }, Err(_)) => self.fail("cannot read a local segment for reuse", local),
             (_, Err(error)) => return Err(error),
             (Op::Allocate(index), Ok(_)) => {
                 let item = &mut self.items[index];
@@ -657,7 +659,7 @@ impl SnapshotReceiver {
             (Op::ReadLocal { item, at, len, .. }, Ok(output)) => {
                 let bytes = bytes_of(output);
                 if bytes.len() as u64 != len || self.items[item].queued != at {
-                    self.fail("the disk does not give back what is here", local);
+                    self.fail("cannot read a local segment for reuse", local);
                     return Ok(());
                 }
                 self.items[item].queued += len;
@@ -670,7 +672,7 @@ impl SnapshotReceiver {
                 item.running_crc = crc32c::crc32c_append(item.running_crc, &bytes);
                 let unchecked = self.mutants.planted(Mutant::CopyUnchecked);
                 if item.at == item.len && item.running_crc != item.crc && !unchecked {
-                    self.fail("a file is not what its owner says", local);
+                    self.fail("a received file does not match the sender's checksum", local);
                 }
             }
             (Op::Sync, Ok(_)) => self.store(ids),
@@ -690,7 +692,7 @@ impl SnapshotReceiver {
 
     /// Builds the local state blob, with local file ids, after all files are synced.
     fn store(&mut self, ids: &mut FileIds) {
-        let Some(state) = &mut self.state else { panic!("what is synced was planned") };
+        let Some(state) = &mut self.state else { panic!("the state blob is decoded before files are synced") };
         for item in &self.items {
             let segment = &mut state.segments[item.segment];
             if item.kind == FileKind::Segment {

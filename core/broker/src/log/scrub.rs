@@ -31,9 +31,9 @@ impl Log {
         }
         if let Some(Recorded { manifest, .. }) = &self.recorded {
             let state = content(manifest.state).and_then(|bytes| prefix(&bytes, manifest.state_len));
-            let state = state.ok_or_else(|| format!("the state {} is missing or short", manifest.state))?;
+            let state = state.ok_or_else(|| format!("state blob {} is missing or truncated", manifest.state))?;
             if crc32c::crc32c(&state) != manifest.state_crc {
-                return Err(format!("the state {} is not what was written", manifest.state));
+                return Err(format!("state blob {} has a checksum mismatch", manifest.state));
             }
         }
         self.segments.iter().try_for_each(|segment| segment.scrub(&content))
@@ -51,13 +51,13 @@ impl Segment {
             return Ok(());
         };
         let bytes = content(file).and_then(|bytes| prefix(&bytes, self.written));
-        let bytes = bytes.ok_or_else(|| format!("{file} is missing or short of {} bytes", self.written))?;
+        let bytes = bytes.ok_or_else(|| format!("{file} is missing or shorter than {} bytes", self.written))?;
         let mut found: Vec<Found> = Vec::new();
         let (mut next, mut at) = (self.base, 0);
         for view in views(bytes.clone(), Check::Crc) {
             let view = view.map_err(|damage| format!("{file} at byte {at}, offset {next}: {damage}"))?;
             if view.base_offset() < next || (view.base_offset() > next && !self.sparse) {
-                return Err(format!("{file} at byte {at}: offset {} where {next} belongs", view.base_offset()));
+                return Err(format!("{file} at byte {at}: found offset {}, expected {next}", view.base_offset()));
             }
             found.push((view.base_offset(), at, view.max_timestamp()));
             next = Offset(view.last_offset().0.saturating_add(1));
@@ -65,21 +65,24 @@ impl Segment {
         }
         if self.written == self.len {
             if next > self.next || (next < self.next && !self.sparse) {
-                return Err(format!("{file} ends at offset {next}, and {} belongs there", self.next));
+                return Err(format!("{file} ends at offset {next}, expected end offset {}", self.next));
             }
             if crc32c::crc32c(&bytes) != self.crc {
-                return Err(format!("{file} is not what its checksum says"));
+                return Err(format!("{file} has a checksum mismatch"));
             }
             let largest = found.iter().map(|batch| batch.2).max();
             if largest.is_some_and(|largest| largest != self.max_timestamp) {
-                return Err(format!("{file} has another largest timestamp than {:?}", self.max_timestamp));
+                return Err(format!(
+                    "{file}: the largest timestamp differs from the expected {:?}",
+                    self.max_timestamp
+                ));
             }
         }
         match &self.index {
             Index::Memory(entries) => self.scrub_index(file, entries, &found),
             Index::File(index) => {
                 let bytes = content(index.file).and_then(|bytes| prefix(&bytes, index.len));
-                let bytes = bytes.ok_or_else(|| format!("the index {} is missing or short", index.file))?;
+                let bytes = bytes.ok_or_else(|| format!("index {} is missing or truncated", index.file))?;
                 let entries = decode_index(bytes, index).map_err(|reason| format!("{}: {reason}", index.file))?;
                 self.scrub_index(index.file, &entries, &found)
             }
@@ -92,7 +95,10 @@ impl Segment {
         let complete = self.written == self.len;
         for (nth, entry) in entries.iter().enumerate().filter(|(_, entry)| entry.position < self.written) {
             let Ok(first) = found.binary_search_by_key(&entry.offset, |batch| batch.0) else {
-                return Err(format!("{file}: entry {nth} names offset {}, where no batch begins", entry.offset));
+                return Err(format!(
+                    "{file}: index entry {nth} points to offset {}, where no batch starts",
+                    entry.offset
+                ));
             };
             if found[first].1 != entry.position {
                 return Err(format!("{file}: offset {} is not at byte {}", entry.offset, entry.position));
@@ -104,12 +110,12 @@ impl Segment {
             let until = following.map_or(found.len(), |next| found.partition_point(|batch| batch.0 < next.offset));
             let largest = found[first..until.max(first)].iter().map(|batch| batch.2).max();
             if largest != Some(entry.max_timestamp) {
-                return Err(format!("{file}: entry {nth} has another largest timestamp than its batches"));
+                return Err(format!("{file}: the largest timestamp of index entry {nth} differs from its batches"));
             }
         }
         match entries.first() {
             Some(entry) if entry.position == 0 && (entry.offset == self.base || self.sparse) => Ok(()),
-            Some(_) | None => Err(format!("{file}: the index does not begin where its segment does")),
+            Some(_) | None => Err(format!("{file}: the index does not start at the first batch of its segment")),
         }
     }
 }
@@ -126,12 +132,12 @@ mod tests {
         for time in [20, 30, 10] {
             let mut builder = Builder::new();
             builder.push(Timestamp(time), None, Some(b"x"), &[]);
-            let stored = validate(Some(builder.build())).expect("a good batch").assign(segment.next, 1);
+            let stored = validate(Some(builder.build())).expect("the batch is valid").assign(segment.next, 1);
             segment.append(&stored, Timestamp(0), 1);
             content.extend([stored.head, stored.body].concat());
         }
         (segment.file, segment.written) = (Some(FileId::new(FileKind::Segment, 1, 1)), segment.len);
-        let Index::Memory(mut entries) = segment.index.clone() else { panic!("it is active") };
+        let Index::Memory(mut entries) = segment.index.clone() else { panic!("the segment is active") };
         alter(&mut segment, &mut entries);
         Segment { index: Index::Memory(entries), ..segment }.scrub(|_| Some(content.clone().into()))
     }
@@ -141,17 +147,17 @@ mod tests {
         assert_eq!(found(|_, _| {}), Ok(()));
         assert_eq!(found(|it, _| (it.base, it.next, it.sparse) = (Offset(4), Offset(9), true)), Ok(()));
         for (found, expected) in [
-            (found(|it, _| it.base = Offset(4)), "where 4 belongs"),
-            (found(|it, _| (it.base, it.sparse) = (Offset(6), true)), "where 6 belongs"),
-            (found(|it, _| it.next = Offset(9)), "9 belongs there"),
-            (found(|it, _| (it.next, it.sparse) = (Offset(7), true)), "7 belongs there"),
+            (found(|it, _| it.base = Offset(4)), "expected 4"),
+            (found(|it, _| (it.base, it.sparse) = (Offset(6), true)), "expected 6"),
+            (found(|it, _| it.next = Offset(9)), "expected end offset 9"),
+            (found(|it, _| (it.next, it.sparse) = (Offset(7), true)), "expected end offset 7"),
             (found(|it, _| it.crc ^= 1), "checksum"),
-            (found(|it, _| it.max_timestamp = Timestamp(31)), "another largest timestamp than Timestamp"),
-            (found(|_, index| index[2].offset = Offset(8)), "no batch begins"),
+            (found(|it, _| it.max_timestamp = Timestamp(31)), "differs from the expected Timestamp"),
+            (found(|_, index| index[2].offset = Offset(8)), "no batch starts"),
             (found(|_, index| index[1].position += 1), "is not at byte"),
-            (found(|_, index| index[2].max_timestamp = Timestamp(11)), "entry 2 has another"),
-            (found(|_, index| *index = index[1..].to_vec()), "does not begin"),
-            (found(|it, index| (it.sparse, *index) = (true, index[1..].to_vec())), "does not begin"),
+            (found(|_, index| index[2].max_timestamp = Timestamp(11)), "index entry 2 differs"),
+            (found(|_, index| *index = index[1..].to_vec()), "does not start"),
+            (found(|it, index| (it.sparse, *index) = (true, index[1..].to_vec())), "does not start"),
         ] {
             assert!(found.as_ref().is_err_and(|found| found.contains(expected)), "{expected}: {found:?}");
         }

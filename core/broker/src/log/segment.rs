@@ -87,7 +87,7 @@ impl Segment {
     }
 
     pub(super) fn append(&mut self, batch: &Stored, at: Timestamp, index_interval_bytes: u64) {
-        assert!(!self.sealed, "appended to a sealed segment");
+        assert!(!self.sealed, "cannot append to a sealed segment");
         let Index::Memory(entries) = &mut self.index else { panic!("an active segment has its index in memory") };
         let max_timestamp = batch.max_timestamp;
         match entries.last_mut() {
@@ -167,13 +167,13 @@ pub(super) fn encode_index(entries: &[Entry]) -> Bytes {
 /// Decodes an index file and verifies its length and CRC against `expected`.
 pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<Vec<Entry>, &'static str> {
     if bytes.len() as u64 != expected.len || crc32c::crc32c(&bytes) != expected.crc {
-        return Err("the index is not what was written");
+        return Err("the index has a checksum or length mismatch");
     }
     if bytes.len() < INDEX_HEAD_BYTES || bytes.get_u32() != INDEX_MAGIC || bytes.get_u32() != INDEX_VERSION {
         return Err("the index has an unknown format");
     }
     if bytes.is_empty() || !bytes.len().is_multiple_of(ENTRY_BYTES) {
-        return Err("the index is not made of entries");
+        return Err("the index is empty or ends with a partial entry");
     }
     let mut entries = Vec::with_capacity(bytes.len() / ENTRY_BYTES);
     while bytes.has_remaining() {
@@ -203,7 +203,8 @@ mod tests {
         let entries = [Entry { offset: Offset(3), position: 0, max_timestamp: Timestamp(9) }];
         let bytes = encode_index(&entries);
         assert_eq!(read(&bytes), Ok(entries.to_vec()));
-        let (format, parts) = (Err("the index has an unknown format"), Err("the index is not made of entries"));
+        let (format, parts) =
+            (Err("the index has an unknown format"), Err("the index is empty or ends with a partial entry"));
         for cut in 0..bytes.len() {
             assert_eq!(
                 read(&bytes[..cut]),

@@ -39,7 +39,7 @@ impl Tail {
 
     pub(super) fn evict(&mut self, keep_bytes: u64, written: Offset) {
         while self.bytes > keep_bytes && self.start().is_some_and(|start| start < written) {
-            let batch = self.batches.pop_front().expect("there is a first one");
+            let batch = self.batches.pop_front().expect("the tail is not empty");
             self.bytes -= batch.len();
         }
     }
@@ -93,7 +93,14 @@ impl Tail {
 
 impl Tail {
     pub(super) fn check(&self, end: Offset) {
-        assert_eq!(self.bytes(), self.batches.iter().map(Stored::len).sum::<u64>(), "the tail's bytes are counted");
-        assert!(self.batches.back().is_none_or(|last| last.last_offset.0 + 1 == end.0), "the tail ends with the log");
+        assert_eq!(
+            self.bytes(),
+            self.batches.iter().map(Stored::len).sum::<u64>(),
+            "the tail's size matches its batches"
+        );
+        assert!(
+            self.batches.back().is_none_or(|last| last.last_offset.0 + 1 == end.0),
+            "the tail ends at the log end offset"
+        );
     }
 }

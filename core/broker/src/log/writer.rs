@@ -88,7 +88,7 @@ impl Log {
     /// # Panics
     /// If no command with this tag is in flight.
     pub fn done(&mut self, tag: u64, result: DiskResult) -> Vec<Done> {
-        let op = self.ops.remove(&tag).expect("done was said of a command that is not out");
+        let op = self.ops.remove(&tag).expect("a command with this tag is in flight");
         if self.condition == Condition::Failed {
             return Vec::new();
         }
@@ -156,10 +156,10 @@ impl Log {
         if self.writing || self.unwritten_bytes == 0 || !due {
             return;
         }
-        let at = self.position_of(self.written).expect("what is unwritten is in a segment");
+        let at = self.position_of(self.written).expect("unwritten batches belong to a segment");
         let segment = &mut self.segments[at];
         let gathered = self.tail.gather(self.written, segment.next, WRITE_BYTES_MAX);
-        assert!(gathered.bytes > 0, "the tail holds what is unwritten");
+        assert!(gathered.bytes > 0, "the tail holds all unwritten batches");
         let end = segment.written + gathered.bytes;
         let (base, written, allocated) = (segment.base, segment.written, segment.allocated);
         // Allocate ahead only for an active segment that is below its maximum size.
@@ -197,19 +197,19 @@ impl Log {
     fn poll_index(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         if self.index_job.is_none() {
             let ready = self.unindexed.front().filter(|base| {
-                let segment = self.segment_of(**base).expect("a segment without index stays");
+                let segment = self.segment_of(**base).expect("segments queued for indexing exist");
                 segment.written == segment.len
             });
             let Some(base) = ready.copied() else { return };
             self.unindexed.pop_front();
             let Index::Memory(entries) = &self.segment_mut(base).index else {
-                panic!("the index is in a file already")
+                panic!("the segment already has an index file")
             };
             let bytes = encode_index(entries);
             let file = ids.mint(FileKind::SegmentIndex);
             self.index_job = Some(IndexJob { file, base, bytes, step: IndexStep::Allocate });
         }
-        let job = self.index_job.as_mut().expect("there is one now");
+        let job = self.index_job.as_mut().expect("an index job exists");
         let (op, command) = match job.step {
             IndexStep::Allocate if self.condition == Condition::Full => return,
             IndexStep::Allocate => {
@@ -339,10 +339,16 @@ impl Log {
         let job = self.index_job.as_ref();
         let out = job.is_some_and(|job| job.step == IndexStep::Waiting);
         self.check_in_flight(out, "an index", |op| matches!(op, Op::AllocateIndex | Op::WriteIndex));
-        assert!(job.is_none() || out || self.condition == Condition::Full, "an index waits only for room");
+        assert!(job.is_none() || out || self.condition == Condition::Full, "an index waits only for disk space");
         let unindexed = self.segments.iter().filter(|it| it.sealed && matches!(it.index, Index::Memory(_)));
         let mut waiting = unindexed.filter(|segment| job.is_none_or(|job| job.base != segment.base));
-        assert!(waiting.clone().map(|it| &it.base).eq(&self.unindexed), "segments without an index wait in line");
-        assert!(job.is_some() || waiting.all(|it| it.written < it.len), "a written segment gets its index");
+        assert!(
+            waiting.clone().map(|it| &it.base).eq(&self.unindexed),
+            "sealed segments without an index file are queued in order"
+        );
+        assert!(
+            job.is_some() || waiting.all(|it| it.written < it.len),
+            "a fully written sealed segment is being indexed"
+        );
     }
 }

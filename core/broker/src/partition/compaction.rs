@@ -52,7 +52,7 @@ impl Goal {
 
     pub(crate) fn decode(bytes: bytes::Bytes) -> Result<Self, Unreadable> {
         let wire: Wire = decode_exact(bytes)?;
-        Self::of(&wire).ok_or_else(|| Unreadable::malformed("a log can not be compacted like that"))
+        Self::of(&wire).ok_or_else(|| Unreadable::malformed("the compaction goal has invalid offsets"))
     }
 }
 
@@ -107,10 +107,10 @@ mod tests {
     fn compaction_is_due_above_the_dirty_ratio() {
         let config = TopicConfig { min_cleanable_dirty_ratio: WHOLE / 2, ..TopicConfig::default() };
         let specs = [(100, 1), (50, 2), (51, 3), (900, 4)];
-        assert_eq!(to(&specs, 0, &config, None), Some(30), "nobody needs to know the time");
+        assert_eq!(to(&specs, 0, &config, None), Some(30), "the dirty ratio does not depend on the time");
         assert_eq!(to(&specs, 10, &config, None), Some(30));
-        assert_eq!(to(&specs, 20, &config, None), None, "a quarter");
-        assert_eq!(to(&specs, 30, &config, None), None, "nothing is new but the last segment");
+        assert_eq!(to(&specs, 20, &config, None), None, "only a quarter is dirty");
+        assert_eq!(to(&specs, 30, &config, None), None, "only the last segment is dirty");
         assert_eq!(to(&specs[..1], 0, &config, None), None);
         assert_eq!(to(&[], 0, &config, None), None);
     }
@@ -121,7 +121,7 @@ mod tests {
         let young = TopicConfig { min_compaction_lag_ms: 15, min_cleanable_dirty_ratio: 0, ..TopicConfig::default() };
         assert_eq!(to(&specs, 0, &young, Some(24)), None);
         assert_eq!(to(&specs, 0, &young, Some(35)), Some(20));
-        assert_eq!(to(&specs, 0, &young, None), None, "who knows");
+        assert_eq!(to(&specs, 0, &young, None), None, "the minimum lag cannot be checked without the time");
         let old = TopicConfig { max_compaction_lag_ms: 15, min_cleanable_dirty_ratio: WHOLE, ..TopicConfig::default() };
         assert_eq!(to(&specs, 10, &old, Some(35)), None);
         assert_eq!(to(&specs, 10, &old, Some(36)), Some(30));

@@ -116,7 +116,7 @@ impl Producers {
 
     /// Creates an empty table for at most `capacity` producers. The capacity must be equal on all replicas.
     pub fn with_capacity(capacity: usize) -> Self {
-        assert!(capacity > 0, "at least one producer is remembered");
+        assert!(capacity > 0, "the producer capacity must be positive");
         Self {
             producers: BTreeMap::new(),
             by_use: BTreeSet::new(),
@@ -142,13 +142,13 @@ impl Producers {
     /// Exists for the planted bug `small-dedup-window`. A smaller number also disables the detection of older
     /// duplicates.
     pub fn remember(&mut self, batches: usize) {
-        assert!(batches > 0, "the last batch is always remembered");
+        assert!(batches > 0, "at least one batch per producer must be retained");
         self.remembered = batches;
     }
 
     /// Sets the maximum number of producers, which must be positive. Not included in [`Producers::encode`].
     pub fn bound(&mut self, capacity: usize) {
-        assert!(capacity > 0, "at least one producer is remembered");
+        assert!(capacity > 0, "the producer capacity must be positive");
         self.capacity = capacity;
     }
 
@@ -297,7 +297,7 @@ const BEHIND_MAX: i64 = 1 << 30;
 
 impl Producer {
     fn last_sequence(&self) -> i32 {
-        self.batches.back().expect("a remembered producer sent something").last_sequence
+        self.batches.back().expect("every producer has at least one batch").last_sequence
     }
 
     /// Returns whether every record of the batch lies in the contiguous run of appended sequences.
@@ -352,7 +352,7 @@ pub struct DecodeError(pub &'static str);
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "producer table: {}", self.0)
+        write!(f, "invalid producer table: {}", self.0)
     }
 }
 
@@ -374,17 +374,18 @@ impl Producers {
     /// # Errors
     /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let record: TableRecord = decode_exact(bytes).map_err(|_| DecodeError("it can not be decoded"))?;
+        let record: TableRecord = decode_exact(bytes).map_err(|_| DecodeError("cannot be decoded"))?;
         if record.version != VERSION {
-            return Err(DecodeError("its version is unknown"));
+            return Err(DecodeError("unsupported version"));
         }
         let mut table = Self { forgotten: record.forgotten.map(ProducerId), ..Self::new() };
         for record in &record.producers {
-            let producer = Producer::decode(record).ok_or(DecodeError("it holds a producer that can not be"))?;
+            let producer =
+                Producer::decode(record).ok_or(DecodeError("a producer has an invalid epoch or batch list"))?;
             let id = ProducerId(record.id);
             table.by_use.insert((producer.last_used, id));
             if id.0 < 0 || table.producers.insert(id, producer).is_some() {
-                return Err(DecodeError("its producer ids are not distinct"));
+                return Err(DecodeError("a producer id is negative or duplicated"));
             }
         }
         Ok(table)
@@ -433,16 +434,22 @@ impl BatchRecord {
 impl Producers {
     /// Asserts the invariants of [`Producers`] at the given Raft group time.
     pub(crate) fn check_table(&self, group_time: Timestamp) {
-        assert_eq!(self.by_use.len(), self.len(), "each producer is listed once by its last use");
+        assert_eq!(self.by_use.len(), self.len(), "by_use lists each producer once");
         for (last_used, id) in self.by_use.iter().rev().take(4) {
             let Producer { batches, run, last_used: used, .. } = &self.producers[id];
-            assert!(used == last_used && *used <= group_time, "a producer is listed by its last use");
+            assert!(used == last_used && *used <= group_time, "by_use holds each producer's last append time");
             let records = batches
                 .iter()
                 .map(|metadata| ahead(metadata.first_sequence, metadata.last_sequence).unsigned_abs() + 1);
             let records: u64 = records.sum();
-            assert!(batches.len() <= PRODUCER_BATCHES_REMEMBERED && records <= *run, "the last batches are remembered");
-            assert!(batches.len() == PRODUCER_BATCHES_REMEMBERED || records == *run, "a run is what was seen");
+            assert!(
+                batches.len() <= PRODUCER_BATCHES_REMEMBERED && records <= *run,
+                "the retained batches are bounded and lie within the run"
+            );
+            assert!(
+                batches.len() == PRODUCER_BATCHES_REMEMBERED || records == *run,
+                "the run equals the retained records until a batch is dropped"
+            );
         }
     }
 }

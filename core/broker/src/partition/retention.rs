@@ -74,8 +74,8 @@ mod tests {
         assert_eq!(start(&[5, 9, 20], &config, 105), None);
         assert_eq!(start(&[5, 9, 20], &config, 106), Some((10, false)));
         assert_eq!(start(&[5, 9, 20], &config, 120), Some((20, false)));
-        assert_eq!(start(&[5, 9, 20], &config, 121), Some((30, true)), "the active one, too");
-        assert_eq!(start(&[9, 5, 20], &config, 107), None, "never out of order");
+        assert_eq!(start(&[5, 9, 20], &config, 121), Some((30, true)), "the active segment expires too");
+        assert_eq!(start(&[9, 5, 20], &config, 107), None, "segments expire in order");
         assert_eq!(start(&[5], &self::config(-1, -1), i64::MAX), None);
         assert_eq!(start(&[], &config, 1_000), None);
     }
@@ -92,8 +92,8 @@ mod tests {
             assert_eq!(start(time, Some(50), Some(151)), Some(10), "{time}");
             assert_eq!(start(time, None, Some(151)), None, "{time}");
         }
-        assert_eq!(start(900, Some(50), Some(1_000)), None, "its time has come");
-        assert_eq!(start(5, Some(5), None), None, "nobody knows the time");
+        assert_eq!(start(900, Some(50), Some(1_000)), None, "the timestamp is no longer in the future");
+        assert_eq!(start(5, Some(5), None), None, "nothing expires by age while the time is unknown");
     }
 
     #[test]

@@ -196,13 +196,15 @@ impl WireState {
         }
         let part = |part: WirePart| {
             match part.kind {
-                0 => return Err(Unreadable::malformed("a part of the state has no name")),
+                0 => return Err(Unreadable::malformed("a part of the checkpoint state has no kind")),
                 IMAGE => Unreadable::version(part.version, newest.formats().image)?,
                 PRODUCERS => Unreadable::version(part.version, PRODUCERS_VERSION)?,
                 GROUPS if newest.formats().groups => Unreadable::version(part.version, table::VERSION)?,
                 GOAL if newest.formats().retention => Unreadable::version(part.version, GOAL_VERSION)?,
                 kind => {
-                    return Err(Unreadable::Newer(format!("it has a part {kind}, which this broker does not know")));
+                    return Err(Unreadable::Newer(format!(
+                        "the checkpoint state has a part of kind {kind}, which this broker does not support"
+                    )));
                 }
             }
             Ok((part.kind, part.bytes))
@@ -328,11 +330,11 @@ impl Machine {
                 ReplicatedState::Partition(Partition { producers: table, coordinator, goal })
             }
             (ReplicatedState::Controller(_) | ReplicatedState::Partition(_), _) => {
-                return Err(Unreadable::malformed("the state is of another kind of group"));
+                return Err(Unreadable::malformed("the checkpoint state belongs to a different kind of Raft group"));
             }
         };
         if parts.next().is_some() {
-            return Err(Unreadable::malformed("a part of the state is out of place"));
+            return Err(Unreadable::malformed("the checkpoint state has a duplicate or out-of-order part"));
         }
         Ok(Loaded { version, replicated, digest, group_time })
     }
@@ -665,7 +667,11 @@ mod tests {
     fn segments_roll_where_the_leader_decides() {
         let rolls = [false, false, true, false, true].map(Some);
         for segment_bytes in [1, 400, 100_000] {
-            assert_eq!(ends(segment_bytes, &rolls), [Offset(2), Offset(4)], "whatever a replica would do");
+            assert_eq!(
+                ends(segment_bytes, &rolls),
+                [Offset(2), Offset(4)],
+                "the replica's own segment size is ignored"
+            );
         }
         // Up to feature level 1, entries have no roll flag.
         assert_eq!(ends(400, &[None; 5]), [Offset(2), Offset(4)]);
@@ -678,7 +684,7 @@ mod tests {
         for version in 1..=newest.formats().checkpoint {
             assert!(machine.read(machine.state(version)).is_ok_and(|loaded| loaded.version == version));
         }
-        let mut state = WireState::decode(machine.state(newest.formats().checkpoint)).expect("a state");
+        let mut state = WireState::decode(machine.state(newest.formats().checkpoint)).expect("the state decodes");
         state.version += 1;
         assert!(matches!(machine.read(state.encode_to_vec().into()), Err(Unreadable::Newer(_))));
         state.version = 0;
@@ -704,7 +710,8 @@ mod tests {
     #[test]
     fn state_parts_require_their_feature_level_and_order() {
         let machine = partition(4_096);
-        let state = WireState::decode(machine.state(FeatureLevel::NEWEST.formats().checkpoint)).expect("a state");
+        let state =
+            WireState::decode(machine.state(FeatureLevel::NEWEST.formats().checkpoint)).expect("the state decodes");
         let with = |more: &[&WirePart]| {
             let parts = state.parts.iter().chain(more.iter().copied()).cloned().collect();
             WireState { parts, ..state.clone() }
