@@ -10,7 +10,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::Log;
-use super::plan::{Bounds, Candidate, Goal, Lookup, Need, Outcome, Piece, Purpose, Search};
+use super::plan::{BatchRange, Bounds, Candidate, Goal, Lookup, Need, Outcome, Purpose, Search};
 use super::segment::{Entry, Segment, floor};
 use crate::id::Offset;
 use crate::kafka::batch::{Check, views};
@@ -128,14 +128,14 @@ impl Log {
             file: segment.file.expect("batches below the tail are in a file"),
             at: entry.position,
             len: end - entry.position,
-            purpose: Purpose::Batches(Piece { expect: entry.offset, end, gaps }),
+            purpose: Purpose::Batches(BatchRange { expect: entry.offset, end, gaps }),
         })
     }
 
     /// Searches an interval that was read from disk.
-    pub(super) fn scan(&self, search: &mut Search, need: &Need, piece: Piece, bytes: Bytes) -> Outcome {
+    pub(super) fn scan(&self, search: &mut Search, need: &Need, range: BatchRange, bytes: Bytes) -> Outcome {
         search.from = search.from.max(self.first_readable());
-        let Piece { expect, gaps, .. } = piece;
+        let BatchRange { expect, gaps, .. } = range;
         let mut next = expect;
         let mut largest = MIN_TIMESTAMP;
         // Verify the CRC of skipped batches too, because corruption could have lowered a timestamp.
@@ -144,7 +144,7 @@ impl Log {
                 Ok(view) => view,
                 Err(damage) => return need.damaged(damage),
             };
-            if !(Piece { expect: next, ..piece }).fits(view.base_offset()) {
+            if !(BatchRange { expect: next, ..range }).fits(view.base_offset()) {
                 return need.damaged(format_args!("found offset {}, expected {next}", view.base_offset()));
             }
             next = Offset(view.last_offset().0.saturating_add(1));

@@ -107,7 +107,7 @@ pub struct Settings {
     pub write_threshold: u64,
     /// The limit on the keys in the compaction key map. The keys of one chunk may exceed it.
     pub compaction_keys: usize,
-    /// The size of a compaction read, in bytes. A larger batch is still read in one piece.
+    /// The size of a compaction read, in bytes. A larger batch is still read whole.
     pub compaction_bytes: u64,
 }
 

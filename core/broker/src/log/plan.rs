@@ -122,12 +122,12 @@ impl Need {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Index(Companion),
-    Batches(Piece),
+    Batches(BatchRange),
 }
 
 /// The expectations for a run of batches read from a segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Piece {
+pub(super) struct BatchRange {
     /// The base offset of the first batch. In a compacted segment this is a lower bound.
     pub(super) expect: Offset,
     /// The file position at which the readable data ends.
@@ -136,7 +136,7 @@ pub(super) struct Piece {
     pub(super) gaps: Option<Offset>,
 }
 
-impl Piece {
+impl BatchRange {
     /// Returns whether `base` is a valid base offset for the next batch.
     pub(super) fn fits(&self, base: Offset) -> bool {
         base == self.expect || (base > self.expect && self.gaps.is_some_and(|until| base < until))

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::op::{Op, bytes_of};
-use super::plan::{Fetch, Goal, Need, Outcome, Piece, Purpose, ReadError, ReadId};
+use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
 use super::segment::{Entry, Index, Segment, decode_index, floor};
 use super::{Done, Log};
 use crate::disk::{DiskCommand, DiskResult};
@@ -170,10 +170,10 @@ impl Log {
                 }
                 Err(what) => need.damaged(what),
             },
-            Purpose::Batches(piece) => match goal {
+            Purpose::Batches(range) => match goal {
                 Goal::Fetch(fetch) => {
                     let check = if self.mutants.planted(Mutant::DamageServed) { Check::Header } else { Check::Crc };
-                    match collect(fetch, need, piece, &bytes, check) {
+                    match collect(fetch, need, range, &bytes, check) {
                         Outcome::Missing(next) => {
                             fetch.from = next;
                             self.plan_fetch(fetch)
@@ -181,7 +181,7 @@ impl Log {
                         outcome => outcome,
                     }
                 }
-                Goal::Find(search) => self.scan(search, need, piece, bytes),
+                Goal::Find(search) => self.scan(search, need, range, bytes),
             },
         }
     }
@@ -218,7 +218,7 @@ impl Log {
             file: segment.file.expect("batches below the tail are in a file"),
             at: entry.position,
             len: wanted.min(end - entry.position),
-            purpose: Purpose::Batches(Piece { expect: entry.offset, end, gaps }),
+            purpose: Purpose::Batches(BatchRange { expect: entry.offset, end, gaps }),
         })
     }
 }
@@ -229,12 +229,12 @@ impl Fetch {
     }
 
     /// Requests at least `min_bytes` more from the same file, starting at position `at`.
-    fn more(&self, need: &Need, at: u64, piece: Piece, min_bytes: u64) -> Outcome {
-        match (piece.end.checked_sub(at), piece.gaps) {
+    fn more(&self, need: &Need, at: u64, range: BatchRange, min_bytes: u64) -> Outcome {
+        match (range.end.checked_sub(at), range.gaps) {
             (Some(0), Some(next)) => Outcome::Missing(next),
             (Some(left), _) if left >= min_bytes => {
                 let len = min_bytes.max(self.chunk_bytes()).min(left);
-                Outcome::Need(Need { at, len, purpose: Purpose::Batches(piece), ..*need })
+                Outcome::Need(Need { at, len, purpose: Purpose::Batches(range), ..*need })
             }
             _ => need.damaged(format_args!("offset {} was not found at its indexed position", self.from)),
         }
@@ -242,7 +242,7 @@ impl Fetch {
 }
 
 /// Extracts the requested batches from `bytes`, or returns the next range to read.
-fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: Check) -> Outcome {
+fn collect(fetch: &Fetch, need: &Need, mut range: BatchRange, bytes: &Bytes, check: Check) -> Outcome {
     let mut at = 0_u64;
     let mut start = None;
     let mut left = fetch.max_bytes;
@@ -251,17 +251,17 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
         let header = match Header::read(rest) {
             Ok(header) => header,
             Err(Damage::Short) if start.is_none() => {
-                return fetch.more(need, need.at + at, piece, HEADER_BYTES as u64);
+                return fetch.more(need, need.at + at, range, HEADER_BYTES as u64);
             }
             Err(damage) if start.is_none() => return need.damaged(damage),
             // Return the valid batches. If this is damage, the next read reports it.
             Err(_) => break,
         };
-        if !piece.fits(Offset(header.base_offset)) {
+        if !range.fits(Offset(header.base_offset)) {
             if start.is_some() {
                 break;
             }
-            let (base, expect) = (header.base_offset, piece.expect);
+            let (base, expect) = (header.base_offset, range.expect);
             return need.damaged(format_args!("found offset {base}, expected {expect}"));
         }
         if header.base_offset >= fetch.below.0 {
@@ -277,12 +277,12 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
             }
         }
         // In a compacted segment, verify skipped batches too. A corrupt last offset would otherwise look like a gap.
-        if wanted || piece.gaps.is_some() {
+        if wanted || range.gaps.is_some() {
             let Some(batch) = rest.get(..total) else {
                 if start.is_some() {
                     break;
                 }
-                return fetch.more(need, need.at + at, piece, total as u64);
+                return fetch.more(need, need.at + at, range, total as u64);
             };
             if let Some(Err(damage)) = views(bytes.slice_ref(batch), check).next() {
                 if start.is_some() {
@@ -293,7 +293,7 @@ fn collect(fetch: &Fetch, need: &Need, mut piece: Piece, bytes: &Bytes, check: C
         }
         start = start.or(wanted.then_some(at));
         at += total as u64;
-        piece.expect = Offset(header.last_offset().saturating_add(1));
+        range.expect = Offset(header.last_offset().saturating_add(1));
     }
     match start {
         Some(start) => Outcome::Batches(vec![bytes.slice(start as usize..at as usize)]),
