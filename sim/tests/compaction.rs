@@ -1,6 +1,6 @@
 //! Injects a power loss at every point of a compaction: during each of its disk operations, and between any two.
 
-use std::sync::mpsc;
+use std::sync::{LazyLock, mpsc};
 
 use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
 
@@ -61,12 +61,15 @@ fn moments() -> (u32, Vec<u64>) {
     panic!("{old} was never removed");
 }
 
-#[test]
-fn power_fails_at_each_effect_of_a_compaction() {
-    let (node, moments) = moments();
+sharded_test!(compaction_survives_a_power_loss_at_every_step, lose_power);
+
+fn lose_power(shard: usize, shards: usize) {
+    // The traced run is slow, so the shards share its result.
+    static MOMENTS: LazyLock<(u32, Vec<u64>)> = LazyLock::new(moments);
+    let (node, moments) = &*MOMENTS;
     assert!((10..100).contains(&moments.len()), "{moments:?}");
-    for at in moments {
-        let fault = Fault::Power { target: Target::Node(node), down: SECOND / 5 };
+    for &at in moments.iter().skip(shard).step_by(shards) {
+        let fault = Fault::Power { target: Target::Node(*node), down: SECOND / 5 };
         run(vec![Timed { at, fault }], None);
     }
 }

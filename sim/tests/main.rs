@@ -1,5 +1,24 @@
 //! The simulator's integration tests, in one binary so that they link once and run in parallel.
 
+/// Splits a slow test into a module `$name` of tests that run in parallel. Each calls `$run(shard, shards)`, with
+/// `shard` counted from 0.
+macro_rules! sharded_test {
+    ($name:ident, $run:ident) => {
+        sharded_test!($name, $run, shard_0 = 0, shard_1 = 1, shard_2 = 2, shard_3 = 3);
+    };
+    ($name:ident, $run:ident, $($test:ident = $shard:literal),+) => {
+        mod $name {
+            const SHARDS: usize = [$($shard),+].len();
+            $(
+                #[test]
+                fn $test() {
+                    super::$run($shard, SHARDS);
+                }
+            )+
+        }
+    };
+}
+
 mod command;
 mod compaction;
 mod determinism;
