@@ -228,6 +228,25 @@ mod planted {
     }
 }
 
+/// Checks `--expect` against `report`, which covers seed 3. Taking an existing report saves running another seed.
+fn assert_expectations_are_checked(report: &str) {
+    let (list, merged) = (file("expected.txt"), file("expected-merged.json"));
+    let (list, merged) = (list.to_str().expect("text"), merged.to_str().expect("text"));
+    let merge = ["merge", report, "--output", merged, "--expect", list];
+    let fuzz = ["fuzz", "--report", report, "--seed", "3", "--seeds", "1", "--expect", list];
+    for command in [&merge[..], &fuzz] {
+        // The first situation occurs in practically every seed, and the second in one of 20,000.
+        std::fs::write(list, "reapplied\n").expect("the file is writable");
+        assert_eq!(run_command(command).0, 0);
+        std::fs::write(list, "reapplied\ncommand_of_former_disk\n").expect("the file is writable");
+        let (code, stdout, _) = run_command(command);
+        assert!(code == 7 && stdout.ends_with("expected, but never occurred: command_of_former_disk\n"), "{stdout}");
+        std::fs::write(list, "reaplied\n").expect("the file is writable");
+        assert!(usage_error(command).contains("line 1: unknown situation or fault `reaplied`"));
+    }
+    assert_eq!(run_command(&["merge", report, "--output", merged, "--expect", report]).0, 0);
+}
+
 #[test]
 fn campaign_resumes_from_its_report() {
     let report = file("campaign.json");
@@ -245,6 +264,7 @@ fn campaign_resumes_from_its_report() {
     assert_eq!(fuzz("1").0, 0);
     assert_eq!(counted(), (Some(1), time), "nothing was left to run");
     assert_eq!(run_command(&["merge", report, "--seeds", "1"]).0, 0);
+    assert_expectations_are_checked(report);
     assert!(usage_error(&["merge", report, "--seeds", "2"]).contains("not 2: a shard may be missing"));
     let text = std::fs::read_to_string(report).expect("it was written");
     std::fs::write(report, &text[..text.len() / 2]).expect("the file is writable");

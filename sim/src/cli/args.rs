@@ -157,7 +157,8 @@ pub(crate) struct Fuzz {
     /// Count a seed as failed if it runs for longer than this.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub(crate) hang: Duration,
-    /// Fail if a situation that is common in this earlier report never occurs.
+    /// Fail if a situation or fault in this file never occurs. The file lists one name per line, like
+    /// sim/required-situations.txt. It can also be an earlier report, whose common situations must then occur.
     #[arg(long, value_name = "FILE")]
     pub(crate) expect: Option<PathBuf>,
     #[command(flatten)]
@@ -175,7 +176,8 @@ pub(crate) struct Merge {
     /// Write the merged report to this file and print a summary [default: print the report].
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Fail if a situation that is common in this earlier report never occurs.
+    /// Fail if a situation or fault in this file never occurs. The file lists one name per line, like
+    /// sim/required-situations.txt. It can also be an earlier report, whose common situations must then occur.
     #[arg(long, value_name = "FILE", requires = "output")]
     pub(crate) expect: Option<PathBuf>,
 }

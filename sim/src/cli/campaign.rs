@@ -100,15 +100,17 @@ impl Campaign {
 
     /// Reads and validates a report.
     pub(crate) fn load(file: &Path) -> Result<Self, String> {
-        let in_file = |reason: String| format!("{}: {reason}", file.display());
-        let text = super::out::read(file).map_err(|error| in_file(error.to_string()))?;
-        let campaign: Self = serde_json::from_str(&text)
-            .map_err(|error| in_file(format!("not a complete campaign report ({error})")))?;
+        let text = super::out::read(file).map_err(|error| error.to_string());
+        text.and_then(|text| Self::parse(&text)).map_err(|reason| format!("{}: {reason}", file.display()))
+    }
+
+    /// Parses and validates the JSON of a report.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let campaign: Self =
+            serde_json::from_str(text).map_err(|error| format!("not a complete campaign report ({error})"))?;
         if campaign.version != VERSION {
-            return Err(in_file(format!(
-                "report version {} is not supported; this build reads version {VERSION}",
-                campaign.version
-            )));
+            let found = campaign.version;
+            return Err(format!("report version {found} is not supported; this build reads version {VERSION}"));
         }
         let ascending = campaign.ran.windows(2).all(|two| two[0].1 < two[1].0);
         let counted = campaign
@@ -116,7 +118,7 @@ impl Campaign {
             .iter()
             .try_fold(0_u64, |sum, (first, last)| last.checked_sub(*first)?.checked_add(1)?.checked_add(sum));
         if !ascending || counted != Some(campaign.seeds) || !campaign.is_consistent() {
-            return Err(in_file("the report's counts are inconsistent; it was edited or damaged".to_owned()));
+            return Err("the report's counts are inconsistent; it was edited or damaged".to_owned());
         }
         Ok(campaign)
     }
@@ -260,12 +262,17 @@ impl Campaign {
         Ok(())
     }
 
-    /// The situations that never occurred here, although their frequency in `existing` predicts that they should have.
-    pub(crate) fn vanished(&self, existing: &Self) -> Vec<String> {
+    /// Whether a situation or a kind of fault occurred in any seed.
+    pub(crate) fn occurred(&self, name: &str) -> bool {
+        [&self.situations, &self.faults].iter().any(|counts| counts.get(name).is_some_and(|seeds| *seeds > 0))
+    }
+
+    /// The situations that never occurred here, although their frequency in `earlier` predicts that they should have.
+    pub(crate) fn vanished(&self, earlier: &Self) -> Vec<String> {
         let expected = |seeds: u64| u128::from(seeds) * u128::from(self.seeds);
-        let least = u128::from(MIN_EXPECTED_SEEDS) * u128::from(existing.seeds.max(1));
-        let missed = |name: &str| self.situations.get(name).is_none_or(|seeds| *seeds == 0);
-        let vanished = existing.situations.iter().filter(|(name, seeds)| expected(**seeds) >= least && missed(name));
+        let threshold = u128::from(MIN_EXPECTED_SEEDS) * u128::from(earlier.seeds.max(1));
+        let vanished =
+            earlier.situations.iter().filter(|(name, seeds)| expected(**seeds) >= threshold && !self.occurred(name));
         vanished.map(|(name, _)| name.clone()).collect()
     }
 
@@ -336,12 +343,12 @@ mod tests {
 
     #[test]
     fn missing_situation_is_reported_only_if_it_was_common() {
-        let (mut existing, mut now) = (empty(), empty());
-        (existing.seeds, now.seeds) = (10_000, 100);
-        existing.situations.extend([("common".to_owned(), 2_000), ("rare".to_owned(), 900)]);
-        assert_eq!(now.vanished(&existing), ["common"]);
+        let (mut earlier, mut now) = (empty(), empty());
+        (earlier.seeds, now.seeds) = (10_000, 100);
+        earlier.situations.extend([("common".to_owned(), 2_000), ("rare".to_owned(), 900)]);
+        assert_eq!(now.vanished(&earlier), ["common"]);
         now.situations.insert("common".to_owned(), 1);
-        assert_eq!(now.vanished(&existing), [""; 0]);
+        assert_eq!(now.vanished(&earlier), [""; 0]);
     }
 
     #[test]

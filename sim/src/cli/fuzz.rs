@@ -16,6 +16,7 @@ use tidelog_sim::{Outcome, Verdict};
 
 use super::args::{Fuzz, Merge};
 use super::campaign::Campaign;
+use super::expect::Expected;
 use super::pool::{self, Variant};
 use super::seed::{self, SeedArg, Shard};
 use super::{out, report};
@@ -85,7 +86,7 @@ fn simulator() -> Result<String, String> {
 
 pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     let mutants = args.plant.mutants()?;
-    let expected = args.expect.as_deref().map(Campaign::load).transpose()?;
+    let expected = args.expect.as_deref().map(Expected::load).transpose()?;
     let mut campaign = Campaign::new(simulator()?, args.plant.mutant.clone());
     let _lock = out::lock(&args.report)?;
     if args.report.exists() {
@@ -105,20 +106,20 @@ pub(crate) fn fuzz(args: &Fuzz) -> Result<u8, String> {
     Ok(exit_code(&campaign, expected.as_ref()))
 }
 
-/// Prints the expected situations that never occurred, and returns the exit code.
-fn exit_code(campaign: &Campaign, expected: Option<&Campaign>) -> u8 {
-    let vanished = expected.map(|expected| campaign.vanished(expected)).unwrap_or_default();
-    if !vanished.is_empty() {
-        println!("expected, but never occurred: {}", vanished.join(", "));
+/// Prints the expected situations and faults that never occurred, and returns the exit code.
+fn exit_code(campaign: &Campaign, expected: Option<&Expected>) -> u8 {
+    let missing = expected.map(|expected| expected.missing_in(campaign)).unwrap_or_default();
+    if !missing.is_empty() {
+        println!("expected, but never occurred: {}", missing.join(", "));
     }
     match campaign.verdict() {
-        Verdict::Pass if !vanished.is_empty() => Verdict::Vacuous.code(),
+        Verdict::Pass if !missing.is_empty() => Verdict::Vacuous.code(),
         verdict => verdict.code(),
     }
 }
 
 pub(crate) fn merge(args: &Merge) -> Result<u8, String> {
-    let expected = args.expect.as_deref().map(Campaign::load).transpose()?;
+    let expected = args.expect.as_deref().map(Expected::load).transpose()?;
     let mut all: Option<Campaign> = None;
     for file in &args.reports {
         let report = Campaign::load(file)?;

@@ -7,10 +7,10 @@ mod out;
 mod ablate;
 mod args;
 mod campaign;
+mod expect;
 mod fuzz;
 #[cfg(feature = "mutants")]
 mod mutants;
-#[cfg(feature = "mutants")]
 mod near;
 mod pool;
 mod profile;

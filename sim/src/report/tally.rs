@@ -4,6 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+/// The keys of [`Tally::faults`].
+const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kill clock_glitch clock_jump clock_leap \
+    clog disk_error disk_full disk_replaced disk_stall duplicate_message full_kill full_start full_start_judged \
+    kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
+    slow_deletion slow_start stop storm targeted-crash trial unsettled_mark version wipe";
+
+/// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
+const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exam_passed formats_garbled lists_differ \
+    messages_forged older_version_refused";
+
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Tally {
@@ -28,7 +38,18 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Every key that can occur in [`Tally::faults`].
+    pub fn fault_names() -> impl Iterator<Item = &'static str> {
+        FAULTS.split(' ')
+    }
+
+    /// Every key that can occur in [`Tally::marks`].
+    pub fn situation_names() -> impl Iterator<Item = &'static str> {
+        tidelog_core::coverage::ALL.iter().copied().chain(SITUATIONS.split(' '))
+    }
+
     pub(crate) fn fault(&mut self, kind: &str) {
+        debug_assert!(Self::fault_names().any(|known| known == kind), "add `{kind}` to FAULTS");
         *self.faults.entry(kind.to_owned()).or_default() += 1;
     }
 
@@ -36,6 +57,7 @@ impl Tally {
         match self.marks.get_mut(name) {
             Some(count) => *count += 1,
             None => {
+                debug_assert!(Self::situation_names().any(|known| known == name), "add `{name}` to SITUATIONS");
                 self.marks.insert(name.to_owned(), 1);
             }
         }

@@ -161,21 +161,19 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_that_a_campaign_counts_can_be_left_out_or_follows_from_one_that_can() {
-        let follows = |fault| match fault {
+    fn every_counted_fault_or_its_cause_can_be_disabled() {
+        let caused_by = |fault| match fault {
             "broker_lost" | "disk_replaced" => "bit_rot",
             "full_kill" | "full_start_judged" => "full_start",
             "slow_change" | "slow_start" => "targeted-crash",
             "unsettled_mark" => "kept_message",
             other => other,
         };
-        let campaign: serde_json::Value = serde_json::from_str(include_str!("../../campaign.json")).expect("a report");
-        let faults = campaign["faults"].as_object().expect("it counts faults").keys();
-        Without::new(&faults.map(|fault| follows(fault.as_str())).collect::<Vec<_>>()).unwrap();
+        Without::new(&crate::Tally::fault_names().map(caused_by).collect::<Vec<_>>()).unwrap();
     }
 
     #[test]
-    fn every_fault_that_is_drawn_and_every_rule_that_catches_a_planted_bug_can_be_left_out() {
+    fn every_planned_fault_and_every_rule_that_catches_a_planted_bug_can_be_disabled() {
         let faults = (1..100).flat_map(|seed| Plan::draw(&Scenario::draw(seed)).faults).map(|timed| timed.fault.kind());
         let rules = include_str!("../../planted.tsv").lines().filter_map(|line| line.rsplit('\t').next());
         Without::new(&faults.chain(rules.filter(|rule| *rule != "no-panic")).collect::<Vec<_>>()).unwrap();
