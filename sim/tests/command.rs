@@ -214,6 +214,27 @@ mod planted {
     }
 
     #[test]
+    fn refresh_keeps_a_seed_that_still_works_and_searches_for_the_others() {
+        let table = file("refreshed.tsv");
+        let path = table.to_str().expect("text");
+        let refresh = |bug: &str, rows: &str| {
+            std::fs::write(&table, rows).expect("the file is writable");
+            let (code, stdout, _) = run_command(&["mutants", bug, "--refresh", "--budget", "1", "--write", path]);
+            (code, stdout, std::fs::read_to_string(&table).expect("it was written"))
+        };
+        let (code, _, rows) = refresh("ack-before-sync", "ack-before-sync\t0x99\tstuck\n");
+        assert_eq!((code, rows.as_str()), (0, "ack-before-sync\t0x99\tdurable-early\n"));
+
+        let (code, stdout, rows) = refresh("ack-before-sync", "");
+        assert_eq!((code, rows.as_str()), (0, "ack-before-sync\t0x1\tdurable-early\n"));
+        assert!(stdout.contains("ack-before-sync: now caught at seed 0x1"), "{stdout}");
+
+        // No simulated source task sends the 16 MiB that this rare bug needs.
+        let (code, stdout, rows) = refresh("credit-ignored", "credit-ignored\t0x1a\tstuck\n");
+        assert_eq!((code, rows.as_str()), (0, ""), "{stdout}");
+    }
+
+    #[test]
     fn panic_report_names_the_broker_and_its_input() {
         let (code, stdout, _) =
             run_command(&["run", "--seed", "1", "--seeds", "8", "--mutant", "recycle-early", "--json"]);

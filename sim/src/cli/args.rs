@@ -278,6 +278,10 @@ pub(crate) struct MutantsArgs {
     /// Record in this table, such as sim/planted.tsv, the seed and oracle that caught each bug in its first search.
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
+    /// Update the `--write` table quickly: keep each recorded seed that still catches its bug, and search once for the
+    /// other bugs. Skip the controls, and bugs in sim/rare.tsv that have no recorded seed and are not named.
+    #[arg(long, requires = "write", conflicts_with_all = ["starts", "json"])]
+    pub(crate) refresh: bool,
 }
 
 fn jobs(text: &str) -> Result<usize, String> {

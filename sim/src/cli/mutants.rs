@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
-use tidelog_sim::Outcome;
 use tidelog_sim::shrink::Case;
+use tidelog_sim::{Outcome, Verdict};
 
 use super::args::{self, MutantsArgs, Plant};
 use super::{out, pool, report, shrink};
@@ -30,6 +30,9 @@ const SHRINK_CPU_LIMIT: Duration = Duration::from_secs(60);
 
 /// `sim/planted.tsv` at build time.
 const TABLE: &str = include_str!("../../planted.tsv");
+
+/// `sim/rare.tsv` at build time: the bugs that a search may miss, each with the reason.
+const RARE: &str = include_str!("../../rare.tsv");
 
 /// A row of `sim/planted.tsv`: a seed that catches the bug, and the oracle that reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -123,6 +126,9 @@ pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
     if let Some(file) = &args.ablate {
         return super::ablate::ablate(file, args.budget, &|name| Some(table.get(name)?.seed));
     }
+    if let Some(file) = args.write.as_ref().filter(|_| args.refresh) {
+        return refresh(args, first, &mut bugs, &mut table, file);
+    }
     if args.list {
         match args.json {
             true => println!("{}", all(args, first, &bugs, &controls)),
@@ -162,7 +168,40 @@ pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
         println!("{}", all(args, first, &bugs, &controls));
     }
     let passed = bugs.iter().all(Bug::is_caught) && controls.iter().all(|control| control.false_alarms == 0);
-    Ok(if passed { 0 } else { tidelog_sim::Verdict::Vacuous.code() })
+    Ok(if passed { 0 } else { Verdict::Vacuous.code() })
+}
+
+/// Brings the table in `file` up to date, and searches only for the bugs whose recorded seed no longer catches them.
+/// The exit code is 0 unless a bug that is not listed as rare was missed.
+fn refresh(args: &MutantsArgs, first: u64, bugs: &mut [Bug], table: &mut Table, file: &Path) -> Result<u8, String> {
+    run_recorded_seeds(bugs)?;
+    let (current, stale): (Vec<&mut Bug>, Vec<&mut Bug>) = bugs.iter_mut().partition(|bug| bug.is_caught());
+    // The same seed may now be reported by another oracle.
+    current.iter().for_each(|bug| update_row(table, bug));
+    write(file, table)?;
+    println!("{} bugs are still caught at their recorded seeds", current.len());
+    let mut verdict = Verdict::Pass;
+    for bug in stale {
+        let is_rare = RARE.lines().any(|line| line.split('\t').next() == Some(bug.name));
+        // A search for a rare bug usually spends its whole budget in vain.
+        if is_rare && bug.committed.is_none() && args.names.is_empty() {
+            continue;
+        }
+        bug.searches.clear();
+        bug.search(first, 1, args.budget)?;
+        update_row(table, bug);
+        write(file, table)?;
+        let (name, budget) = (bug.name, args.budget);
+        match table.get(name) {
+            Some(Recorded { seed, oracle }) => println!("{name}: now caught at seed {seed:#x} by {oracle}"),
+            None if is_rare => println!("{name}: not caught in {budget} seeds; it is listed in sim/rare.tsv"),
+            None => {
+                println!("{name}: not caught in {budget} seeds; raise --budget, or explain why in sim/rare.tsv");
+                verdict = Verdict::Vacuous;
+            }
+        }
+    }
+    Ok(verdict.code())
 }
 
 /// Shrinks each bug's run at its recorded seed, in parallel, and prints the resulting size and the CPU time.
@@ -434,7 +473,7 @@ mod tests {
 
     #[test]
     fn every_rare_bug_exists_and_has_a_reason() {
-        for line in include_str!("../../rare.tsv").lines() {
+        for line in RARE.lines() {
             let (name, reason) = line.split_once('\t').expect("a name, a tab, a reason");
             assert!(REGISTRY.iter().any(|(_, known, _)| *known == name) && !reason.is_empty(), "{line}");
         }
