@@ -137,6 +137,14 @@ mod planted {
     }
 
     #[test]
+    fn options_of_earlier_releases_still_work() {
+        let (code, stdout, _) = run_command(&["mutants", "--list", "--only", "carry-truncates"]);
+        assert!(code == 0 && stdout.lines().count() == 1 && stdout.starts_with("rewrite-truncates "), "{stdout}");
+        let (code, stdout, _) = run_command(&["replay", "1", "--until", "10", "--mutant", "carry-truncates"]);
+        assert!(code == 7 && stdout.starts_with("CUT SHORT"), "{stdout}");
+    }
+
+    #[test]
     fn keep_going_lists_and_totals_every_failure() {
         let run = ["run", "--seed", "1", "--seeds", "4", "--keep-going"];
         let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());

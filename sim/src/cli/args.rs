@@ -1,5 +1,6 @@
 //! Command-line arguments and help texts.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Plant {
     /// Enable this planted bug (needs `--features mutants`; `mutants --list` shows the names).
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = bug_name)]
     pub(crate) mutant: Option<String>,
 }
 
@@ -248,8 +249,11 @@ pub(crate) struct Profile {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MutantsArgs {
     /// Select these planted bugs [default: all].
-    #[arg(value_name = "NAME")]
-    pub(crate) names: Vec<String>,
+    #[arg(value_name = "NAME", value_parser = bug_name)]
+    names: Vec<String>,
+    /// Select this planted bug. Accepted for compatibility with earlier releases.
+    #[arg(long, hide = true, value_name = "NAME", value_parser = bug_name, conflicts_with = "ablate")]
+    only: Option<String>,
     /// Start at this seed.
     #[arg(long, value_name = "S", default_value = "1")]
     pub(crate) seed: SeedArg,
@@ -284,6 +288,19 @@ pub(crate) struct MutantsArgs {
     pub(crate) refresh: bool,
 }
 
+#[cfg(feature = "mutants")]
+impl MutantsArgs {
+    /// The planted bugs and controls that were selected by name. Empty if all are selected.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.names.iter().chain(&self.only).map(String::as_str).collect()
+    }
+}
+
+/// Translates the name that a planted bug had in an earlier release. Other names are returned unchanged.
+fn bug_name(name: &str) -> Result<String, Infallible> {
+    Ok(if name == "carry-truncates" { "rewrite-truncates" } else { name }.to_owned())
+}
+
 fn jobs(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|jobs| (1..=1_024).contains(jobs)).ok_or_else(|| "1 to 1024".to_owned())
 }
@@ -304,6 +321,22 @@ fn duration(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn former_name_of_a_planted_bug_is_accepted() {
+        let args = Args::parse_from(["tidelog-sim", "run", "--mutant", "carry-truncates"]);
+        let Command::Run(run) = args.command else { panic!("expected `run`") };
+        assert_eq!(run.plant.mutant.as_deref(), Some("rewrite-truncates"));
+    }
+
+    #[test]
+    fn only_is_accepted_but_hidden_from_help() {
+        let args = Args::parse_from(["tidelog-sim", "mutants", "--only", "vote-forgotten"]);
+        let Command::Mutants(mutants) = args.command else { panic!("expected `mutants`") };
+        assert_eq!(mutants.only.as_deref(), Some("vote-forgotten"));
+        let help = Args::try_parse_from(["tidelog-sim", "mutants", "--help"]).unwrap_err().to_string();
+        assert!(help.contains("--budget") && !help.contains("--only"), "{help}");
+    }
 
     #[test]
     fn durations_accept_seconds_minutes_and_hours() {

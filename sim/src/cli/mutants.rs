@@ -97,15 +97,12 @@ fn load_table(args: &MutantsArgs) -> Result<Table, String> {
     Ok(table)
 }
 
-pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
-    let first = args.seed.number()?;
-    for name in &args.names {
-        args::planted(name)?;
-    }
-    let mut table = load_table(args)?;
-    let selected = |name: &str| args.names.is_empty() || args.names.iter().any(|selected| selected == name);
-    let names = REGISTRY.iter().filter(|(_, name, _)| selected(name));
-    let mut bugs: Vec<Bug> = names
+/// The planted bugs and controls in `names`, or all of them if `names` is empty.
+fn select(names: &[&str], table: &Table) -> (Vec<Bug>, Vec<Control>) {
+    let selected = |name: &str| names.is_empty() || names.contains(&name);
+    let bugs = REGISTRY
+        .iter()
+        .filter(|(_, name, _)| selected(name))
         .map(|(_, name, sentence)| Bug {
             name,
             sentence,
@@ -115,11 +112,22 @@ pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
             millis: 0,
         })
         .collect();
-    let mut controls: Vec<Control> = CONTROLS
+    let controls = CONTROLS
         .iter()
         .filter(|control| selected(control.name))
         .map(|control| Control { name: control.name, seeds: 0, false_alarms: 0 })
         .collect();
+    (bugs, controls)
+}
+
+pub(crate) fn scoreboard(args: &MutantsArgs) -> Result<u8, String> {
+    let first = args.seed.number()?;
+    let names = args.names();
+    for name in &names {
+        args::planted(name)?;
+    }
+    let mut table = load_table(args)?;
+    let (mut bugs, mut controls) = select(&names, &table);
     if let Some(dir) = &args.shrink {
         return shrink_all(&bugs, dir);
     }
@@ -184,7 +192,7 @@ fn refresh(args: &MutantsArgs, first: u64, bugs: &mut [Bug], table: &mut Table, 
     for bug in stale {
         let is_rare = RARE.lines().any(|line| line.split('\t').next() == Some(bug.name));
         // A search for a rare bug usually spends its whole budget in vain.
-        if is_rare && bug.committed.is_none() && args.names.is_empty() {
+        if is_rare && bug.committed.is_none() && args.names().is_empty() {
             continue;
         }
         bug.searches.clear();
