@@ -341,4 +341,5 @@ fn fixed_saved_run_passes_and_reports_where_its_trace_diverges() {
     std::fs::write(&fixed, saved_run.replace("failed mutant ", "# ")).expect("the file is writable");
     let (code, stdout, _) = run_command(&["replay", fixed.to_str().expect("text")]);
     assert!(code == 0 && stdout.contains("the trace diverges from the saved one at step "), "{stdout}");
+    assert!(stdout.contains("Trace hashes belong to the version that made them"), "{stdout}");
 }

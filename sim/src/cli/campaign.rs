@@ -236,10 +236,16 @@ impl Campaign {
     ///
     /// Fails if the reports come from different builds or planted bugs, or share a seed.
     pub(crate) fn join(&mut self, other: &Self) -> Result<(), String> {
-        if (&self.simulator, &self.mutant) != (&other.simulator, &other.mutant) {
-            return Err(
-                "the report was written by another build of the simulator, or with another planted bug".to_owned()
-            );
+        if self.simulator != other.simulator {
+            return Err(format!(
+                "the report was written by simulator build {}, not {}. Trace hashes belong to the version that made \
+                 them, so results of different builds cannot be combined",
+                other.simulator, self.simulator
+            ));
+        }
+        if self.mutant != other.mutant {
+            let [found, wanted] = [other, &*self].map(|report| report.mutant.as_deref().unwrap_or("none"));
+            return Err(format!("the report was written with another planted bug ({found} instead of {wanted})"));
         }
         for (first, last) in &other.ran {
             self.cover(*first, *last)
@@ -339,6 +345,14 @@ mod tests {
         assert_eq!(odd.ran, [(1, 7)]);
         assert!(odd.clone().join(&before).is_err(), "no seed counts twice");
         assert_eq!((whole.next_from(1), whole.next_from(9)), (Some(8), Some(9)));
+    }
+
+    #[test]
+    fn report_of_another_build_or_planted_bug_is_rejected() {
+        let error = empty().join(&Campaign::new("b".to_owned(), None)).unwrap_err();
+        assert!(error.contains("build b, not a. Trace hashes belong to the version that made them"), "{error}");
+        let error = empty().join(&Campaign::new("a".to_owned(), Some("vote-forgotten".to_owned()))).unwrap_err();
+        assert!(error.contains("another planted bug (vote-forgotten instead of none)"), "{error}");
     }
 
     #[test]

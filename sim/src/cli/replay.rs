@@ -103,16 +103,20 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
 /// Describes how the result differs from the saved failure. Returns `None` if the run fails in the same way.
 fn difference(saved_failure: &SavedFailure, outcome: &Outcome, world: &World) -> Option<String> {
     let now = Fingerprint::of(outcome).map(|now| now.to_string());
-    let from = match (saved_failure.deviation(world.course()), saved_failure.last_step()) {
-        (Some(step), _) => format!("the trace diverges from the saved one at step {step}"),
+    let trace = match (saved_failure.deviation(world.course()), saved_failure.last_step()) {
+        (Some(step), _) => format!(
+            "the trace diverges from the saved one at step {step}. Trace hashes belong to the version that made \
+             them, and this is tidelog-sim {}: to reproduce the saved trace, use the version that saved it",
+            env!("TIDELOG_VERSION")
+        ),
         (None, Some(last)) => format!("the trace matches the saved one up to step {last}, the last that was saved"),
         (None, None) => "no trace was saved".to_owned(),
     };
     match now {
         Some(now) if now == saved_failure.what => None,
-        Some(_) => Some(format!("the run failed with {} when it was saved; {from}", saved_failure.what)),
+        Some(_) => Some(format!("the run failed with {} when it was saved; {trace}", saved_failure.what)),
         None => {
-            Some(format!("the run no longer fails (it failed with {} when it was saved); {from}", saved_failure.what))
+            Some(format!("the run no longer fails (it failed with {} when it was saved); {trace}", saved_failure.what))
         }
     }
 }
