@@ -35,7 +35,7 @@ mod workload;
 mod world;
 
 pub use machine::disk;
-pub use network::Weather;
+pub use network::NetworkFaults;
 pub use report::digest::Digest;
 pub use report::finding::Finding;
 pub use report::story::{Moment, Story};
@@ -44,9 +44,16 @@ pub use report::trace::{Line, Sink};
 pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
 pub use scenario::ablation::Without;
-pub use scenario::plan::{Fault, Plan, Timed, Way};
+pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::{
-    Act, ChangeSpec, ConnectSpec, ConsumerSpec, GroupSpec, Patience, ProducerSpec, Rates, RawSpec, SECOND, Scenario,
-    Sizes, TableSpec, Target, TopicSpec, Turn,
+    ChangeSpec, ClientTimeouts, ClientTurn, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, Rates,
+    RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
 };
 pub use world::{Options, World};
+
+// Former names, kept for compatibility.
+#[doc(hidden)]
+pub use {
+    ClientTimeouts as Patience, ClientTurn as Turn, CorruptionTarget as Rotten, IsolationDirection as Way,
+    LivenessCheck as Act, NetworkFaults as Weather, TimedFault as Timed,
+};

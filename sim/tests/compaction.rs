@@ -2,7 +2,7 @@
 
 use std::sync::{LazyLock, mpsc};
 
-use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
+use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
 
 /// Three brokers with a compacted topic and a minimal workload.
 fn scenario() -> Scenario {
@@ -21,7 +21,7 @@ fn scenario() -> Scenario {
 }
 
 /// Asserts that the run has no finding. It is small enough that a vacuous verdict is acceptable.
-fn run(faults: Vec<Timed>, trace: Option<tidelog_sim::Sink>) {
+fn run(faults: Vec<TimedFault>, trace: Option<tidelog_sim::Sink>) {
     let label = format!("{faults:?}");
     let mut world = World::new(scenario(), Plan { faults }, Options { trace, ..Options::default() });
     world.run();
@@ -70,6 +70,6 @@ fn lose_power(shard: usize, shards: usize) {
     assert!((10..100).contains(&moments.len()), "{moments:?}");
     for &at in moments.iter().skip(shard).step_by(shards) {
         let fault = Fault::Power { target: Target::Node(*node), down: SECOND / 5 };
-        run(vec![Timed { at, fault }], None);
+        run(vec![TimedFault { at, fault }], None);
     }
 }

@@ -2,7 +2,7 @@
 #![cfg(feature = "mutants")]
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
+use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
 
 fn run(seed: u64, mutants: Mutants) -> Outcome {
     let mut scenario = Scenario::draw(seed);
@@ -51,7 +51,7 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
         (scenario.brokers, scenario.voters, scenario.late) = (3, 3, 0);
         scenario.topics.iter_mut().for_each(|topic| topic.replication = 3);
         let fault = Fault::Wipe { target: Target::Node(2), down: SECOND };
-        let plan = Plan { faults: vec![Timed { at: 5 * SECOND, fault }] };
+        let plan = Plan { faults: vec![TimedFault { at: 5 * SECOND, fault }] };
         let mutants = name.map_or_else(Mutants::default, |name| Mutants::named(name).expect("in the registry"));
         let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });
         world.run();

@@ -1,6 +1,6 @@
 //! Verdicts: a correct cluster passes under faults, and a run without faults or without records is vacuous.
 
-use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, Timed, Verdict, World};
+use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
 
 fn short(seed: u64) -> Scenario {
     let mut scenario = Scenario::draw(seed);
@@ -9,7 +9,7 @@ fn short(seed: u64) -> Scenario {
 }
 
 fn run(scenario: Scenario, faults: &[(u64, Fault)]) -> Outcome {
-    let faults = faults.iter().map(|(second, fault)| Timed { at: second * SECOND, fault: fault.clone() });
+    let faults = faults.iter().map(|(second, fault)| TimedFault { at: second * SECOND, fault: fault.clone() });
     let plan = Plan { faults: faults.collect() };
     let mut world = World::new(scenario, plan, Options::default());
     world.run();
@@ -34,7 +34,7 @@ fn cluster_passes_under_crashes_and_power_losses() {
 #[test]
 fn without_a_fault_a_run_is_vacuous() {
     let mut scenario = short(12);
-    scenario.weather = tidelog_sim::Weather::default();
+    scenario.weather = tidelog_sim::NetworkFaults::default();
     (scenario.held, scenario.ending) = (0, Vec::new());
     let outcome = run(scenario, &[]);
     assert_eq!((outcome.verdict, outcome.findings.len()), (Verdict::Vacuous, 0));

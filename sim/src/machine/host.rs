@@ -19,13 +19,13 @@ use crate::scenario::Scenario;
 #[derive(Debug)]
 pub(crate) struct Host {
     /// From 0; the broker's `node.id` is one more.
-    pub(crate) place: u32,
+    pub(crate) index: u32,
     pub(crate) config: Config,
     /// The newest feature level that the version which was started last knows.
-    pub(crate) runs: FeatureLevel,
+    pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
     /// How often the process was started; names the incarnation.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// How often it was started on this disk.
     boots: u64,
     /// How many disks it has had before.
@@ -37,10 +37,10 @@ pub(crate) struct Host {
     pub(crate) stalled_until: u64,
     pub(crate) fail_next: Option<u64>,
     /// When its journal was last written to.
-    pub(crate) journal_at: u64,
+    pub(crate) last_journal_write: u64,
     /// How often it wrote to its journal, and how often before everything was read.
     pub(crate) journal_writes: u64,
-    pub(crate) writes_before: u64,
+    pub(crate) journal_writes_at_final_read: u64,
     /// How often its brokers took a step.
     pub(crate) steps: u64,
     /// The last moment until which it was in no state to answer in time: it stood still, or its disk was slow.
@@ -50,26 +50,26 @@ pub(crate) struct Host {
     /// When it last began to take part.
     pub(crate) started_at: Option<u64>,
     /// How often it carried entries.
-    pub(crate) carried: u64,
+    pub(crate) relocations: u64,
     /// That one is not of the journal.
-    pub(crate) fail_beside: bool,
+    pub(crate) fail_outside_journal: bool,
     /// An operation has failed: how long the machine is down once the process has ended for it.
     pub(crate) failed: Option<u64>,
     /// Until then the disk has no space left.
     pub(crate) full_until: u64,
     /// When the process was started last, and the last life that has recovered.
     pub(crate) booted_at: u64,
-    pub(crate) started: u64,
+    pub(crate) recovered_incarnation: u64,
     /// Its broker ran on this disk for a while when it had room: from then on it can be started on a full one.
     pub(crate) prepared: bool,
     /// The process was asked to stop, and is started again so long after it did.
-    pub(crate) stop_asked: Option<u64>,
+    pub(crate) stop_requested: Option<u64>,
     /// A bit of its disk has flipped.
-    pub(crate) rotten: bool,
+    pub(crate) corrupted: bool,
     /// One will, in a segment that is about to be read.
-    pub(crate) reads_badly: bool,
+    pub(crate) corrupt_next_read: bool,
     /// It has healed since: nothing that is damaged now was damaged by us.
-    pub(crate) healed: bool,
+    pub(crate) repaired: bool,
     /// It gave up for good, and by right.
     pub(crate) lost: bool,
     /// The moment until which the process stands still.
@@ -86,19 +86,19 @@ pub(crate) struct Host {
 pub(crate) struct Process {
     pub(crate) broker: Broker,
     /// When it was started.
-    pub(crate) born: u64,
+    pub(crate) booted_at: u64,
     /// It has written to a formation file.
-    pub(crate) wrote_word: bool,
+    pub(crate) wrote_formation: bool,
     pub(crate) clock: Clock,
     pub(crate) inbox: VecDeque<Input>,
     /// The moment of the next step, if one is planned.
-    pub(crate) turn: Option<u64>,
+    pub(crate) next_step: Option<u64>,
     pub(crate) busy_until: u64,
     /// When it took its last step, by its own clock.
     pub(crate) stepped_at: Option<Instant>,
     pub(crate) alarm: Alarm,
     pub(crate) next_conn: u64,
-    pub(crate) wires: BTreeMap<ConnId, u64>,
+    pub(crate) connections: BTreeMap<ConnId, u64>,
     /// Connections the broker has closed, and not yet been told that they are gone.
     pub(crate) closing: BTreeSet<ConnId>,
     /// An operation that failed, and the files it was for: when it is told, the process ends, if it still needs them.
@@ -126,20 +126,20 @@ fn directory(seed: u64, node: u32, disk: u64) -> DirectoryId {
 }
 
 /// How large a segment becomes by what a broker is told: others are told otherwise, and yet all replicas are alike.
-pub(crate) fn segment_bytes(scenario: &Scenario, place: u32) -> u64 {
+pub(crate) fn segment_bytes(scenario: &Scenario, index: u32) -> u64 {
     let bytes = scenario.sizes.segment;
-    if place % 2 == 1 { bytes - bytes / 8 } else { bytes }
+    if index % 2 == 1 { bytes - bytes / 8 } else { bytes }
 }
 
 impl Host {
     /// The machine at this place, its process not started.
-    pub(crate) fn new(place: u32, scenario: &Scenario, mutants: Mutants) -> Self {
-        let node = place + 1;
+    pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
+        let node = index + 1;
         let seed = scenario.seed;
-        let at = u64::from(place);
+        let at = u64::from(index);
         let mut clock_rng = Rng::stream(seed, &[streams::CLOCK, at]);
         Self {
-            place,
+            index,
             config: Config {
                 node: NodeId(node),
                 directory: directory(seed, node, 0),
@@ -149,37 +149,37 @@ impl Host {
                 rack: None,
                 log_dir: "/data".to_owned(),
                 auto_create: scenario.auto_create,
-                settings: Settings { segment_bytes_max: segment_bytes(scenario, place), ..scenario.settings() },
+                settings: Settings { segment_bytes_max: segment_bytes(scenario, index), ..scenario.settings() },
                 newest_level: scenario.versions().0,
                 mutants,
             },
             disk: Disk::default(),
-            runs: FeatureLevel::FIRST,
-            life: 0,
+            supported_level: FeatureLevel::FIRST,
+            incarnation: 0,
             boots: 0,
             wiped: 0,
             member: false,
             process: None,
             stalled_until: 0,
             fail_next: None,
-            journal_at: 0,
+            last_journal_write: 0,
             journal_writes: 0,
-            writes_before: 0,
+            journal_writes_at_final_read: 0,
             journal_needed: 0,
             started_at: None,
-            carried: 0,
+            relocations: 0,
             steps: 0,
             excused_until: 0,
-            fail_beside: false,
+            fail_outside_journal: false,
             failed: None,
             full_until: 0,
             booted_at: 0,
-            started: 0,
+            recovered_incarnation: 0,
             prepared: false,
-            stop_asked: None,
-            rotten: false,
-            reads_badly: false,
-            healed: false,
+            stop_requested: None,
+            corrupted: false,
+            corrupt_next_read: false,
+            repaired: false,
             lost: false,
             paused_until: 0,
             wall_offset_ms: clock_rng.below(401) as i64 - 200,
@@ -192,26 +192,28 @@ impl Host {
 
     /// Starts the process: a new incarnation with a boot seed of its own.
     pub(crate) fn boot(&mut self, now: u64) -> &mut Process {
-        self.life += 1;
+        self.incarnation += 1;
         self.boots += 1;
-        self.runs = self.config.newest_level;
+        self.supported_level = self.config.newest_level;
         self.booted_at = now;
-        let at = u64::from(self.place);
-        let boot =
-            Boot { counter: self.boots, seed: Rng::stream(self.seed, &[streams::BOOT, at, self.life]).next_u64() };
-        let mut clock_rng = Rng::stream(self.seed, &[streams::CLOCK, at, self.life]);
+        let at = u64::from(self.index);
+        let boot = Boot {
+            counter: self.boots,
+            seed: Rng::stream(self.seed, &[streams::BOOT, at, self.incarnation]).next_u64(),
+        };
+        let mut clock_rng = Rng::stream(self.seed, &[streams::CLOCK, at, self.incarnation]);
         self.process.insert(Process {
             broker: Broker::new(self.config.clone(), boot),
-            born: now,
-            wrote_word: false,
+            booted_at: now,
+            wrote_formation: false,
             clock: Clock::draw(now, self.wall_offset_ms, &mut clock_rng),
             inbox: VecDeque::new(),
-            turn: None,
+            next_step: None,
             stepped_at: None,
             busy_until: now,
             alarm: Alarm::default(),
             next_conn: 1,
-            wires: BTreeMap::new(),
+            connections: BTreeMap::new(),
             closing: BTreeSet::new(),
             fatal: None,
             effects: Effects::default(),
@@ -227,18 +229,18 @@ impl Host {
         self.boots = 0;
         self.member = false;
         self.prepared = false;
-        self.config.directory = directory(self.seed, self.place + 1, self.wiped);
+        self.config.directory = directory(self.seed, self.index + 1, self.wiped);
     }
 
     /// Whether it has been running since a moment, with nothing wrong with its disk or its process but want of space.
-    pub(crate) fn is_well_since(&self, at: u64) -> bool {
-        let sound = !self.rotten && !self.lost && self.fail_next.is_none() && self.failed.is_none();
+    pub(crate) fn is_healthy_since(&self, at: u64) -> bool {
+        let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
         let steady = self.stalled_until <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
     }
 
     /// The process of this incarnation, if it still lives.
-    pub(crate) fn alive(&mut self, life: u64) -> Option<&mut Process> {
-        if self.life == life { self.process.as_mut() } else { None }
+    pub(crate) fn alive(&mut self, incarnation: u64) -> Option<&mut Process> {
+        if self.incarnation == incarnation { self.process.as_mut() } else { None }
     }
 }

@@ -10,7 +10,7 @@ use crate::random::distribution;
 
 /// Which of the two streams.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     /// From the client to the broker.
     Up,
     /// From the broker to the client.
@@ -72,12 +72,12 @@ impl Stream {
 
 /// One connection.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct ClientConnection {
     pub(crate) client: u32,
     /// The client's name for it.
     pub(crate) name: u64,
-    pub(crate) place: u32,
-    pub(crate) life: u64,
+    pub(crate) broker: u32,
+    pub(crate) incarnation: u64,
     /// The broker's name for it, once it was accepted.
     pub(crate) conn: Option<ConnId>,
     pub(crate) broker_open: bool,

@@ -11,23 +11,23 @@ use crate::random::distribution;
 use crate::random::streams;
 
 /// A place in the network: a broker (from 0) or a client (from [`CLIENTS`]).
-pub(crate) type Place = u32;
+pub(crate) type Endpoint = u32;
 
 /// The first client's place; brokers are below.
-pub(crate) const CLIENTS: Place = 16;
+pub(crate) const CLIENTS: Endpoint = 16;
 
 /// A set of places.
-pub(crate) type Places = u64;
+pub(crate) type EndpointSet = u64;
 
 /// The set of one place.
-pub(crate) const fn only(place: Place) -> Places {
+pub(crate) const fn only(place: Endpoint) -> EndpointSet {
     1 << place
 }
 
 /// One message in ten thousand and so on: how bad the links between brokers are, in parts per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Weather {
+pub struct NetworkFaults {
     /// Messages that vanish.
     pub loss: u64,
     /// Messages that come twice.
@@ -40,9 +40,9 @@ pub struct Weather {
 
 /// How a message comes to its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum How {
+pub(crate) enum Delivery {
     /// As it should.
-    Plain,
+    Normal,
     /// A second copy, soon.
     Duplicate,
     /// A second copy, seconds later.
@@ -50,13 +50,13 @@ pub(crate) enum How {
 }
 
 /// When copies of a message arrive, in microseconds from now.
-pub(crate) type Fate = [Option<(u64, How)>; 3];
+pub(crate) type Deliveries = [Option<(u64, Delivery)>; 3];
 
 #[derive(Debug)]
 struct Cut {
     id: u64,
-    from: Places,
-    to: Places,
+    from: EndpointSet,
+    to: EndpointSet,
 }
 
 /// The state of the network.
@@ -64,14 +64,14 @@ struct Cut {
 pub(crate) struct Net {
     links: Vec<Rng>,
     brokers: u32,
-    base: Weather,
-    storm: Option<(u64, Weather)>,
+    base: NetworkFaults,
+    storm: Option<(u64, NetworkFaults)>,
     cuts: Vec<Cut>,
-    clogs: Vec<(u64, Place, u64)>,
+    clogs: Vec<(u64, Endpoint, u64)>,
 }
 
 impl Net {
-    pub(crate) fn new(seed: u64, brokers: u32, base: Weather) -> Self {
+    pub(crate) fn new(seed: u64, brokers: u32, base: NetworkFaults) -> Self {
         let links = (0..brokers * brokers)
             .map(|link| Rng::stream(seed, &[streams::LINK, u64::from(link / brokers), u64::from(link % brokers)]))
             .collect();
@@ -79,7 +79,7 @@ impl Net {
     }
 
     /// What becomes of a message from one broker to another.
-    pub(crate) fn fate(&mut self, from: Place, to: Place) -> Fate {
+    pub(crate) fn deliveries(&mut self, from: Endpoint, to: Endpoint) -> Deliveries {
         if self.is_cut(from, to) {
             return [None; 3];
         }
@@ -98,34 +98,34 @@ impl Net {
         let duplicate = rng.per_million(weather.duplicate).then(|| latency(rng));
         let late = rng.per_million(weather.late).then(|| distribution::VERY_LATE.draw(rng));
         [
-            (!lost).then_some((plain, How::Plain)),
-            duplicate.map(|delay| (delay, How::Duplicate)),
-            late.map(|delay| (delay, How::Late)),
+            (!lost).then_some((plain, Delivery::Normal)),
+            duplicate.map(|delay| (delay, Delivery::Duplicate)),
+            late.map(|delay| (delay, Delivery::Late)),
         ]
     }
 
     /// Whether nothing gets from one place to the other.
-    pub(crate) fn is_cut(&self, from: Place, to: Place) -> bool {
+    pub(crate) fn is_cut(&self, from: Endpoint, to: Endpoint) -> bool {
         self.cuts.iter().any(|cut| cut.from & only(from) != 0 && cut.to & only(to) != 0)
     }
 
-    /// From now on nothing gets from any of `from` to any of `to`, until [`Net::mend`].
-    pub(crate) fn cut(&mut self, id: u64, from: Places, to: Places) {
+    /// From now on nothing gets from any of `from` to any of `to`, until [`Net::end_fault`].
+    pub(crate) fn cut(&mut self, id: u64, from: EndpointSet, to: EndpointSet) {
         self.cuts.push(Cut { id, from, to });
     }
 
-    /// Everything through this broker takes so much longer, until [`Net::mend`].
-    pub(crate) fn clog(&mut self, id: u64, place: Place, extra: u64) {
+    /// Everything through this broker takes so much longer, until [`Net::end_fault`].
+    pub(crate) fn clog(&mut self, id: u64, place: Endpoint, extra: u64) {
         self.clogs.push((id, place, extra));
     }
 
-    /// The weather until [`Net::mend`].
-    pub(crate) fn storm(&mut self, id: u64, weather: Weather) {
+    /// The weather until [`Net::end_fault`].
+    pub(crate) fn storm(&mut self, id: u64, weather: NetworkFaults) {
         self.storm = Some((id, weather));
     }
 
     /// Ends what the fault with this number did.
-    pub(crate) fn mend(&mut self, id: u64) {
+    pub(crate) fn end_fault(&mut self, id: u64) {
         self.cuts.retain(|cut| cut.id != id);
         self.clogs.retain(|clog| clog.0 != id);
         if self.storm.is_some_and(|(storm, _)| storm == id) {
@@ -138,7 +138,7 @@ impl Net {
         self.cuts.clear();
         self.clogs.clear();
         self.storm = None;
-        self.base = Weather::default();
+        self.base = NetworkFaults::default();
     }
 }
 
@@ -146,29 +146,29 @@ impl Net {
 mod tests {
     use super::*;
 
-    fn storm() -> Weather {
-        Weather { loss: 300_000, duplicate: 300_000, late: 300_000, slow: 300_000 }
+    fn storm() -> NetworkFaults {
+        NetworkFaults { loss: 300_000, duplicate: 300_000, late: 300_000, slow: 300_000 }
     }
 
     #[test]
     fn a_storm_loses_doubles_delays_and_reorders() {
         let mut net = Net::new(3, 3, storm());
-        let fates: Vec<Fate> = (0..500).map(|_| net.fate(0, 1)).collect();
-        assert!(fates.iter().any(|fate| fate[0].is_none()));
-        assert!(fates.iter().any(|fate| fate[0].is_some() && fate[1].is_some()));
-        assert!(fates.iter().any(|fate| fate[2].is_some_and(|(delay, how)| how == How::Late && delay >= 1_000_000)));
-        let plain: Vec<u64> = fates.iter().filter_map(|fate| fate[0].map(|(delay, _)| delay)).collect();
+        let all: Vec<Deliveries> = (0..500).map(|_| net.deliveries(0, 1)).collect();
+        assert!(all.iter().any(|deliveries| deliveries[0].is_none()));
+        assert!(all.iter().any(|deliveries| deliveries[0].is_some() && deliveries[1].is_some()));
+        assert!(all.iter().any(|deliveries| deliveries[2].is_some_and(|(delay, how)| how == Delivery::Late && delay >= 1_000_000)));
+        let plain: Vec<u64> = all.iter().filter_map(|deliveries| deliveries[0].map(|(delay, _)| delay)).collect();
         assert!(plain.windows(2).any(|pair| pair[0] > pair[1] + 100_000), "later ones overtake");
     }
 
     #[test]
     fn cuts_are_one_way_and_mend() {
-        let mut net = Net::new(3, 3, Weather::default());
+        let mut net = Net::new(3, 3, NetworkFaults::default());
         net.cut(1, only(0), only(1) | only(CLIENTS));
         assert!(net.is_cut(0, 1) && net.is_cut(0, CLIENTS) && !net.is_cut(1, 0));
-        assert_eq!(net.fate(0, 1), [None; 3]);
-        net.mend(1);
-        assert!(net.fate(0, 1)[0].is_some());
+        assert_eq!(net.deliveries(0, 1), [None; 3]);
+        net.end_fault(1);
+        assert!(net.deliveries(0, 1)[0].is_some());
     }
 
     #[test]
@@ -176,8 +176,8 @@ mod tests {
         let mut busy = Net::new(3, 3, storm());
         let mut idle = Net::new(3, 3, storm());
         (0..100).for_each(|_| {
-            busy.fate(1, 2);
+            busy.deliveries(1, 2);
         });
-        assert_eq!(busy.fate(0, 1), idle.fate(0, 1));
+        assert_eq!(busy.deliveries(0, 1), idle.deliveries(0, 1));
     }
 }

@@ -32,7 +32,7 @@ use crate::report::invariants;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 use crate::scenario::ablation::Without;
-use crate::workload::board::EXAMINER;
+use crate::workload::shared_state::MODEL_CHECK_CLIENT_ID;
 
 /// The oracles of a run.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl Oracle {
     ) {
         self.groups.at(now);
         // The model judges every field of what the examiner is told.
-        if request.header.client_id.as_deref() == Some(EXAMINER) {
+        if request.header.client_id.as_deref() == Some(MODEL_CHECK_CLIENT_ID) {
             return self.fields.overheard(request);
         }
         self.fields.asked(line.0, line.1, id, request);

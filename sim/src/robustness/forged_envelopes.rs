@@ -83,7 +83,7 @@ struct Reaction {
 }
 
 /// Lies to a broker in the name of `other`; both are ready. It is of no use afterwards. The error follows "broker N".
-pub(crate) fn forge(
+pub(crate) fn check(
     broker: &mut Broker,
     now: Now,
     other: &Status,

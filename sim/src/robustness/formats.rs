@@ -69,7 +69,7 @@ impl Samples {
     }
 
     /// A broker sends an envelope, which is written so.
-    pub(crate) fn sent(&mut self, envelope: &Envelope, written: &[Bytes]) {
+    pub(crate) fn add_envelope(&mut self, envelope: &Envelope, written: &[Bytes]) {
         if let ([head], true) = (written, envelope.messages.is_empty()) {
             self.keep(Format::Envelope, &head.slice(ENVELOPE_HEAD..));
         }
@@ -85,7 +85,7 @@ impl Samples {
     }
 
     /// Takes the state blobs of a disk on which no file is damaged, or being written.
-    pub(crate) fn stored(&mut self, disk: &Disk) {
+    pub(crate) fn add_disk(&mut self, disk: &Disk) {
         for blob in disk.files().filter(|file| file.kind() == FileKind::State).filter_map(|file| disk.content(file)) {
             let Some(state) = Message::read(&blob) else { continue };
             // One that lost segments while it was made is whole only with the mark that says so.
@@ -102,7 +102,7 @@ impl Samples {
     }
 
     /// Drills with all of them, and with the image of a broker. The error follows "broker N".
-    pub(crate) fn drill(mut self, image: &Image, rng: &mut Rng) -> Result<(), String> {
+    pub(crate) fn check(mut self, image: &Image, rng: &mut Rng) -> Result<(), String> {
         self.keep(Format::Image, &image.encode());
         for (format, samples) in &self.0 {
             let wrong = |what: &str, bytes: &[u8]| format!("{what}, as {format:?}: {}", bytes.escape_ascii());

@@ -58,7 +58,7 @@ struct Start {
 }
 
 /// Drills with the disk of a host whose journal is sealed; `foreign` is that of another. The error follows "broker N".
-pub(crate) fn drill(
+pub(crate) fn check(
     host: &Host,
     foreign: Option<&Disk>,
     level: FeatureLevel,
@@ -66,10 +66,11 @@ pub(crate) fn drill(
     tally: &mut Tally,
 ) -> Result<(), String> {
     let files = files_of(&host.disk).collect();
-    let machine = Machine { config: host.config.clone(), boots: host.life, files, fails: None, unreadable: None };
+    let machine =
+        Machine { config: host.config.clone(), boots: host.incarnation, files, fails: None, unreadable: None };
     let whole = machine.clone().start();
     if !whole.started {
-        return if host.rotten { Ok(()) } else { Err(format!("does not start on a copy of its disk: {whole:?}")) };
+        return if host.corrupted { Ok(()) } else { Err(format!("does not start on a copy of its disk: {whole:?}")) };
     }
     let refuses = |what: &str, why: fn(String) -> Halt, change: &dyn Fn(&mut Machine)| {
         let mut machine = machine.clone();

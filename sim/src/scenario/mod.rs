@@ -3,21 +3,20 @@
 //! Swarm testing: each seed leaves some faults and features out, so that rare combinations are not always drowned.
 
 pub(crate) mod ablation;
-mod alone;
 mod changes;
 mod connect;
-mod ending;
 mod groups;
-mod patience;
+mod liveness;
 pub(crate) mod plan;
 mod raw;
+mod single_broker;
 mod tables;
+mod timeouts;
 
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;
-pub use ending::{Act, Target};
 pub use groups::GroupSpec;
-pub use patience::Patience;
+pub use liveness::{LivenessCheck, Target};
 pub use raw::RawSpec;
 use serde::{Deserialize, Serialize};
 pub use tables::TableSpec;
@@ -25,8 +24,9 @@ use tidelog_core::broker::Settings;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
+pub use timeouts::ClientTimeouts;
 
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::random::streams;
 
 /// Microseconds in a second.
@@ -54,7 +54,7 @@ pub struct Scenario {
     /// How long brokers and clients may take to settle after everything is healed.
     pub settle: u64,
     /// The links between brokers when no fault strikes.
-    pub weather: Weather,
+    pub weather: NetworkFaults,
     /// Topics, made at the start.
     pub topics: Vec<TopicSpec>,
     /// Clients that write.
@@ -82,7 +82,7 @@ pub struct Scenario {
     pub auto_create: bool,
     /// Which clients wait for answers, however long they take.
     #[serde(default)]
-    pub patience: Patience,
+    pub patience: ClientTimeouts,
     /// Clients that write batches by hand.
     #[serde(default)]
     pub raw: Vec<RawSpec>,
@@ -103,7 +103,7 @@ pub struct Scenario {
     pub inquiries: u64,
     /// What happens after the heal, before everything is read.
     #[serde(default)]
-    pub ending: Vec<Act>,
+    pub ending: Vec<LivenessCheck>,
     /// How often, per hundred simulated seconds, a disk is full while its broker is killed and started again.
     #[serde(default)]
     pub full_starts: u64,
@@ -116,20 +116,20 @@ pub struct Scenario {
     pub drills: bool,
     /// The turns at which clients that write, read or ask act; all, if there are none. What makes a run small lists those that matter.
     #[serde(default)]
-    pub turns: Vec<Turn>,
+    pub turns: Vec<ClientTurn>,
 }
 
 /// A moment at which a client thinks what to do next.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Turn {
+pub struct ClientTurn {
     /// Which client: the first, 0, makes the topics.
     pub client: u32,
     /// Its how manyth turn, from 1.
     pub nth: u64,
 }
 
-impl Turn {
+impl ClientTurn {
     /// One that nobody takes: a list of it alone has no client act.
     pub const NONE: Self = Self { client: 0, nth: 0 };
 }
@@ -339,7 +339,7 @@ impl Scenario {
             older: Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
             auto_create: Rng::stream(seed, &[streams::AUTO_CREATE]).per_mille(250),
             drills: true,
-            ..Self::calm(seed)
+            ..Self::baseline(seed)
         };
         scenario.more_damage();
         let mut full = Rng::stream(seed, &[streams::FULL_STARTS]);
@@ -378,13 +378,13 @@ impl Scenario {
         scenario.draw_changes();
         scenario.draw_table();
         scenario.draw_connect();
-        scenario.patience = Patience::draw(seed, scenario.clients());
-        scenario.ending = ending::draw(&scenario);
+        scenario.patience = ClientTimeouts::draw(seed, scenario.clients());
+        scenario.ending = liveness::draw(&scenario);
         scenario
     }
 
     /// A cluster of three under a clear sky: what a run that was made small is like, but for what matters.
-    pub(crate) fn calm(seed: u64) -> Self {
+    pub(crate) fn baseline(seed: u64) -> Self {
         let sizes = Sizes {
             tick: 20_000,
             journal_file: 128 * 1024,
@@ -409,7 +409,7 @@ impl Scenario {
             late: 0,
             chaos: 5 * SECOND,
             settle: 30 * SECOND,
-            weather: Weather::default(),
+            weather: NetworkFaults::default(),
             topics: Vec::new(),
             producers: Vec::new(),
             consumers: Vec::new(),
@@ -420,7 +420,7 @@ impl Scenario {
             bad_pieces: 0,
             wrong_list: false,
             auto_create: false,
-            patience: Patience::default(),
+            patience: ClientTimeouts::default(),
             raw: Vec::new(),
             groups: Vec::new(),
             changes: None,
@@ -450,14 +450,14 @@ impl Scenario {
 
     /// More disks are damaged than the rates alone would have.
     fn more_damage(&mut self) {
-        if self.rates.rot == 0 && Rng::stream(self.seed, &[streams::HARM, 0]).per_mille(350) {
+        if self.rates.rot == 0 && Rng::stream(self.seed, &[streams::DAMAGE, 0]).per_mille(350) {
             self.rates.rot = 1;
         }
     }
 
     /// Damaged brokers are started again, and messages come at the worst moments.
     fn draw_harm(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::HARM, 1]);
+        let mut rng = Rng::stream(self.seed, &[streams::DAMAGE, 1]);
         self.trials = rng.between(2, 4);
         self.held = if rng.per_mille(800) { rng.between(4, 24) } else { 0 };
         if self.held > 0 && self.voters > 2 && rng.per_mille(400) {
@@ -486,7 +486,7 @@ impl Scenario {
     /// which producers may begin where.
     fn draw_gaps(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::SKIPS]);
-        let mut late = Rng::stream(self.seed, &[streams::LATE]);
+        let mut late = Rng::stream(self.seed, &[streams::LATE_TOPICS]);
         let careless = rng.per_mille(300);
         for producer in self.producers.iter_mut().filter(|producer| producer.idempotent) {
             if rng.per_mille(600) && careless {
@@ -502,7 +502,7 @@ impl Scenario {
 
     /// Half of all runs have a client that asks what no other client does.
     fn draw_inquiries(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::INQUIRIES]);
+        let mut rng = Rng::stream(self.seed, &[streams::RARE_REQUESTS]);
         if rng.per_mille(500) {
             self.inquiries = rng.between(SECOND / 10, SECOND);
         }
@@ -519,7 +519,7 @@ impl Scenario {
     /// Topics that bound the times of their records.
     fn draw_times(&mut self) {
         const HOUR_MS: i64 = 3_600_000;
-        let mut rng = Rng::stream(self.seed, &[streams::TIMES]);
+        let mut rng = Rng::stream(self.seed, &[streams::TIMESTAMPS]);
         for topic in &mut self.topics {
             if rng.per_mille(50) {
                 topic.ahead_max_ms = HOUR_MS;
@@ -633,8 +633,8 @@ fn draw_consumers(rng: &mut Rng) -> Vec<ConsumerSpec> {
         .collect()
 }
 
-fn draw_weather(rng: &mut Rng) -> Weather {
-    Weather {
+fn draw_weather(rng: &mut Rng) -> NetworkFaults {
+    NetworkFaults {
         loss: if rng.per_mille(700) { rng.below(5_000) } else { 0 },
         duplicate: if rng.per_mille(700) { rng.below(5_000) } else { 0 },
         late: if rng.per_mille(500) { rng.below(500) } else { 0 },

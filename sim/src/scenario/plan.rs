@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::random::streams;
 use crate::scenario::{LATE, SECOND, Scenario, Target};
 
@@ -14,12 +14,12 @@ use crate::scenario::{LATE, SECOND, Scenario, Target};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Plan {
     /// The faults.
-    pub faults: Vec<Timed>,
+    pub faults: Vec<TimedFault>,
 }
 
 /// One fault and its moment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Timed {
+pub struct TimedFault {
     /// When it strikes.
     pub at: u64,
     /// What happens.
@@ -29,7 +29,7 @@ pub struct Timed {
 /// Which way a partition stops messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Way {
+pub enum IsolationDirection {
     /// Both.
     Both,
     /// It hears, but is not heard.
@@ -51,11 +51,11 @@ pub enum Fault {
     Blackout { down: u64, spread: u64 },
     /// `target` and the other brokers do not hear each other for `lasts`; clients are on the other side if `clients`. Its disk
     /// is slow all the while, and a bit longer, if `stalls`.
-    Isolate { target: Target, way: Way, clients: bool, stalls: bool, lasts: u64 },
+    Isolate { target: Target, way: IsolationDirection, clients: bool, stalls: bool, lasts: u64 },
     /// The brokers of the bit set `side` and the others do not hear each other for `lasts`.
     Split { side: u64, lasts: u64 },
     /// Peer messages suffer `weather` for `lasts`.
-    Storm { weather: Weather, lasts: u64 },
+    Storm { weather: NetworkFaults, lasts: u64 },
     /// The disk of `target` is slow for `lasts`.
     Stall { target: Target, lasts: u64 },
     /// `target` stands still for `lasts`.
@@ -82,7 +82,7 @@ pub enum Fault {
     /// The monotonic clock of `target` leaps ahead by `millis`.
     Leap { target: Target, millis: u64 },
     /// The broker of `target` is killed, and something on its disk is damaged before it starts again after `down`.
-    Rot { target: Target, what: Rotten, down: u64 },
+    Rot { target: Target, what: CorruptionTarget, down: u64 },
     /// A bit has flipped in what the broker of `target` soon reads of a segment: for a client, a copy, or a compaction.
     BadRead { target: Target },
     /// The `nth` client (modulo their number, the first excepted) is killed and started again after `down`.
@@ -95,7 +95,7 @@ pub enum Fault {
 /// Which files are damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Rotten {
+pub enum CorruptionTarget {
     /// A block of the journal that a later one follows.
     Journal,
     /// All of the journal is removed.
@@ -183,9 +183,9 @@ impl fmt::Display for Fault {
             Fault::Blackout { down, .. } => write!(f, "all brokers lose power for {} ms", ms(down)),
             Fault::Isolate { target, way, clients, stalls, lasts } => {
                 let how = match way {
-                    Way::Both => "is cut off from",
-                    Way::Mute => "is not heard by",
-                    Way::Deaf => "does not hear",
+                    IsolationDirection::Both => "is cut off from",
+                    IsolationDirection::Mute => "is not heard by",
+                    IsolationDirection::Deaf => "does not hear",
                 };
                 let whom = if *clients { "brokers and clients" } else { "the other brokers" };
                 let slowly = if *stalls { ", with a slow disk" } else { "" };
@@ -292,11 +292,11 @@ impl Plan {
                 if kind == WIPE && rng.per_mille(500) {
                     let at = rng.below(SECOND / 2 + scenario.spread + scenario.late);
                     let target = if rng.per_mille(500) { Target::Node(1) } else { target(scenario, &mut rng) };
-                    faults.push(Timed { at, fault: Fault::Wipe { target, down: rng.between(5_000, SECOND) } });
+                    faults.push(TimedFault { at, fault: Fault::Wipe { target, down: rng.between(5_000, SECOND) } });
                     continue;
                 }
                 let at = rng.between(4 * SECOND, scenario.chaos - 2 * SECOND);
-                faults.push(Timed { at, fault: draw(kind, scenario, &mut rng) });
+                faults.push(TimedFault { at, fault: draw(kind, scenario, &mut rng) });
             }
         }
         draw_early(scenario, &mut faults);
@@ -311,7 +311,7 @@ impl Plan {
 }
 
 /// Faults that strike while the cluster is formed.
-fn draw_early(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_early(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, EARLY]);
     if !rng.per_mille(500) {
         return;
@@ -319,12 +319,12 @@ fn draw_early(scenario: &Scenario, faults: &mut Vec<Timed>) {
     for _ in 0..rng.between(1, 4) {
         let at = rng.below(SECOND + scenario.spread + scenario.late);
         let kind = [KILL, POWER, POWER, BLACKOUT, ISOLATE, STORM, STALL, PAUSE][rng.below(8) as usize];
-        faults.push(Timed { at, fault: draw(kind, scenario, &mut rng) });
+        faults.push(TimedFault { at, fault: draw(kind, scenario, &mut rng) });
     }
 }
 
 /// While the cluster waits for a late broker, one that has said its word loses its disk, and the founder is started again.
-fn draw_founding(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_founding(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, FOUNDING]);
     if scenario.held == 0 || scenario.late < LATE || scenario.voters < 3 || !rng.per_mille(800) {
         return;
@@ -332,21 +332,24 @@ fn draw_founding(scenario: &Scenario, faults: &mut Vec<Timed>) {
     if rng.per_mille(300) {
         // Or the founder loses its disk just when it has founded.
         let at = scenario.spread + scenario.late + rng.below(SECOND / 4);
-        faults.push(Timed { at, fault: Fault::Wipe { target: Target::Node(1), down: rng.between(5_000, SECOND / 2) } });
+        faults.push(TimedFault {
+            at,
+            fault: Fault::Wipe { target: Target::Node(1), down: rng.between(5_000, SECOND / 2) },
+        });
         return;
     }
     let at = scenario.spread + rng.between(SECOND / 5, SECOND);
     let target = Target::Node(rng.between(2, u64::from(scenario.voters)) as u32);
     // It is not back when the last voter comes: a founder that believed its word founds a cluster on a disk that is gone.
     let down = scenario.late + rng.between(SECOND, 3 * SECOND);
-    faults.push(Timed { at, fault: Fault::Wipe { target, down } });
+    faults.push(TimedFault { at, fault: Fault::Wipe { target, down } });
     let at = at + rng.between(20_000, SECOND / 2);
     let down = rng.between(5_000, SECOND / 5);
-    faults.push(Timed { at, fault: Fault::Power { target: Target::Node(1), down } });
+    faults.push(TimedFault { at, fault: Fault::Power { target: Target::Node(1), down } });
 }
 
 /// Disks that have healed are damaged again, and others are.
-fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, MORE_ROT]);
     if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
         return;
@@ -354,31 +357,31 @@ fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<Timed>) {
     for _ in 0..rng.between(1, 3) {
         let at = rng.between(6 * SECOND, scenario.chaos - 4 * SECOND);
         let what = match rng.below(100) {
-            0..=24 => Rotten::Journal,
-            25..=39 => Rotten::Vanished,
-            40..=49 => Rotten::State,
-            50..=79 => Rotten::Segment,
-            _ => Rotten::Index,
+            0..=24 => CorruptionTarget::Journal,
+            25..=39 => CorruptionTarget::Vanished,
+            40..=49 => CorruptionTarget::State,
+            50..=79 => CorruptionTarget::Segment,
+            _ => CorruptionTarget::Index,
         };
         let down = rng.between(20_000, SECOND);
-        faults.push(Timed { at, fault: Fault::Rot { target: target(scenario, &mut rng), what, down } });
+        faults.push(TimedFault { at, fault: Fault::Rot { target: target(scenario, &mut rng), what, down } });
     }
 }
 
 /// Damage that is found by reading what is needed: of a bit that flips anywhere, a broker mostly learns at its next start, as a follower.
-fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::BAD_READS]);
     if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
         return;
     }
     for _ in 0..rng.between(1, 3) {
         let at = rng.between(6 * SECOND, scenario.chaos - 12 * SECOND);
-        faults.push(Timed { at, fault: Fault::BadRead { target: target(scenario, &mut rng) } });
+        faults.push(TimedFault { at, fault: Fault::BadRead { target: target(scenario, &mut rng) } });
     }
 }
 
 /// Starts on full disks: the first of a broker's life among them.
-fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     if scenario.full_starts == 0 {
         return;
     }
@@ -387,8 +390,10 @@ fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<Timed>) {
         let target = Target::Node(rng.between(1, u64::from(scenario.brokers)) as u32);
         let lasts = rng.between(300_000, 6 * SECOND);
         let times = rng.between(1, 3) as u32;
-        faults
-            .push(Timed { at: 0, fault: Fault::FullStart { target, down: rng.between(5_000, 500_000), lasts, times } });
+        faults.push(TimedFault {
+            at: 0,
+            fault: Fault::FullStart { target, down: rng.between(5_000, 500_000), lasts, times },
+        });
     }
     for _ in 0..(scenario.full_starts * (scenario.chaos / SECOND) / 100).max(1) {
         let at = rng.between(4 * SECOND, scenario.chaos - 2 * SECOND);
@@ -398,13 +403,13 @@ fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<Timed>) {
             lasts: rng.between(2 * SECOND, 16 * SECOND),
             times: rng.between(1, 3) as u32,
         };
-        faults.push(Timed { at, fault });
+        faults.push(TimedFault { at, fault });
     }
 }
 
 /// Brokers of an older version are replaced one after the other. Some go back once, before the level is raised; and afterwards one is started
 /// in the older version by mistake.
-fn draw_versions(scenario: &Scenario, faults: &mut Vec<Timed>) {
+fn draw_versions(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     if !scenario.older {
         return;
     }
@@ -412,7 +417,7 @@ fn draw_versions(scenario: &Scenario, faults: &mut Vec<Timed>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::UPGRADE, 1]);
     let mut replace = |at: u64, node: u32, newest: u32, rng: &mut Rng| {
         let fault = Fault::Version { target: Target::Node(node), newest, down: rng.between(5_000, SECOND) };
-        faults.push(Timed { at, fault });
+        faults.push(TimedFault { at, fault });
     };
     let mut at = rng.between(SECOND, 12 * SECOND);
     for node in 1..=scenario.brokers {
@@ -456,9 +461,9 @@ fn draw(kind: usize, scenario: &Scenario, rng: &mut Rng) -> Fault {
                 kind => Fault::Isolate {
                     target,
                     way: match kind {
-                        2 | 3 => Way::Mute,
-                        4 | 5 => Way::Deaf,
-                        _ => Way::Both,
+                        2 | 3 => IsolationDirection::Mute,
+                        4 | 5 => IsolationDirection::Deaf,
+                        _ => IsolationDirection::Both,
                     },
                     clients: rng.per_mille(400),
                     stalls: rng.per_mille(350),
@@ -470,7 +475,7 @@ fn draw(kind: usize, scenario: &Scenario, rng: &mut Rng) -> Fault {
             let lasts = ms(1_000, 10_000);
             let mut part = |high: u64| if rng.per_mille(750) { rng.below(high) } else { 0 };
             Fault::Storm {
-                weather: Weather {
+                weather: NetworkFaults {
                     loss: part(250_000),
                     duplicate: part(300_000),
                     late: part(100_000),
@@ -492,11 +497,11 @@ fn draw(kind: usize, scenario: &Scenario, rng: &mut Rng) -> Fault {
         15 => Fault::Rot {
             target,
             what: match rng.below(100) {
-                0..=44 => Rotten::Journal,
-                45..=59 => Rotten::Vanished,
-                60..=71 => Rotten::State,
-                72..=89 => Rotten::Segment,
-                _ => Rotten::Index,
+                0..=44 => CorruptionTarget::Journal,
+                45..=59 => CorruptionTarget::Vanished,
+                60..=71 => CorruptionTarget::State,
+                72..=89 => CorruptionTarget::Segment,
+                _ => CorruptionTarget::Index,
             },
             down: rng.between(100_000, 2_000_000),
         },

@@ -34,12 +34,18 @@ pub(super) fn silence() -> u64 {
 
 impl Scenario {
     /// Whether partitions forget producers within a run: then what is sent again may be appended again.
-    pub fn forgets(&self) -> bool {
+    pub fn expires_producers(&self) -> bool {
         self.sizes.producers < producers_max() || self.sizes.producer_silence < silence()
     }
 
+    #[doc(hidden)]
+    #[deprecated(note = "use `expires_producers`")]
+    pub fn forgets(&self) -> bool {
+        self.expires_producers()
+    }
+
     pub(super) fn draw_raw(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::FORGETFUL]);
+        let mut rng = Rng::stream(self.seed, &[streams::PRODUCER_EXPIRY]);
         if rng.per_mille(FORGETFUL) {
             let kind = rng.below(10);
             if kind < 6 {
@@ -50,7 +56,7 @@ impl Scenario {
             }
         }
         let mut rng = Rng::stream(self.seed, &[streams::RAW]);
-        if rng.per_mille(if self.forgets() { 700 } else { 280 }) {
+        if rng.per_mille(if self.expires_producers() { 700 } else { 280 }) {
             self.raw.push(RawSpec {
                 pause: rng.between(SECOND / 5, SECOND / 2),
                 writers: rng.between(3, 6) as u32,

@@ -61,7 +61,7 @@ impl Consumer {
     }
 
     fn assign(&mut self, desk: &mut WorkloadContext<'_>) {
-        let all = desk.board.partitions();
+        let all = desk.shared.partitions();
         self.known = all.len();
         let mut chosen: Vec<(String, i32)> = all.iter().filter(|_| self.rng.per_mille(700)).cloned().collect();
         if chosen.is_empty() {
@@ -92,7 +92,7 @@ impl Consumer {
             .positions
             .iter()
             .map(|((topic, partition), from)| {
-                (topic.clone(), *partition, desk.log.poll(topic, *partition, *from, false))
+                (topic.clone(), *partition, desk.recorder.poll(topic, *partition, *from, false))
             })
             .collect();
         let max_records = self.rng.between(1, 200) as usize;
@@ -138,7 +138,7 @@ impl Consumer {
                 (Which::Time(time), Position::Timestamp(Timestamp(time)))
             }
         };
-        let op = desk.log.offsets(&topic, partition, which);
+        let op = desk.recorder.offsets(&topic, partition, which);
         self.doing.begin(Doing::Offsets(op), Operation::ListOffsets { topic, partition, at }, desk);
     }
 }
@@ -162,7 +162,7 @@ impl Program for Consumer {
         if !self.doing.is_idle() || self.draining {
             return;
         }
-        let partitions = desk.board.partitions().len();
+        let partitions = desk.shared.partitions().len();
         if std::mem::take(&mut self.resumes) && !self.positions.is_empty() {
             self.resume(desk);
         } else if self.positions.is_empty()
@@ -189,12 +189,12 @@ impl Program for Consumer {
             (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
                 // What failed left nothing assigned, so only what succeeded is worth writing down.
                 for at in &progress {
-                    desk.log.assigned(&at.topic, at.partition);
+                    desk.recorder.assigned(&at.topic, at.partition);
                 }
                 self.positions = kept(&progress);
             }
             (Doing::Seek { topic, partition, told }, Ok(Outcome::Assigned { progress })) => {
-                desk.log.sought(&topic, partition, told);
+                desk.recorder.sought(&topic, partition, told);
                 self.positions = kept(&progress);
             }
             (Doing::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
@@ -205,7 +205,7 @@ impl Program for Consumer {
                         panic!("a poll of {topic}-{partition} gave no progress there");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
-                    desk.log.polled(op, here, next);
+                    desk.recorder.polled(op, here, next);
                 }
             }
             (Doing::Offsets(op), Ok(Outcome::Offset { offset, timestamp, .. })) => {
@@ -213,7 +213,7 @@ impl Program for Consumer {
                     offset: offset.map(|offset| offset.0),
                     timestamp: timestamp.map(|timestamp| timestamp.0),
                 };
-                desk.log.end(op, outcome);
+                desk.recorder.end(op, outcome);
             }
             (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
             (doing, Err(failure)) => {
@@ -222,12 +222,12 @@ impl Program for Consumer {
                 match doing {
                     Doing::Assign | Doing::Seek { .. } => self.positions.clear(),
                     Doing::Poll(polls) => {
-                        polls.into_iter().for_each(|(_, _, op)| desk.log.fail_poll(op, &failure));
+                        polls.into_iter().for_each(|(_, _, op)| desk.recorder.fail_poll(op, &failure));
                         if out_of_range {
                             self.positions.clear();
                         }
                     }
-                    Doing::Offsets(op) => desk.log.fail(op, &failure),
+                    Doing::Offsets(op) => desk.recorder.fail(op, &failure),
                 }
             }
         }

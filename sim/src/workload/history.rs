@@ -10,7 +10,7 @@ use tidelog_properties::{History, Rows, Tables};
 
 use crate::report::digest::Digest;
 use crate::report::finding::Finding;
-use crate::workload::incarnations::{Lives, label, number};
+use crate::workload::incarnations::{TopicIncarnations, label, number};
 
 /// Writes down operations as they are invoked and end.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct Recorder {
     values: u64,
     acked: u64,
     polled: u64,
-    lives: Lives,
+    incarnations: TopicIncarnations,
     /// Which life of a topic a consumer read last in a partition.
     reading: BTreeMap<(u64, String, i32), TopicId>,
     /// Of compacted topics.
@@ -78,13 +78,13 @@ impl Recorder {
     }
 
     /// Names whose topics are deleted and made again.
-    pub(crate) fn mortal(&mut self, names: BTreeSet<String>) {
-        self.lives = Lives::new(names);
+    pub(crate) fn set_recreated_topics(&mut self, names: BTreeSet<String>) {
+        self.incarnations = TopicIncarnations::new(names);
     }
 
     /// Where records went that were produced by name.
-    pub(crate) fn lives(&mut self) -> &mut Lives {
-        &mut self.lives
+    pub(crate) fn incarnations(&mut self) -> &mut TopicIncarnations {
+        &mut self.incarnations
     }
 
     /// A topic that will not be the only one of its name was made.
@@ -175,8 +175,8 @@ impl Recorder {
         }
         let sent = self.history.record(id).map(|record| &record.op);
         if let Some(Op::Send(Send { topic, value, .. })) = sent
-            && self.lives.is_mortal(topic)
-            && let Some(life) = self.lives.of(*value)
+            && self.incarnations.is_recreated(topic)
+            && let Some(life) = self.incarnations.of(*value)
         {
             let label = label(topic, life);
             self.history.relabel(id, &label);
@@ -198,7 +198,7 @@ impl Recorder {
         let asked = self.history.record(id).map(|record| &record.op);
         let mut id = id;
         if let Some(Op::Poll(poll)) = asked
-            && self.lives.is_mortal(&poll.topic)
+            && self.incarnations.is_recreated(&poll.topic)
         {
             let mut poll = poll.clone();
             let Some(life) = records.first().map(|record| record.topic_id).filter(|id| *id != TopicId::ZERO) else {
@@ -249,7 +249,7 @@ impl Recorder {
     }
 
     /// What is wrong with what clients saw.
-    pub(crate) fn judge(&self) -> Vec<Finding> {
+    pub(crate) fn check(&self) -> Vec<Finding> {
         let of_clients = tidelog_properties::judge(&self.history).into_iter();
         let violations = of_clients.chain(self.tables.violations()).chain(self.rows.violations());
         violations.map(Finding::from).collect()

@@ -29,9 +29,9 @@ struct Part {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Lives {
+pub(crate) struct TopicIncarnations {
     /// Names that had, or will have, more than one topic.
-    mortal: BTreeSet<String>,
+    recreated: BTreeSet<String>,
     open: BTreeMap<(u32, ConnId, RequestId), Vec<Part>>,
     /// Which topics acknowledged a value.
     took: BTreeMap<u64, BTreeSet<TopicId>>,
@@ -42,13 +42,13 @@ fn values(batch: &Batch) -> Vec<u64> {
     records.filter_map(|record| number(record.value.as_deref())).collect()
 }
 
-impl Lives {
-    pub(crate) fn new(mortal: BTreeSet<String>) -> Self {
-        Self { mortal, ..Self::default() }
+impl TopicIncarnations {
+    pub(crate) fn new(recreated: BTreeSet<String>) -> Self {
+        Self { recreated, ..Self::default() }
     }
 
     /// A request is about to be taken by a broker.
-    pub(crate) fn asked(&mut self, place: u32, broker: &Broker, conn: ConnId, id: RequestId, request: &Request) {
+    pub(crate) fn on_request(&mut self, place: u32, broker: &Broker, conn: ConnId, id: RequestId, request: &Request) {
         let RequestBody::Produce(produce) = &request.body else {
             return;
         };
@@ -57,7 +57,7 @@ impl Lives {
         for topic in &produce.topic_data {
             for partition in &topic.partition_data {
                 let Some(Ok(batch)) = batches.next() else { continue };
-                if !self.mortal.contains(&topic.name) {
+                if !self.recreated.contains(&topic.name) {
                     continue;
                 }
                 if let Some((id, _)) = broker.inspect().topic(&topic.name) {
@@ -72,7 +72,14 @@ impl Lives {
     }
 
     /// A broker has answered.
-    pub(crate) fn answered(&mut self, place: u32, broker: &Broker, conn: ConnId, id: RequestId, body: &ResponseBody) {
+    pub(crate) fn on_response(
+        &mut self,
+        place: u32,
+        broker: &Broker,
+        conn: ConnId,
+        id: RequestId,
+        body: &ResponseBody,
+    ) {
         let ResponseBody::Produce(response) = body else {
             return;
         };
@@ -90,13 +97,13 @@ impl Lives {
     }
 
     /// The process at this place is gone, and what it was asked with it.
-    pub(crate) fn died(&mut self, place: u32) {
+    pub(crate) fn on_broker_exit(&mut self, place: u32) {
         self.open.retain(|(at, ..), _| *at != place);
     }
 
     /// Whether a name may have several topics over time.
-    pub(crate) fn is_mortal(&self, name: &str) -> bool {
-        self.mortal.contains(name)
+    pub(crate) fn is_recreated(&self, name: &str) -> bool {
+        self.recreated.contains(name)
     }
 
     /// The topic that took a value, if it can only have been that one.

@@ -1,32 +1,32 @@
 //! What the clients of a run do: one that makes topics, some that write, some that read, and those that come after the heal.
 
-mod admin;
-pub(crate) mod board;
-mod by_hand;
+mod compacted_topic;
 mod connect;
 mod consumer;
-mod curator;
-mod examiner;
+mod final_reader;
+mod group_member;
 pub(crate) mod history;
 pub(crate) mod incarnations;
-mod inquirer;
-mod lines;
-mod listener;
-mod manager;
-mod member;
-mod newcomer;
-mod novice;
+mod invalid_requests;
+mod long_poll;
+mod misbehaving_members;
+mod model_check;
+mod multi_client;
 mod operator;
-mod prober;
-mod process;
 mod producer;
 pub(crate) mod program;
-mod raw;
-mod reader;
+mod rare_requests;
+mod raw_connections;
+mod raw_member;
+mod raw_producer;
 pub(crate) mod sequence_gaps;
-mod stray;
-mod table;
-mod twins;
+pub(crate) mod shared_state;
+mod stalled_rebalance;
+mod static_member_fencing;
+mod topic_admin;
+mod topic_lifecycle;
+mod topic_round_trip;
+mod write_probe;
 
 use tidelog_core::client::Config;
 use tidelog_core::mutants::Mutants;
@@ -63,7 +63,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     };
     let mut rng = stream();
     let config = client_config(scenario, "admin", &mut rng);
-    let mut admin = admin::Admin::new(scenario, config, rng);
+    let mut admin = topic_lifecycle::Admin::new(scenario, config, rng);
     admin.configure(|config| lend(0, config));
     programs.push(Box::new(admin));
     for (nth, spec) in (0..).zip(&scenario.producers) {
@@ -71,7 +71,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         let mut config = client_config(scenario, "producer", &mut rng);
         lend(programs.len(), &mut config);
         let odd = producer::OddTimes::new(scenario, nth);
-        programs.push(Box::new(producer::Producer::new(spec.clone(), config, rng, odd, scenario.forgets())));
+        programs.push(Box::new(producer::Producer::new(spec.clone(), config, rng, odd, scenario.expires_producers())));
     }
     for spec in &scenario.consumers {
         let mut rng = stream();
@@ -84,37 +84,49 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     let config = client_config(scenario, "operator", &mut rng);
     programs.push(Box::new(operator::Operator::new(config, rng, scenario.older.then_some(scenario.versions().1))));
     if scenario.inquiries > 0 {
-        let mut rng = Rng::stream(scenario.seed, &[streams::INQUIRIES, 1]);
+        let mut rng = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 1]);
         let config = client_config(scenario, "inquirer", &mut rng);
-        let floods = Rng::stream(scenario.seed, &[streams::INQUIRIES, 2]);
-        let inquirer = inquirer::Inquirer::new(scenario.inquiries, scenario.brokers, config, (rng, floods));
+        let floods = Rng::stream(scenario.seed, &[streams::RARE_REQUESTS, 2]);
+        let inquirer = rare_requests::Inquirer::new(scenario.inquiries, scenario.brokers, config, (rng, floods));
         programs.push(Box::new(inquirer));
     }
     if let Some(spec) = &scenario.changes {
         let mut rng = Rng::stream(scenario.seed, &[streams::CHANGES, 1]);
         let config = client_config(scenario, "curator", &mut rng);
-        programs.push(Box::new(curator::Curator::new(scenario, spec.clone(), config, rng)));
+        programs.push(Box::new(topic_admin::Curator::new(scenario, spec.clone(), config, rng)));
     }
     programs.extend(scenario.table.iter().flat_map(|spec| readers_and_writers(scenario, spec)));
     for (nth, spec) in (1..).zip(&scenario.raw) {
         let mut rng = Rng::stream(scenario.seed, &[streams::RAW, nth]);
         let config = client_config(scenario, "raw", &mut rng);
-        programs.push(Box::new(raw::Raw::new(spec.clone(), scenario.brokers, config, rng)));
+        programs.push(Box::new(raw_producer::Raw::new(spec.clone(), scenario.brokers, config, rng)));
     }
     for (group, spec) in (0..).zip(&scenario.groups) {
-        let members = (0..spec.members).map(|nth| group_member(scenario, member::Who { group, nth: Some(nth) }));
+        let members = (0..spec.members).map(|nth| group_member(scenario, group_member::Who { group, nth: Some(nth) }));
         if spec.together && spec.members > 0 {
-            programs.push(Box::new(process::Process::new(members.collect(), mutants)));
+            programs.push(Box::new(multi_client::Process::new(members.collect(), mutants)));
         } else {
             programs.extend(members);
         }
         if spec.strays > 0 {
             let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), STRAYS]);
             let config = client_config(scenario, "strays", &mut rng);
-            programs.push(Box::new(stray::Strays::new(spec.clone(), group, scenario.brokers, config, rng)));
+            programs.push(Box::new(misbehaving_members::Strays::new(
+                spec.clone(),
+                group,
+                scenario.brokers,
+                config,
+                rng,
+            )));
             let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), TWINS]);
             let config = client_config(scenario, "twins", &mut rng);
-            programs.push(Box::new(twins::Twins::new(spec.clone(), group, scenario.brokers, config, rng)));
+            programs.push(Box::new(static_member_fencing::Twins::new(
+                spec.clone(),
+                group,
+                scenario.brokers,
+                config,
+                rng,
+            )));
         }
     }
     programs.extend(connect_worker(scenario, mutants));
@@ -133,14 +145,14 @@ fn connect_worker(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn Progr
 fn readers_and_writers(scenario: &Scenario, spec: &TableSpec) -> [Box<dyn Program>; 2] {
     let mut rng = Rng::stream(scenario.seed, &[streams::TABLES, 1]);
     let config = client_config(scenario, "table-writer", &mut rng);
-    let writer = table::Writer::new(scenario, spec.clone(), config, rng);
+    let writer = compacted_topic::Writer::new(scenario, spec.clone(), config, rng);
     let mut rng = Rng::stream(scenario.seed, &[streams::TABLES, 2]);
     let config = client_config(scenario, "table-reader", &mut rng);
-    [Box::new(writer), Box::new(table::Reader::new(spec.clone(), config, rng))]
+    [Box::new(writer), Box::new(compacted_topic::Reader::new(spec.clone(), config, rng))]
 }
 
 /// A member of a group.
-fn group_member(scenario: &Scenario, who: member::Who) -> Box<dyn Program> {
+fn group_member(scenario: &Scenario, who: group_member::Who) -> Box<dyn Program> {
     let nth = who.nth.map_or(0, |nth| u64::from(nth) + 1);
     let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, who.group.into(), nth]);
     let mut config = client_config(scenario, "member", &mut rng);
@@ -150,77 +162,82 @@ fn group_member(scenario: &Scenario, who: member::Who) -> Box<dyn Program> {
     }
     let topics = scenario.topics.iter().map(|topic| topic.name.clone()).collect();
     let spec = scenario.groups[who.group as usize].clone();
-    Box::new(member::Member::new(who, spec, topics, config, rng))
+    Box::new(group_member::Member::new(who, spec, topics, config, rng))
 }
 
 /// The last member of each group: it reads on when all others are gone.
 pub(crate) fn last_members(scenario: &Scenario) -> Vec<Box<dyn Program>> {
-    let last = |(group, _)| group_member(scenario, member::Who { group, nth: None });
+    let last = |(group, _)| group_member(scenario, group_member::Who { group, nth: None });
     (0..).zip(&scenario.groups).map(last).collect()
 }
 
 /// The client that writes to every partition after the heal, until each has acknowledged.
-pub(crate) fn prober(scenario: &Scenario) -> Box<dyn Program> {
+pub(crate) fn write_probe(scenario: &Scenario) -> Box<dyn Program> {
     let mut rng = Rng::stream(scenario.seed, &[streams::WORKLOAD, AFTER_HEAL]);
     let mut config = client_config(scenario, "prober", &mut rng);
     if scenario.patience.after_heal {
         scenario.patience.lend(&mut config);
     }
-    Box::new(prober::Prober::new(config, scenario.forgets()))
+    Box::new(write_probe::Prober::new(config, scenario.expires_producers()))
 }
 
 /// Another prober, for an act after the heal: it waits for its answers.
-pub(crate) fn act_prober(scenario: &Scenario, act: usize) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 1]);
+pub(crate) fn liveness_write_probe(scenario: &Scenario, act: usize) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 1]);
     let mut config = client_config(scenario, "prober", &mut rng);
     scenario.patience.lend(&mut config);
-    Box::new(prober::Prober::new(config, scenario.forgets()))
+    Box::new(write_probe::Prober::new(config, scenario.expires_producers()))
 }
 
 /// The writer of an act after the heal, which has the table compacted.
-pub(crate) fn sweeper(scenario: &Scenario, act: usize) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 6]);
-    Box::new(table::Sweeper::new(client_config(scenario, "sweeper", &mut rng)))
+pub(crate) fn compaction_check(scenario: &Scenario, act: usize) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 6]);
+    Box::new(compacted_topic::Sweeper::new(client_config(scenario, "sweeper", &mut rng)))
 }
 
 /// The operator of an act after the heal.
-pub(crate) fn manager(scenario: &Scenario, act: usize) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 3]);
+pub(crate) fn topic_round_trip(scenario: &Scenario, act: usize) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 3]);
     let mut config = client_config(scenario, "manager", &mut rng);
     scenario.patience.lend(&mut config);
     let replication = scenario.brokers.min(3) as i16;
-    Box::new(manager::Manager::new(config, format!("act-{act}"), replication))
+    Box::new(topic_round_trip::Manager::new(config, format!("act-{act}"), replication))
 }
 
 /// The client of an act after the heal that makes every mistake.
-pub(crate) fn novice(scenario: &Scenario, act: usize) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 4]);
+pub(crate) fn invalid_requests(scenario: &Scenario, act: usize) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 4]);
     let config = client_config(scenario, "novice", &mut rng);
-    Box::new(novice::Novice::new(scenario.brokers, config, rng))
+    Box::new(invalid_requests::Novice::new(scenario.brokers, config, rng))
 }
 
 /// The client of the last act, which holds the answers to so many requests against a model.
-pub(crate) fn examiner(scenario: &Scenario, requests: u32) -> Box<dyn Program> {
-    let config = client_config(scenario, "examiner", &mut Rng::stream(scenario.seed, &[streams::EXAM, 2]));
-    Box::new(examiner::Examiner::new(scenario, requests, config, Rng::stream(scenario.seed, &[streams::EXAM, 1])))
+pub(crate) fn model_checker(scenario: &Scenario, requests: u32) -> Box<dyn Program> {
+    let config = client_config(scenario, "examiner", &mut Rng::stream(scenario.seed, &[streams::MODEL_CHECK, 2]));
+    Box::new(model_check::Examiner::new(
+        scenario,
+        requests,
+        config,
+        Rng::stream(scenario.seed, &[streams::MODEL_CHECK, 1]),
+    ))
 }
 
 /// The client of an act after the heal that comes to a group where others hold it up.
-pub(crate) fn newcomer(scenario: &Scenario, act: usize) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 5]);
+pub(crate) fn stalled_rebalance(scenario: &Scenario, act: usize) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 5]);
     let config = client_config(scenario, "newcomer", &mut rng);
-    Box::new(newcomer::Newcomer::new(scenario.brokers, config, rng))
+    Box::new(stalled_rebalance::Newcomer::new(scenario.brokers, config, rng))
 }
 
 /// The consumer of an act after the heal: it waits for what comes, in fetches as long as `wait`.
-pub(crate) fn listener(scenario: &Scenario, act: usize, wait: u64) -> Box<dyn Program> {
-    let mut rng = Rng::stream(scenario.seed, &[streams::ACTORS, act as u64, 2]);
+pub(crate) fn long_poll_consumer(scenario: &Scenario, act: usize, wait: u64) -> Box<dyn Program> {
+    let mut rng = Rng::stream(scenario.seed, &[streams::LIVENESS_CLIENTS, act as u64, 2]);
     let mut config = client_config(scenario, "listener", &mut rng);
     scenario.patience.lend(&mut config);
     config.fetch_max_wait = Duration::from_micros(wait);
     // Any batch is longer: who wants so much waits no longer than who wants a byte.
     config.fetch_min_bytes = if rng.per_mille(500) { 50 } else { 1 };
-    Box::new(listener::Listener::new(config, wait))
+    Box::new(long_poll::Listener::new(config, wait))
 }
 
 /// A fresh consumer that reads every partition from start to end.
@@ -232,5 +249,5 @@ pub(crate) fn final_reader(scenario: &Scenario) -> Box<dyn Program> {
     if scenario.patience.after_heal {
         scenario.patience.lend(&mut config);
     }
-    Box::new(reader::Reader::new(config))
+    Box::new(final_reader::Reader::new(config))
 }

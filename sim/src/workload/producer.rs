@@ -40,7 +40,7 @@ pub(super) struct OddTimes {
 impl OddTimes {
     pub(super) fn new(scenario: &Scenario, producer: u64) -> Self {
         let topics = scenario.topics.iter().filter(|topic| topic.bounds_times()).map(|topic| topic.name.clone());
-        Self { topics: topics.collect(), rng: Rng::stream(scenario.seed, &[streams::TIMES, producer]) }
+        Self { topics: topics.collect(), rng: Rng::stream(scenario.seed, &[streams::TIMESTAMPS, producer]) }
     }
 
     /// What a record says of its time that is sent to this topic now.
@@ -86,15 +86,15 @@ impl Producer {
     }
 
     fn produce(&mut self, desk: &mut WorkloadContext<'_>) {
-        let partitions = desk.board.partitions();
+        let partitions = desk.shared.partitions();
         let Some((topic, partition)) = self.rng.pick(&partitions).cloned() else {
             return;
         };
-        let value = desk.log.value();
+        let value = desk.recorder.value();
         let padding = self.rng.below(u64::from(self.spec.padding) + 1);
         let stamp = self.odd.stamp(&topic, desk.clocks.wall);
         let mut record = record(value, padding, stamp, &mut self.rng);
-        let stays = desk.board.topic(&topic).filter(|known| !known.mortal);
+        let stays = desk.shared.topic(&topic).filter(|known| !known.recreated);
         let by_key = self.spec.keyed && stays.is_some();
         let mut partition = partition;
         if let (true, Some(known)) = (by_key, stays) {
@@ -110,7 +110,7 @@ impl Producer {
             may_repeat: (!self.spec.idempotent && self.config.retries > 0) || (self.spec.idempotent && self.forgets),
             by_key,
         };
-        let op = desk.log.send(&how, &record, value);
+        let op = desk.recorder.send(&how, &record, value);
         let call = self.calls.mint();
         self.waiting.insert(call, op);
         let partition = (!by_key).then_some(partition);
@@ -178,12 +178,12 @@ impl Program for Producer {
         };
         match result {
             Ok(Outcome::Produced { partition, offset, .. }) => {
-                desk.log.landed(op, partition);
-                desk.log.sent(op, offset.map(|offset| offset.0), self.spec.acks);
+                desk.recorder.landed(op, partition);
+                desk.recorder.sent(op, offset.map(|offset| offset.0), self.spec.acks);
             }
             Ok(other) => panic!("a produce gave {other:?}"),
-            Err(failure) if self.spec.skips > 0 || self.forgets => desk.log.fail(op, &expected(failure)),
-            Err(failure) => desk.log.fail(op, &failure),
+            Err(failure) if self.spec.skips > 0 || self.forgets => desk.recorder.fail(op, &expected(failure)),
+            Err(failure) => desk.recorder.fail(op, &failure),
         }
     }
 

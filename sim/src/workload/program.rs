@@ -7,8 +7,8 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Instant, Now};
 
 use crate::scenario::Scenario;
-use crate::workload::board::TopicList;
 use crate::workload::history::Recorder;
+use crate::workload::shared_state::SharedState;
 
 /// What lies before a program while it thinks.
 pub(crate) struct WorkloadContext<'a> {
@@ -17,13 +17,13 @@ pub(crate) struct WorkloadContext<'a> {
     /// The clocks of its host.
     pub(crate) clocks: Now,
     /// Where it writes down what it does.
-    pub(crate) log: &'a mut Recorder,
+    pub(crate) recorder: &'a mut Recorder,
     /// What all programs know.
-    pub(crate) board: &'a mut TopicList,
+    pub(crate) shared: &'a mut SharedState,
     /// Calls for its Kafka client.
     pub(crate) calls: Vec<(CallId, Operation)>,
     /// Of a program that speaks to brokers itself: what it does on its connections.
-    pub(crate) wires: Vec<Effect>,
+    pub(crate) net_effects: Vec<Effect>,
     /// When it wants to think again, if nothing happens before, in virtual microseconds.
     pub(crate) wake: Option<u64>,
 }
@@ -56,7 +56,7 @@ pub(crate) trait Program: std::fmt::Debug {
         false
     }
     /// Of one that speaks itself: something has happened on its connections.
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         let _ = desk;
         panic!("nobody listens to {input:?}");
     }

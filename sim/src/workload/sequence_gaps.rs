@@ -21,21 +21,21 @@ type Run = (String, i32, i64, i16);
 
 /// Of one producer. See the module.
 #[derive(Debug)]
-pub(crate) struct Skips {
+pub(crate) struct SequenceGaps {
     per_mille: u64,
     rng: Rng,
     /// The last batch that was seen, and the first that was moved.
     runs: BTreeMap<Run, (i32, Option<i32>)>,
 }
 
-impl Skips {
+impl SequenceGaps {
     /// Leaves out what comes before so many in a thousand batches.
     pub(crate) fn new(per_mille: u64, rng: Rng) -> Self {
         Self { per_mille, rng, runs: BTreeMap::new() }
     }
 
     /// A request has come. Gives whether a gap begins with it.
-    pub(crate) fn comes(&mut self, request: &mut Request) -> bool {
+    pub(crate) fn apply(&mut self, request: &mut Request) -> bool {
         let RequestBody::Produce(produce) = &request.body else { return false };
         let partitions = produce
             .topic_data

@@ -45,11 +45,11 @@ const CARRIED_MAX: u64 = 250;
 impl World {
     pub(super) fn boot(&mut self, place: u32, life: u64) {
         let host = &mut self.hosts[place as usize];
-        if host.life != life || host.process.is_some() || host.lost {
+        if host.incarnation != life || host.process.is_some() || host.lost {
             return;
         }
         host.boot(self.now);
-        let life = host.life;
+        let life = host.incarnation;
         self.oracle.starts(self.now, NodeId(place + 1));
         self.expect_full_start(place, life);
         self.tell(Some(place), format!("broker {} starts (incarnation {life})", place + 1));
@@ -66,9 +66,9 @@ impl World {
             return;
         };
         process.inbox.push_back(input);
-        if process.turn.is_none() {
+        if process.next_step.is_none() {
             let at = now.max(process.busy_until).max(paused);
-            process.turn = Some(at);
+            process.next_step = Some(at);
             self.queue.push(at, SimEvent::Turn { place, life, at });
         }
     }
@@ -109,11 +109,11 @@ impl World {
         let now = self.now;
         let host = &mut self.hosts[place as usize];
         let paused = host.paused_until;
-        let Some(process) = host.alive(life).filter(|process| process.turn == Some(at)) else {
+        let Some(process) = host.alive(life).filter(|process| process.next_step == Some(at)) else {
             return;
         };
         if paused > now {
-            process.turn = Some(paused);
+            process.next_step = Some(paused);
             self.queue.push(paused, SimEvent::Turn { place, life, at: paused });
             return;
         }
@@ -154,8 +154,8 @@ impl World {
             process.broker.check();
         }
         let next = now + cost;
-        process.turn = (!process.inbox.is_empty()).then_some(next);
-        if process.turn.is_some() {
+        process.next_step = (!process.inbox.is_empty()).then_some(next);
+        if process.next_step.is_some() {
             self.queue.push(next, SimEvent::Turn { place, life, at: next });
         }
         self.events(place, paused, &mut effects);
@@ -240,7 +240,7 @@ impl World {
                 // Or the checkers of identities would have nothing to judge.
                 assert!(self.hosts[place as usize].member, "who takes part has said of which cluster it is a member");
                 self.hosts[place as usize].started_at = Some(self.now);
-                self.hosts[place as usize].started = self.hosts[place as usize].life;
+                self.hosts[place as usize].recovered_incarnation = self.hosts[place as usize].incarnation;
                 self.tell(Some(place), format!("broker {node} has recovered"));
             }
             Event::Sometimes(mark) => self.marked(place, mark),
@@ -329,15 +329,15 @@ impl World {
         let node = place + 1;
         self.tally.mark(mark);
         let damaged = mark == coverage::DAMAGE_FOUND || mark == coverage::SUSPENDED;
-        if damaged && (!self.hosts[place as usize].rotten || self.hosts[place as usize].healed) {
+        if damaged && (!self.hosts[place as usize].corrupted || self.hosts[place as usize].repaired) {
             self.oracle.harmed(node);
         }
         if mark == coverage::SUSPENDED {
             self.hurry_admin();
         }
         if mark == coverage::ENTRIES_CARRIED {
-            self.hosts[place as usize].carried += 1;
-            if self.hosts[place as usize].carried == CARRIED_MAX {
+            self.hosts[place as usize].relocations += 1;
+            if self.hosts[place as usize].relocations == CARRIED_MAX {
                 self.oracle.restless(node);
             }
         }
@@ -434,12 +434,12 @@ impl World {
         host.disk.issue(op, command);
         if of_formation {
             if let Some(process) = self.hosts[place as usize].alive(life) {
-                process.wrote_word = true;
+                process.wrote_formation = true;
             }
             self.maybe_crash_after_word(place);
         }
         if of_journal {
-            self.hosts[place as usize].journal_at = at;
+            self.hosts[place as usize].last_journal_write = at;
             let host = &mut self.hosts[place as usize];
             host.journal_writes += 1;
             let needed = host.process.as_ref().map_or(0, |process| process.broker.inspect().journal_files());
@@ -468,8 +468,8 @@ impl World {
             | None => Vec::new(),
         };
         let beside = written.iter().all(|file| file.kind() != FileKind::Journal);
-        let can_fail = !written.is_empty() && (beside || !host.fail_beside);
-        let full = if self.now < host.full_until { host.disk.refuse(op) } else { None };
+        let can_fail = !written.is_empty() && (beside || !host.fail_outside_journal);
+        let full = if self.now < host.full_until { host.disk.fail_allocation(op) } else { None };
         let result = match host.fail_next.is_some() && can_fail {
             true => {
                 self.tally.fault("disk_error");
@@ -496,13 +496,13 @@ impl World {
         self.tell(Some(place), format!("broker {node} {}", trace::show_halt(halt)));
         let host = &mut self.hosts[place as usize];
         let asked = host.failed.take();
-        let stop_asked = host.stop_asked.take();
+        let stop_asked = host.stop_requested.take();
         match (halt, asked) {
             (Halt::DiskFailed(_), Some(down)) => {
                 let life = self.end_process(place, true);
                 self.queue.push(self.now + down, SimEvent::Boot { place, life });
             }
-            (Halt::Corrupt(_), _) if self.hosts[place as usize].rotten => {
+            (Halt::Corrupt(_), _) if self.hosts[place as usize].corrupted => {
                 let life = self.end_process(place, false);
                 self.lose_or_replace(place, life);
             }
@@ -512,7 +512,7 @@ impl World {
                 self.queue.push(self.now + stop_asked.unwrap_or_default(), SimEvent::Restart { place, life });
             }
             // The operator sees that the version is too old, or came back while the level was being raised.
-            (Halt::Newer(_), _) if self.hosts[place as usize].runs < self.level_asked() => {
+            (Halt::Newer(_), _) if self.hosts[place as usize].supported_level < self.level_asked() => {
                 let life = self.end_process(place, false);
                 self.hosts[place as usize].config.newest_level = FeatureLevel::NEWEST;
                 self.tally.mark("older_version_refused");
@@ -561,7 +561,7 @@ impl World {
         host.process = None;
         host.started_at = None;
         host.paused_until = 0;
-        host.stop_asked = None;
+        host.stop_requested = None;
         host.failed = None;
         let mut rng: Rng = host.crash_rng.clone();
         let damage = match power {
@@ -569,7 +569,7 @@ impl World {
             false => host.disk.kill(&mut rng),
         };
         host.crash_rng = rng;
-        let life = host.life;
+        let life = host.incarnation;
         for word in [damage.unsynced, damage.lost, damage.in_flight] {
             self.digest.word(word);
         }
@@ -584,7 +584,7 @@ impl World {
             }
         }
         self.oracle.died(NodeId(place + 1));
-        self.record.lives().died(place);
+        self.record.incarnations().on_broker_exit(place);
         if power {
             let text = format!(
                 "the disk of broker {} loses {} of {} unsynced sectors ({} writes were under way)",
@@ -603,7 +603,7 @@ impl World {
     /// A process is about to end: does it take more of its disk than it may while it works?
     fn check_space(&mut self, place: u32) {
         let host = &self.hosts[place as usize];
-        let Some(process) = host.process.as_ref().filter(|_| !host.rotten) else {
+        let Some(process) = host.process.as_ref().filter(|_| !host.corrupted) else {
             return;
         };
         let lengths = host.disk.lengths();

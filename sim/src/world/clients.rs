@@ -12,11 +12,11 @@ use super::concern::Work;
 use super::{Phase, SimEvent, World};
 use crate::machine::clock::{Alarm, Clock};
 use crate::network::CLIENTS;
-use crate::network::connection::{Stream, Way, Wire};
+use crate::network::connection::{ClientConnection, Direction, Stream};
 use crate::random::distribution;
 use crate::random::streams;
 use crate::report::trace::clipped;
-use crate::scenario::Turn;
+use crate::scenario::ClientTurn;
 use crate::workload::program::{Program, WorkloadContext};
 
 /// How long a client tries to connect to a broker that it cannot reach, in microseconds.
@@ -50,7 +50,7 @@ impl World {
                 Phase::Ending | Phase::Reading { .. } | Phase::Closing { .. } | Phase::Done => true,
             };
             who.turns += u64::from(!finishes);
-            let turn = Turn { client, nth: who.turns };
+            let turn = ClientTurn { client, nth: who.turns };
             let acts = finishes || self.turns.is_empty() || self.turns.contains(&turn);
             self.show_cluster(client);
             self.think(client, |program, desk| match program.pause().filter(|_| !acts) {
@@ -68,16 +68,16 @@ impl World {
         let mut desk = WorkloadContext {
             now: self.now,
             clocks: who.clock.read(self.now),
-            log: &mut self.record,
-            board: &mut self.board,
+            recorder: &mut self.record,
+            shared: &mut self.shared,
             calls: Vec::new(),
-            wires: Vec::new(),
+            net_effects: Vec::new(),
             wake: None,
         };
         self.work = Some(Work::Client(client));
         thought(who.program.as_mut(), &mut desk);
         self.work = None;
-        let WorkloadContext { calls, wires, wake, .. } = desk;
+        let WorkloadContext { calls, net_effects: wires, wake, .. } = desk;
         if let Some(at) = wake.and_then(|at| who.thinks.set(at.max(self.now + 1))) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
@@ -106,7 +106,7 @@ impl World {
             self.line(None, || text);
         }
         if self.clients[client as usize].raw {
-            return self.think(client, |program, desk| program.heard(input, desk));
+            return self.think(client, |program, desk| program.on_network_input(input, desk));
         }
         let mut client_effects = std::mem::take(&mut self.client_effects);
         self.work = Some(Work::Client(client));
@@ -147,7 +147,7 @@ impl World {
         if let Some(wire) = self.wires.get_mut(&id) {
             wire.up.send(self.now, bytes, &mut who.rng);
         }
-        self.schedule(id, Way::Up);
+        self.schedule(id, Direction::Up);
     }
 
     fn client_closes(&mut self, client: u32, name: u64) {
@@ -158,7 +158,7 @@ impl World {
             wire.client_open = false;
             wire.up.finished = true;
         }
-        self.schedule(id, Way::Up);
+        self.schedule(id, Direction::Up);
     }
 
     fn connect(&mut self, client: u32, name: u64, host: &str) {
@@ -182,11 +182,11 @@ impl World {
         self.next_wire += 1;
         self.wires.insert(
             wire,
-            Wire {
+            ClientConnection {
                 client,
                 name,
-                place,
-                life: self.hosts[place as usize].life,
+                broker: place,
+                incarnation: self.hosts[place as usize].incarnation,
                 conn: None,
                 broker_open: false,
                 client_open: true,
@@ -234,7 +234,7 @@ impl World {
     pub(super) fn client_back(&mut self, client: u32, life: u64) {
         let who = &mut self.clients[client as usize];
         if who.life == life && std::mem::take(&mut who.down) {
-            let mut rng = Rng::stream(self.scenario.seed, &[streams::WIRE, u64::from(client), life]);
+            let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client), life]);
             who.clock = Clock::draw(self.now, 0, &mut rng);
             self.think(client, |program, desk| program.wake(desk));
         }
@@ -245,7 +245,7 @@ impl World {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
-        let (place, life, client) = (wire.place, wire.life, wire.client);
+        let (place, life, client) = (wire.broker, wire.incarnation, wire.client);
         let at = self.now + distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
         let Some(process) = self.hosts[place as usize].alive(life) else {
             self.queue.push(at, SimEvent::ClientHangsUp { wire: id });
@@ -253,7 +253,7 @@ impl World {
         };
         let conn = ConnId(process.next_conn);
         process.next_conn += 1;
-        process.wires.insert(conn, id);
+        process.connections.insert(conn, id);
         wire.conn = Some(conn);
         wire.broker_open = true;
         self.deliver(place, life, Input::Opened { conn, peer: format!("client-{client}") });
@@ -270,16 +270,16 @@ impl World {
         }
     }
 
-    fn schedule(&mut self, id: u64, way: Way) {
+    fn schedule(&mut self, id: u64, way: Direction) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
-        if way == Way::Up && wire.muted {
+        if way == Direction::Up && wire.muted {
             return;
         }
         let stream = match way {
-            Way::Up => &mut wire.up,
-            Way::Down => &mut wire.down,
+            Direction::Up => &mut wire.up,
+            Direction::Down => &mut wire.down,
         };
         if let Some(at) = stream.schedule() {
             self.queue.push(at.max(self.now), SimEvent::Stream { wire: id, way });
@@ -287,16 +287,16 @@ impl World {
     }
 
     /// The first chunk of a stream has come, unless the network is cut: then it is sent again later.
-    pub(super) fn stream(&mut self, id: u64, way: Way) {
+    pub(super) fn stream(&mut self, id: u64, way: Direction) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
         let (from, to, stream) = match way {
-            Way::Up => (CLIENTS + wire.client, wire.place, &mut wire.up),
-            Way::Down => (wire.place, CLIENTS + wire.client, &mut wire.down),
+            Direction::Up => (CLIENTS + wire.client, wire.broker, &mut wire.up),
+            Direction::Down => (wire.broker, CLIENTS + wire.client, &mut wire.down),
         };
         stream.scheduled = false;
-        if way == Way::Up && wire.muted {
+        if way == Direction::Up && wire.muted {
             return;
         }
         if self.net.is_cut(from, to) {
@@ -307,18 +307,18 @@ impl World {
         }
         let chunk = stream.chunks.pop_front();
         match (chunk, way) {
-            (Some((_, bytes)), Way::Up) => self.bytes_at_broker(id, &bytes),
-            (Some((_, bytes)), Way::Down) => {
+            (Some((_, bytes)), Direction::Up) => self.bytes_at_broker(id, &bytes),
+            (Some((_, bytes)), Direction::Down) => {
                 if wire.client_open {
                     let (client, name) = (wire.client, wire.name);
                     self.client_step(client, client::Input::Received { conn: name, bytes });
                 }
             }
-            (None, Way::Up) => {
+            (None, Direction::Up) => {
                 self.gone_at_broker(id);
                 return;
             }
-            (None, Way::Down) => {
+            (None, Direction::Down) => {
                 self.gone_at_client(id);
                 return;
             }
@@ -347,7 +347,7 @@ impl World {
             let Some(conn) = wire.conn else {
                 return;
             };
-            let (place, life) = (wire.place, wire.life);
+            let (place, life) = (wire.broker, wire.incarnation);
             let request = RequestId(wire.next_request);
             wire.next_request += 1;
             match decode_request(frame) {
@@ -359,7 +359,7 @@ impl World {
                         _ => {}
                     }
                     let skips = self.clients.get_mut(client).and_then(|client| client.skips.as_mut());
-                    if skips.is_some_and(|skips| skips.comes(&mut decoded)) {
+                    if skips.is_some_and(|skips| skips.apply(&mut decoded)) {
                         self.tally.fault("skipped_sequences");
                     }
                     self.deliver(place, life, Input::Request { conn, id: request, request: decoded });
@@ -379,7 +379,7 @@ impl World {
         };
         let rng = &mut self.clients[wire.client as usize].rng;
         wire.down.send(at, bytes, rng);
-        self.schedule(id, Way::Down);
+        self.schedule(id, Direction::Down);
     }
 
     /// The process of a broker hears that an answer has left its machine, often after the client has it and asks for more.
@@ -397,14 +397,14 @@ impl World {
         let Some(wire) = self.wires.get(&id).filter(|wire| wire.broker_open) else {
             return;
         };
-        let (place, life) = (wire.place, wire.life);
+        let (place, life) = (wire.broker, wire.incarnation);
         if let Some(conn) = wire.conn {
             self.deliver(place, life, Input::Flushed { conn });
         }
     }
 
     fn wire_of(&mut self, place: u32, life: u64, conn: ConnId) -> Option<u64> {
-        self.hosts[place as usize].alive(life)?.wires.get(&conn).copied()
+        self.hosts[place as usize].alive(life)?.connections.get(&conn).copied()
     }
 
     pub(super) fn broker_closes(&mut self, place: u32, life: u64, at: u64, conn: ConnId) {
@@ -418,7 +418,7 @@ impl World {
             wire.down.finished = true;
             wire.up.sever();
         }
-        self.schedule(id, Way::Down);
+        self.schedule(id, Direction::Down);
         self.queue.push(at, SimEvent::BrokerHangsUp { wire: id });
     }
 
@@ -432,7 +432,7 @@ impl World {
         }
         if !muted {
             self.requests(id);
-            self.schedule(id, Way::Up);
+            self.schedule(id, Direction::Up);
         }
     }
 
@@ -441,11 +441,11 @@ impl World {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
-        let (place, life, conn) = (wire.place, wire.life, wire.conn);
+        let (place, life, conn) = (wire.broker, wire.incarnation, wire.conn);
         if std::mem::take(&mut wire.broker_open)
             && let (Some(conn), Some(process)) = (conn, self.hosts[place as usize].alive(life))
         {
-            process.wires.remove(&conn);
+            process.connections.remove(&conn);
             self.deliver(place, life, Input::Closed { conn });
         }
         self.forget(id);
@@ -493,7 +493,7 @@ impl World {
 
     /// All connections to a host break, because its process ends.
     pub(super) fn hang_up_all(&mut self, place: u32) {
-        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.place == place).map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.broker == place).map(|(id, _)| *id).collect();
         for id in ids {
             let delivered = self.nemesis.per_mille(500);
             self.break_wire(id, delivered);
@@ -502,7 +502,7 @@ impl World {
 
     /// Connections to a host break; the process lives on.
     pub(super) fn reset_all(&mut self, place: u32, delivered: bool) -> usize {
-        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.place == place).map(|(id, _)| *id).collect();
+        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.broker == place).map(|(id, _)| *id).collect();
         ids.iter().for_each(|id| self.break_wire(*id, delivered));
         ids.len()
     }

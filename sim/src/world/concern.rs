@@ -49,7 +49,7 @@ impl World {
             Some(Work::Broker(place, cause)) => (place, cause),
         };
         let of = |conn: ConnId| {
-            let wire = self.hosts[place as usize].process.as_ref().and_then(|process| process.wires.get(&conn));
+            let wire = self.hosts[place as usize].process.as_ref().and_then(|process| process.connections.get(&conn));
             let client = wire.and_then(|wire| self.wires.get(wire)).map(|wire| wire.client);
             client.map_or_else(String::new, |client| format!(" of client {client}"))
         };
@@ -93,7 +93,7 @@ impl World {
     /// The group of a partition, as far as any broker knows that is not in the middle of a step.
     fn group_of(&self, topic: &str, partition: i32) -> Option<RaftGroupId> {
         let at_work = |place: u32| matches!(self.work, Some(Work::Broker(other, _)) if other == place);
-        let idle = self.hosts.iter().filter(|host| !at_work(host.place));
+        let idle = self.hosts.iter().filter(|host| !at_work(host.index));
         let brokers = idle.filter_map(|host| host.process.as_ref()).map(|process| &process.broker);
         let group = |broker: &Broker| broker.inspect().topic(topic)?.1.get(usize::try_from(partition).ok()?).copied();
         brokers.filter_map(group).next()
@@ -184,7 +184,7 @@ mod tests {
         let (place, conn, client) = world
             .wires
             .values()
-            .find_map(|wire| Some((wire.place, wire.conn?, wire.client)))
+            .find_map(|wire| Some((wire.broker, wire.conn?, wire.client)))
             .expect("somebody is connected");
         world.work = Some(Work::Broker(place, Cause::Request(conn, RequestId(5))));
         let outcome = world.panicked("a word");

@@ -48,7 +48,7 @@ impl Asked<'_> {
         if let RequestBody::InitProducerId(wish) = &request.body {
             oracle.wants_id(node, conn, id, wish.producer_id);
         }
-        record.lives().asked(place, broker, conn, id, request);
+        record.incarnations().on_request(place, broker, conn, id, request);
         for (range, records) in bounded(&scenario.topics, wall, request) {
             oracle.offered(node, &records, &range);
         }
@@ -70,7 +70,7 @@ impl World {
         if let ResponseBody::UpdateFeatures(told) = &response.body
             && ![ErrorCode::None, ErrorCode::RequestTimedOut].map(ErrorCode::code).contains(&told.error_code)
         {
-            self.raising.remove(&(place, self.hosts[place as usize].life, conn, id));
+            self.raising.remove(&(place, self.hosts[place as usize].incarnation, conn, id));
         }
         if let Some(process) = &self.hosts[place as usize].process {
             let groups = partitions(&process.broker, &self.scenario.topics);
@@ -92,7 +92,7 @@ impl World {
         else {
             return;
         };
-        self.record.lives().answered(place, &process.broker, conn, id, &response.body);
+        self.record.incarnations().on_response(place, &process.broker, conn, id, &response.body);
         let answers = produce.responses.iter().flat_map(|topic| &topic.partition_responses);
         let answers: Vec<_> = answers.map(|answer| (answer.error_code, answer.base_offset)).collect();
         self.oracle.taken(NodeId(place + 1), conn, id, &answers);

@@ -13,7 +13,7 @@ use crate::scenario::SECOND;
 
 impl World {
     pub(super) fn drills(&mut self) -> Vec<Finding> {
-        let mut rng = Rng::stream(self.scenario.seed, &[streams::DRILLS]);
+        let mut rng = Rng::stream(self.scenario.seed, &[streams::ROBUSTNESS]);
         let brokers = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
         let whole = brokers.filter(|broker| !broker.inspect().is_damaged()).map(|broker| broker.status());
         let mut others: Vec<Status> = whole.filter(|status| status.ready).collect();
@@ -26,27 +26,27 @@ impl World {
         let mut broken = Vec::new();
         let host = &self.hosts[place as usize];
         // Until a journal is sealed, damage of its last block passes for a torn write.
-        if self.now > host.journal_at + SECOND {
+        if self.now > host.last_journal_write + SECOND {
             self.tally.mark("disk_drilled");
             let foreign = other.map(|other| &self.hosts[other.node.0 as usize - 1].disk);
-            broken.push(("misrecovered", recovery::drill(host, foreign, self.level, &mut rng, &mut self.tally)));
+            broken.push(("misrecovered", recovery::check(host, foreign, self.level, &mut rng, &mut self.tally)));
         }
         if let Some(inspection) = host.process.as_ref().map(|process| process.broker.inspect())
             && let Some(image) = inspection.image()
         {
             self.tally.mark("formats_garbled");
             let mut samples = std::mem::take(&mut self.samples);
-            if !host.rotten && !inspection.has_file_io() {
-                samples.stored(&host.disk);
+            if !host.corrupted && !inspection.has_file_io() {
+                samples.add_disk(&host.disk);
             }
-            broken.push(("misread", samples.drill(image, &mut Rng::stream(self.scenario.seed, &[streams::FORMATS]))));
+            broken.push(("misread", samples.check(image, &mut Rng::stream(self.scenario.seed, &[streams::FORMATS]))));
         }
         if let (Some(process), Some(other)) = (&mut self.hosts[place as usize].process, other) {
             self.tally.mark("messages_forged");
             let now = process.clock.read(self.now);
             broken.push((
                 "forgery-believed",
-                forged_envelopes::forge(&mut process.broker, now, other, self.level, &mut rng),
+                forged_envelopes::check(&mut process.broker, now, other, self.level, &mut rng),
             ));
         }
         self.work = None;

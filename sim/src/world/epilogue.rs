@@ -13,7 +13,7 @@ use tidelog_properties::fields::mistakes;
 use super::{Phase, SimEvent, World};
 use crate::report::invariants;
 use crate::scenario::Target;
-use crate::scenario::{Act, SECOND};
+use crate::scenario::{LivenessCheck, SECOND};
 use crate::workload;
 
 /// So many longest election times a leader may stay where it does not belong: one partition after the other is handed back, each
@@ -136,7 +136,7 @@ impl World {
     pub(super) fn judge_birth(&mut self) {
         let disturbed = !self.tally.faults.is_empty();
         let voters = self.hosts.iter().take(self.scenario.voters.max(1) as usize);
-        let outside = voters.filter(|host| !host.member).map(|host| host.place).next();
+        let outside = voters.filter(|host| !host.member).map(|host| host.index).next();
         if let Some(place) = outside.filter(|_| !disturbed) {
             let limit = self.elections(BORN_ELECTIONS);
             let what = format!("broker {} has no cluster, although all listed brokers are there", place + 1);
@@ -190,7 +190,7 @@ impl World {
     }
 
     /// The act begins once the cluster is at rest.
-    fn calm(&mut self, act: &Act) -> bool {
+    fn calm(&mut self, act: &LivenessCheck) -> bool {
         match self.restless_now() {
             Some(what) if self.now > self.ending.since + self.elections(HOME_ELECTIONS) => {
                 let limit = self.elections(HOME_ELECTIONS);
@@ -200,7 +200,7 @@ impl World {
             None => {
                 let calm = self.now - *self.ending.calm_since.get_or_insert(self.now);
                 // A machine without power is to be missed where nobody had anything to say.
-                if calm >= QUIET || !matches!(act, Act::Kill { power: true, .. }) {
+                if calm >= QUIET || !matches!(act, LivenessCheck::Kill { power: true, .. }) {
                     self.ending.calm_since = None;
                     self.begin_act(act);
                 }
@@ -235,11 +235,11 @@ impl World {
             let moved = moves.map(|target| self.resolve(target));
             let moved = moved.filter(|place| self.hosts[*place as usize].process.is_some());
             if let Some(place) = moved {
-                let life = self.hosts[place as usize].life;
-                self.hosts[place as usize].stop_asked = Some(MOVED_DOWN);
+                let life = self.hosts[place as usize].incarnation;
+                self.hosts[place as usize].stop_requested = Some(MOVED_DOWN);
                 self.deliver(place, life, Input::Stop);
             }
-            self.add_client(workload::act_prober(&self.scenario, self.ending.done), 1_000);
+            self.add_client(workload::liveness_write_probe(&self.scenario, self.ending.done), 1_000);
             self.turn_to(Step::Writing { listener, prober, moved });
         } else {
             self.ending.step = Step::Listening { listener, moves };
@@ -248,13 +248,13 @@ impl World {
     }
 
     /// The consumer is given what is acknowledged, even if its leader moved.
-    fn writing(&mut self, act: &Act, listener: u32, prober: usize, moved: Option<u32>) -> bool {
+    fn writing(&mut self, act: &LivenessCheck, listener: u32, prober: usize, moved: Option<u32>) -> bool {
         // A consumer of a leader that is gone has to find the next, and to wait for the fetch that is under way there.
         let limit = match (act, moved) {
-            (Act::Listen { wait, .. }, Some(_)) => HEARD_WITHIN + wait + self.elections(FAIL_OVER_ELECTIONS),
+            (LivenessCheck::Listen { wait, .. }, Some(_)) => HEARD_WITHIN + wait + self.elections(FAIL_OVER_ELECTIONS),
             (_, _) => HEARD_WITHIN,
         };
-        let (first, all) = self.board.overdue(limit, self.now);
+        let (first, all) = self.shared.overdue(limit, self.now);
         if let Some(((topic, partition, offset), at)) = first {
             let what = format!(
                 "a consumer that waits for records of {topic}-{partition} was not given offset {offset}, which was \
@@ -296,7 +296,7 @@ impl World {
 
     /// A broker that was asked to stop hands over what it leads, and ends.
     fn stopping(&mut self, place: u32, handed: BTreeMap<RaftGroupId, Handed>) -> bool {
-        let stops = self.hosts[place as usize].stop_asked.is_some();
+        let stops = self.hosts[place as usize].stop_requested.is_some();
         if stops && self.now > self.ending.since + STOP_WITHIN + SLACK {
             let what = format!("broker {} was asked to stop and did not", place + 1);
             self.late("stopped-late", &what, STOP_WITHIN, &[]);
@@ -346,38 +346,46 @@ impl World {
         true
     }
 
-    fn begin_act(&mut self, act: &Act) {
+    fn begin_act(&mut self, act: &LivenessCheck) {
         let nth = self.ending.done;
         self.tell(None, format!("act: {act:?}"));
         match act {
-            Act::Listen { wait, moves } => {
+            LivenessCheck::Listen { wait, moves } => {
                 let listener = self.clients.len() as u32;
-                self.board.listen();
-                self.add_client(workload::listener(&self.scenario, nth, *wait), 1_000);
+                self.shared.start_long_poll();
+                self.add_client(workload::long_poll_consumer(&self.scenario, nth, *wait), 1_000);
                 self.turn_to(Step::Listening { listener, moves: *moves });
             }
-            Act::Manage | Act::Mistakes | Act::Join => {
+            LivenessCheck::Manage | LivenessCheck::Mistakes | LivenessCheck::Join => {
                 let manager = self.clients.len() as u32;
                 let (program, limit) = match act {
-                    Act::Manage => (workload::manager(&self.scenario, nth), 3 * self.elections(MANAGE_ELECTIONS)),
-                    Act::Mistakes => {
-                        let answers = mistakes::all().len() as u64 * MISTAKE_WITHIN;
-                        (workload::novice(&self.scenario, nth), 3 * self.elections(MANAGE_ELECTIONS) + answers)
+                    LivenessCheck::Manage => {
+                        (workload::topic_round_trip(&self.scenario, nth), 3 * self.elections(MANAGE_ELECTIONS))
                     }
-                    _ => (workload::newcomer(&self.scenario, nth), self.elections(MANAGE_ELECTIONS) + JOINED_WITHIN),
+                    LivenessCheck::Mistakes => {
+                        let answers = mistakes::all().len() as u64 * MISTAKE_WITHIN;
+                        (
+                            workload::invalid_requests(&self.scenario, nth),
+                            3 * self.elections(MANAGE_ELECTIONS) + answers,
+                        )
+                    }
+                    _ => (
+                        workload::stalled_rebalance(&self.scenario, nth),
+                        self.elections(MANAGE_ELECTIONS) + JOINED_WITHIN,
+                    ),
                 };
                 self.add_client(program, 1_000);
                 self.turn_to(Step::Managing { manager, limit });
             }
-            Act::Exam { requests } => self.begin_exam(*requests),
-            Act::Compact => {
+            LivenessCheck::Exam { requests } => self.begin_exam(*requests),
+            LivenessCheck::Compact => {
                 // A replica that is gone for good never says how far it is.
                 let Some(table) = self.scenario.table.clone().filter(|_| !self.hosts.iter().any(|host| host.lost))
                 else {
                     return self.end_act();
                 };
                 let manager = self.clients.len() as u32;
-                self.add_client(workload::sweeper(&self.scenario, nth), 1_000);
+                self.add_client(workload::compaction_check(&self.scenario, nth), 1_000);
                 // Whoever knows few keys at a time compacts what was written meanwhile in many turns.
                 let turns = self.scenario.chaos / table.pause / table.known;
                 let limit = (table.tombstones_stay_ms + 4 * table.segment_ms) * 1_000
@@ -385,17 +393,17 @@ impl World {
                     + turns * COMPACTION_TICKS * self.scenario.sizes.tick;
                 self.turn_to(Step::Managing { manager, limit });
             }
-            Act::Stop { target, down } => {
+            LivenessCheck::Stop { target, down } => {
                 let place = self.resolve(*target);
-                let (life, handed) = (self.hosts[place as usize].life, self.led_with_others(place));
+                let (life, handed) = (self.hosts[place as usize].incarnation, self.led_with_others(place));
                 if self.hosts[place as usize].process.is_none() {
                     return self.end_act();
                 }
-                self.hosts[place as usize].stop_asked = Some(*down);
+                self.hosts[place as usize].stop_requested = Some(*down);
                 self.deliver(place, life, Input::Stop);
                 self.turn_to(Step::Stopping { place, handed });
             }
-            Act::Kill { target, down, power } => {
+            LivenessCheck::Kill { target, down, power } => {
                 let place = self.resolve(*target);
                 if self.hosts[place as usize].process.is_none() {
                     return self.end_act();
@@ -406,10 +414,10 @@ impl World {
                 handed.values_mut().for_each(|handed| handed.without = Some(self.now));
                 self.queue.push(self.now.saturating_add(*down), SimEvent::Restart { place, life });
                 let prober = self.clients.len();
-                self.add_client(workload::act_prober(&self.scenario, nth), 1_000);
+                self.add_client(workload::liveness_write_probe(&self.scenario, nth), 1_000);
                 self.turn_to(Step::Killed { place, handed, prober, majority });
             }
-            Act::Silence { lasts } => {
+            LivenessCheck::Silence { lasts } => {
                 for client in 0..self.clients.len() as u32 {
                     self.kill_client(client, *lasts);
                 }
@@ -423,8 +431,8 @@ impl World {
             return self.end_act();
         }
         let manager = self.clients.len() as u32;
-        self.board.exam.examiner = Some(manager);
-        self.add_client(workload::examiner(&self.scenario, requests), 1_000);
+        self.shared.model_check.client = Some(manager);
+        self.add_client(workload::model_checker(&self.scenario, requests), 1_000);
         self.turn_to(Step::Managing { manager, limit: ACT + u64::from(requests) * QUESTION_WITHIN });
     }
 
@@ -452,7 +460,7 @@ impl World {
         for host in &self.hosts {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
             for group in groups {
-                *voters.entry(group.group).or_insert(0) += u32::from(group.votes && host.place != place);
+                *voters.entry(group.group).or_insert(0) += u32::from(group.votes && host.index != place);
             }
         }
         voters
@@ -484,7 +492,7 @@ impl World {
     /// A voter that lacks entries which are committed: without another broker nothing could be decided until it has them.
     fn behind(&self) -> Option<String> {
         let running =
-            || self.hosts.iter().filter_map(|host| Some((host.place + 1, host.process.as_ref()?.broker.status())));
+            || self.hosts.iter().filter_map(|host| Some((host.index + 1, host.process.as_ref()?.broker.status())));
         let mut committed = BTreeMap::new();
         for group in running().flat_map(|(_, status)| status.groups).filter(|group| group.serving) {
             committed.insert(group.group, group.commit);
@@ -502,7 +510,7 @@ impl World {
 
     /// A partition that is led by another broker than it should be.
     fn away(&self) -> Option<String> {
-        let running = self.hosts.iter().filter_map(|host| Some((host.place + 1, &host.process.as_ref()?.broker)));
+        let running = self.hosts.iter().filter_map(|host| Some((host.index + 1, &host.process.as_ref()?.broker)));
         for (node, broker) in running {
             for group in broker.status().groups.into_iter().filter(|group| group.leading) {
                 let home = broker.inspect().preferred_leader(group.group).filter(|home| home.0 != node);

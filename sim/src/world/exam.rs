@@ -9,33 +9,33 @@ use tidelog_properties::model::{Cluster, OFFSETS_TOPIC, PREFIX, Placed};
 
 use super::World;
 use crate::scenario::SECOND;
-use crate::workload::board::Grade;
+use crate::workload::shared_state::ModelCheckResult;
 
 impl World {
     /// Whether there can be an exam: no broker is gone for good, no clock is yet to be years ahead, and the names of the model are free.
     pub(super) fn can_be_examined(&self) -> bool {
         let named = self.scenario.topics.iter().any(|topic| topic.name.starts_with(PREFIX));
         let glitches = self.glitch.is_some_and(|from| self.now < from + SECOND);
-        !named && !glitches && self.board.exam.examiner.is_none() && self.hosts.iter().all(|host| !host.lost)
+        !named && !glitches && self.shared.model_check.client.is_none() && self.hosts.iter().all(|host| !host.lost)
     }
 
     /// A client is about to think.
     pub(super) fn show_cluster(&mut self, client: u32) {
-        if self.board.exam.examiner == Some(client) {
-            self.board.exam.cluster = self.at_rest();
+        if self.shared.model_check.client == Some(client) {
+            self.shared.model_check.cluster = self.at_rest();
         }
     }
 
     /// Takes note of how the exam ended, if it just did.
     pub(super) fn take_grade(&mut self) {
-        match self.board.exam.grade.take() {
+        match self.shared.model_check.result.take() {
             None => {}
-            Some(Grade::Passed) => self.tally.mark("exam_passed"),
-            Some(Grade::CutShort(why)) => {
+            Some(ModelCheckResult::Passed) => self.tally.mark("exam_passed"),
+            Some(ModelCheckResult::Aborted(why)) => {
                 self.tally.mark("exam_cut_short");
                 self.tell(None, format!("the exam is cut short: {why}"));
             }
-            Some(Grade::Failed(violation)) => self.oracle.violated(violation),
+            Some(ModelCheckResult::Failed(violation)) => self.oracle.violated(violation),
         }
     }
 

@@ -67,7 +67,7 @@ impl World {
             (Phase::Reading { .. }, None) => {
                 self.tell(None, "everything has been read".to_owned());
                 self.owed = self.oracle.owed();
-                self.hosts.iter_mut().for_each(|host| host.writes_before = host.journal_writes);
+                self.hosts.iter_mut().for_each(|host| host.journal_writes_at_final_read = host.journal_writes);
                 self.phase = Phase::Closing { until: self.now + CLOSING };
             }
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
@@ -139,7 +139,7 @@ impl World {
     /// No client is held back any more when there is nothing left to be written.
     fn judge_muted(&mut self) {
         let muted = self.wires.values().find(|wire| wire.muted && wire.broker_open && wire.client_open);
-        if let Some((place, client)) = muted.map(|wire| (wire.place, wire.client)) {
+        if let Some((place, client)) = muted.map(|wire| (wire.broker, wire.client)) {
             let what = format!("broker {} still does not read what client {client} sends", place + 1);
             self.oracle.late("muted", &what, CLOSING, &[NodeId(place + 1)]);
         }
@@ -149,7 +149,7 @@ impl World {
     pub(super) fn stuck_brokers(&self) -> Option<String> {
         let mut led = std::collections::BTreeMap::new();
         for host in &self.hosts {
-            let node = host.place + 1;
+            let node = host.index + 1;
             if host.lost {
                 continue;
             }
@@ -204,14 +204,14 @@ impl World {
         if findings.iter().all(|(verdict, _)| *verdict == Verdict::Liveness) && !cut_short {
             for host in &self.hosts {
                 if let Some(process) = &host.process {
-                    self.work = Some(Work::Broker(host.place, Cause::Other));
+                    self.work = Some(Work::Broker(host.index, Cause::Other));
                     process.broker.check();
                     self.work = None;
                 }
             }
             // A consumer that did not come to the end of reading cannot say what is not there.
             let stuck = !findings.is_empty();
-            let seen = self.record.judge().into_iter().filter(|finding| !(stuck && finding.property == "unseen"));
+            let seen = self.record.check().into_iter().filter(|finding| !(stuck && finding.property == "unseen"));
             findings.splice(0..0, seen.map(|finding| (Verdict::History, finding)));
             if findings.is_empty() && self.scenario.drills {
                 findings.extend(self.drills().into_iter().map(|finding| (Verdict::Invariant, finding)));
@@ -266,7 +266,7 @@ impl World {
         let lasting = |topic: &str| self.scenario.topics.iter().any(|spec| spec.name == topic && keeps(spec));
         let mut skipped = Vec::new();
         for group in (0..).take(self.scenario.groups.len()) {
-            let done = self.board.done_in(group);
+            let done = self.shared.consumed_by(group);
             let read =
                 self.record.history().records().iter().filter_map(|record| match (&record.op, &record.completed) {
                     (Op::Poll(poll), Some((_, history::Outcome::Polled { records, .. }))) if poll.is_final => {
@@ -287,11 +287,11 @@ impl World {
     fn wasted(&self, host: &Host, process: &Process) -> Option<String> {
         let (lengths, held) = (host.disk.lengths(), process.broker.inspect().space());
         let settings = &host.config.settings;
-        let logs = || match process.broker.inspect().has_file_io() || host.rotten {
+        let logs = || match process.broker.inspect().has_file_io() || host.corrupted {
             true => None,
             false => space::of_logs(&lengths, &held, settings),
         };
-        if self.now.saturating_sub(host.journal_at) <= space::RESTED {
+        if self.now.saturating_sub(host.last_journal_write) <= space::RESTED {
             return logs();
         }
         space::of_resting_journal(&lengths, &held, settings).or_else(|| space::of_words(&lengths)).or_else(logs)
@@ -300,36 +300,36 @@ impl World {
     /// Looks into every broker: what only the next leader or the next restart would show.
     fn audit(&mut self, stuck: bool) {
         // A damaged file was closed early, and up to feature level 1 each replica closed its own; after a change of its age, many are small.
-        let alike = !self.scenario.older && self.hosts.iter().all(|host| !host.rotten);
+        let alike = !self.scenario.older && self.hosts.iter().all(|host| !host.corrupted);
         let timed = self.scenario.changes.is_some() || self.scenario.table.is_some();
         let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };
-            let node = NodeId(host.place + 1);
+            let node = NodeId(host.index + 1);
             let mut audit = process.broker.inspect().audit(|file| host.disk.content(file));
             // Where too few other brokers hold it, it cannot be made again.
-            if host.rotten && (self.scenario.trials == 0 || self.board.has_few_replicas() || audit.scrubs) {
+            if host.corrupted && (self.scenario.trials == 0 || self.shared.has_few_replicas() || audit.scrubs) {
                 audit.groups.iter_mut().for_each(|group| group.damage = None);
             }
             if !alike {
                 audit.groups.iter_mut().for_each(|group| group.segments.clear());
             }
             if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
-                self.oracle.small_segments(host.place + 1, group);
+                self.oracle.small_segments(host.index + 1, group);
             }
             let largest = crate::machine::host::segment_bytes(&self.scenario, 0);
             if let Some((file, bytes)) = overfull(host, process, largest) {
-                self.oracle.large_segment(host.place + 1, file, bytes, largest);
+                self.oracle.large_segment(host.index + 1, file, bytes, largest);
             }
-            if audit.scrubs && self.now > process.born + SCRUBBED {
-                self.oracle.unread(host.place + 1);
+            if audit.scrubs && self.now > process.booted_at + SCRUBBED {
+                self.oracle.unread(host.index + 1);
             }
             self.oracle.audited(self.now, node, &audit);
             if stuck {
                 continue;
             }
-            if host.journal_writes - host.writes_before > CLOSING_WRITES_MAX {
-                self.oracle.restless(host.place + 1);
+            if host.journal_writes - host.journal_writes_at_final_read > CLOSING_WRITES_MAX {
+                self.oracle.restless(host.index + 1);
             }
         }
         if !stuck {
@@ -341,16 +341,16 @@ impl World {
     pub(super) fn audit_rested(&mut self) {
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };
-            let node = NodeId(host.place + 1);
+            let node = NodeId(host.index + 1);
             let mut audit = process.broker.inspect().audit(|file| host.disk.content(file));
-            if host.rotten {
+            if host.corrupted {
                 audit.groups.iter_mut().for_each(|group| group.damage = None);
             }
-            if self.now.saturating_sub(host.journal_at) > RESTED {
+            if self.now.saturating_sub(host.last_journal_write) > RESTED {
                 self.oracle.rested(self.now, node, &audit, self.scenario.sizes.journal_files.into());
             }
             if let Some(what) = self.wasted(host, process) {
-                self.oracle.wasteful(host.place + 1, &what);
+                self.oracle.wasteful(host.index + 1, &what);
             }
             let known = |file: &FileId| match file.kind() {
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
@@ -420,7 +420,7 @@ fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
 fn overfull(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
     let limit = segment_bytes.saturating_mul(2);
     let files = process.broker.inspect().space().written.into_iter();
-    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.rotten).find_map(
+    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.corrupted).find_map(
         |(file, len, _)| {
             let content = host.disk.content(file).filter(|content| content.len() as u64 >= len)?;
             let last = views(content.slice(..len as usize), Check::Header).flatten().last()?;

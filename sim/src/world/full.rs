@@ -21,7 +21,8 @@ impl World {
     pub(super) fn fill(&mut self, place: u32, down: u64, lasts: u64, times: u32) {
         let now = self.now;
         let host = &mut self.hosts[place as usize];
-        let ran = host.started == host.life && host.is_well_since(now.saturating_sub(PREPARED_AFTER));
+        let ran =
+            host.recovered_incarnation == host.incarnation && host.is_healthy_since(now.saturating_sub(PREPARED_AFTER));
         host.prepared |= ran && host.full_until <= host.booted_at && now >= PREPARED_AFTER;
         let until = host.full_until.max(now.saturating_add(lasts));
         self.full_until(place, until);
@@ -59,19 +60,19 @@ impl World {
     pub(super) fn full_check(&mut self, place: u32, life: u64) {
         let host = &self.hosts[place as usize];
         let since = host.booted_at;
-        let spoilt = self.hosts.iter().any(|host| host.rotten || host.wiped > 0);
-        if host.life != life || self.phase != Phase::Chaos || !host.is_well_since(since) || spoilt {
+        let spoilt = self.hosts.iter().any(|host| host.corrupted || host.wiped > 0);
+        if host.incarnation != life || self.phase != Phase::Chaos || !host.is_healthy_since(since) || spoilt {
             return;
         }
         let Some(process) = &host.process else { return };
         self.tally.fault("full_start_judged");
         let millis = self.patience() / 1_000;
         let status = process.broker.status();
-        if host.started != life {
+        if host.recovered_incarnation != life {
             let what = format!("it still waits for {}", status.waiting_for);
             return self.oracle.waits_for_room(place + 1, &what, millis);
         }
-        let well = self.hosts.iter().all(|host| host.is_well_since(since));
+        let well = self.hosts.iter().all(|host| host.is_healthy_since(since));
         if !well || self.rough_until > since {
             return;
         }

@@ -12,7 +12,7 @@ use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
 
 use super::{Phase, SimEvent, World};
-use crate::network::How;
+use crate::network::Delivery;
 use crate::random::distribution;
 use crate::random::streams;
 use crate::scenario::SECOND;
@@ -70,7 +70,7 @@ const HURRIES: u64 = 700;
 
 impl Hoard {
     pub(super) fn new(seed: u64, left: u64) -> Self {
-        Self { rng: Rng::stream(seed, &[streams::HOARD]), left, kept: Vec::new() }
+        Self { rng: Rng::stream(seed, &[streams::DELAYED_MESSAGES]), left, kept: Vec::new() }
     }
 
     /// Keeps a copy, perhaps, of what a broker says.
@@ -142,7 +142,7 @@ impl World {
         if let Some(Kept { from, to, envelope, .. }) = self.hoard.take(odds, fits) {
             let at = self.now + delay(&mut self.hoard.rng);
             self.tally.fault("kept_message");
-            self.queue.push(at, SimEvent::Peer { sent: 0, from, to, envelope, how: How::Late });
+            self.queue.push(at, SimEvent::Peer { sent: 0, from, to, envelope, how: Delivery::Late });
         }
     }
 
@@ -212,7 +212,7 @@ impl World {
         self.hoard.left -= 1;
         self.tally.fault("unsettled_mark");
         let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.hoard.rng);
-        let life = self.hosts[place as usize].life;
+        let life = self.hosts[place as usize].incarnation;
         self.queue.push(at, SimEvent::Ambush { place, life });
     }
 
@@ -222,7 +222,7 @@ impl World {
         if self.scenario.held == 0 || self.phase != Phase::Chaos || !early || !self.hoard.rng.per_mille(HURRIES) {
             return;
         }
-        self.board.hurry();
+        self.shared.request_deletion();
         let at = self.now + self.hoard.rng.between(1, SECOND);
         if let Some(at) = self.clients[0].thinks.set(at) {
             self.queue.push(at, SimEvent::ProgramWake { client: 0, at });
@@ -233,10 +233,10 @@ impl World {
     /// before.
     pub(super) fn founded(&mut self, place: u32, members: &[(NodeId, tidelog_core::id::DirectoryId)]) {
         let host = &self.hosts[place as usize];
-        let Some(process) = host.process.as_ref().filter(|process| process.wrote_word) else { return };
+        let Some(process) = host.process.as_ref().filter(|process| process.wrote_formation) else { return };
         let gone = members.iter().find_map(|(node, directory)| {
             let (_, when) = self.gone.iter().find(|(gone, _)| gone == directory)?;
-            (*when < process.born).then_some(*node)
+            (*when < process.booted_at).then_some(*node)
         });
         if let Some(member) = gone {
             self.oracle.founded_on_nothing(place + 1, member.0);

@@ -39,7 +39,7 @@ impl World {
         self.mislisted = None;
         let host = &mut self.hosts[place as usize];
         host.config.voters = (1..=self.scenario.voters).map(NodeId).collect();
-        let life = host.life;
+        let life = host.incarnation;
         self.boot(place, life);
     }
 

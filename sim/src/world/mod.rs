@@ -33,8 +33,8 @@ use tidelog_core::rng::Rng;
 
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::host::Host;
-use crate::network::connection::{Way, Wire};
-use crate::network::{How, Net};
+use crate::network::connection::{ClientConnection, Direction};
+use crate::network::{Delivery, Net};
 use crate::oracle::{Oracle, Owed};
 use crate::random::streams;
 use crate::report::digest::Digest;
@@ -44,12 +44,12 @@ use crate::report::trace::Sink;
 use crate::robustness::formats::Samples;
 use crate::scenario::ablation::Without;
 use crate::scenario::plan::Plan;
-use crate::scenario::{Scenario, Turn};
+use crate::scenario::{ClientTurn, Scenario};
 use crate::workload;
-use crate::workload::board::TopicList;
 use crate::workload::history::Recorder;
 use crate::workload::program::Program;
-use crate::workload::sequence_gaps::Skips;
+use crate::workload::sequence_gaps::SequenceGaps;
+use crate::workload::shared_state::SharedState;
 
 /// How a run is watched. None of it changes what happens.
 #[derive(Default)]
@@ -74,13 +74,13 @@ enum SimEvent {
     Wake { place: u32, life: u64, at: u64 },
     DiskDone { place: u32, life: u64, op: OpId },
     Computed { place: u32, life: u64, job: JobId, output: Box<Output> },
-    Peer { sent: u64, from: u32, to: u32, envelope: Box<Envelope>, how: How },
+    Peer { sent: u64, from: u32, to: u32, envelope: Box<Envelope>, how: Delivery },
     Lost { from: u32, to: u32 },
     Accept { wire: u64 },
     Connected { wire: u64 },
     Refused { client: u32, life: u64, name: u64 },
     ProgramWake { client: u32, at: u64 },
-    Stream { wire: u64, way: Way },
+    Stream { wire: u64, way: Direction },
     Flushed { wire: u64 },
     BrokerHangsUp { wire: u64 },
     ClientHangsUp { wire: u64 },
@@ -119,7 +119,7 @@ struct Client {
     rng: Rng,
     wires: BTreeMap<u64, u64>,
     /// Gaps in the sequences of what it writes.
-    skips: Option<Skips>,
+    skips: Option<SequenceGaps>,
 }
 
 /// Where the run is.
@@ -144,14 +144,14 @@ pub struct World {
     scenario: Scenario,
     plan: Plan,
     /// See [`Scenario::turns`].
-    turns: BTreeSet<Turn>,
+    turns: BTreeSet<ClientTurn>,
     now: u64,
     steps: u64,
     queue: crate::world::queue::Queue<SimEvent>,
     net: Net,
     hosts: Vec<Host>,
     clients: Vec<Client>,
-    wires: BTreeMap<u64, Wire>,
+    wires: BTreeMap<u64, ClientConnection>,
     next_wire: u64,
     next_fault: u64,
     /// Until then links between brokers suffer from faults.
@@ -180,7 +180,7 @@ pub struct World {
     trace: Option<Sink>,
     course: Option<String>,
     until: Option<u64>,
-    board: TopicList,
+    shared: SharedState,
     client_effects: Vec<client::Effect>,
     since_check: u32,
     watch: watch::Watch,
@@ -228,10 +228,10 @@ impl World {
             misled_until: 0,
             nemesis: Rng::stream(seed, &[streams::NEMESIS]),
             crash_rng: Rng::stream(seed, &[streams::TARGETED_CRASH]),
-            word_rng: Rng::stream(seed, &[streams::WORD]),
+            word_rng: Rng::stream(seed, &[streams::FORMATION_CRASH]),
             read_rng: Rng::stream(seed, &[streams::BAD_READS, 1]),
             deletion_rng: Rng::stream(seed, &[streams::SLOW_DELETION]),
-            lost_rng: Rng::stream(seed, &[streams::LOST]),
+            lost_rng: Rng::stream(seed, &[streams::PEER_LOSS]),
             targeted_crashes_left: scenario.rates.targeted_crash,
             piece_rng: Rng::stream(seed, &[streams::BAD_PIECES, 1]),
             bad_pieces_left: scenario.bad_pieces,
@@ -246,7 +246,7 @@ impl World {
             trace: options.trace,
             course: options.course.then(String::new),
             until: options.until,
-            board: TopicList::default(),
+            shared: SharedState::default(),
             client_effects: Vec::new(),
             since_check: 0,
             watch: watch::Watch::default(),
@@ -276,7 +276,7 @@ impl World {
         self.digest.word(seed);
         let last = self.nemesis.below(u64::from(self.scenario.brokers)) as u32;
         let mortal = self.scenario.topics.iter().filter(|topic| topic.deletions > 0);
-        self.record.mortal(mortal.map(|topic| topic.name.clone()).collect());
+        self.record.set_recreated_topics(mortal.map(|topic| topic.name.clone()).collect());
         for place in 0..self.scenario.brokers {
             let late = if place == last { self.scenario.late } else { 0 };
             let first = self.nemesis.below(self.scenario.spread);
@@ -289,7 +289,7 @@ impl World {
         // The first client makes the topics, then come the producers.
         for (client, spec) in (1..).zip(&self.scenario.producers) {
             let rng = Rng::stream(seed, &[streams::SKIPS, client]);
-            self.clients[client as usize].skips = (spec.skips > 0).then(|| Skips::new(spec.skips, rng));
+            self.clients[client as usize].skips = (spec.skips > 0).then(|| SequenceGaps::new(spec.skips, rng));
         }
         for (fault, timed) in self.plan.faults.iter().enumerate() {
             self.queue.push(timed.at, SimEvent::Strike { fault });
@@ -300,7 +300,7 @@ impl World {
 
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
         let client = self.clients.len() as u32;
-        let mut rng = Rng::stream(self.scenario.seed, &[streams::WIRE, u64::from(client)]);
+        let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client)]);
         let clock = Clock::draw(self.now, 0, &mut rng);
         let mut thinks = Alarm::default();
         let first = self.now + rng.below(within);
@@ -422,7 +422,7 @@ impl World {
     /// What every broker says of itself now; nothing if it does not run.
     pub fn statuses(&self) -> Vec<(u32, Option<Status>)> {
         let status = |host: &Host| host.process.as_ref().map(|process| process.broker.status());
-        self.hosts.iter().map(|host| (host.place + 1, status(host))).collect()
+        self.hosts.iter().map(|host| (host.index + 1, status(host))).collect()
     }
 
     /// What the clients did and saw so far, as JSON lines.
@@ -431,9 +431,10 @@ impl World {
     }
 
     /// The turns that clients took so far, of those that may let one pass.
-    pub fn turns(&self) -> Vec<Turn> {
+    pub fn turns(&self) -> Vec<ClientTurn> {
         let takes = self.clients.iter().zip(0..).filter(|(client, _)| client.program.pause().is_some());
-        let had = takes.flat_map(|(client, number)| (1..=client.turns).map(move |nth| Turn { client: number, nth }));
+        let had =
+            takes.flat_map(|(client, number)| (1..=client.turns).map(move |nth| ClientTurn { client: number, nth }));
         had.filter(|turn| self.turns.is_empty() || self.turns.contains(turn)).collect()
     }
 

@@ -10,7 +10,7 @@ use tidelog_core::peer::{BadEnvelope, Envelope, GroupMessage, MessageKind, Snaps
 
 use super::brokers::joined;
 use super::{Phase, SimEvent, World};
-use crate::network::How;
+use crate::network::Delivery;
 use crate::report::invariants;
 use crate::report::trace;
 
@@ -33,7 +33,7 @@ impl World {
             false => {
                 let written = envelope.encode();
                 written.iter().for_each(|bytes| self.digest.bytes(bytes));
-                self.samples.sent(&envelope, &written);
+                self.samples.add_envelope(&envelope, &written);
             }
         }
         for message in &envelope.messages {
@@ -45,7 +45,7 @@ impl World {
             }
         }
         let target = to.0 - 1;
-        let fate = self.net.fate(place, target);
+        let fate = self.net.deliveries(place, target);
         self.line(Some(place), || format!("  send to {to:?}: {fate:?} {envelope:?}"));
         self.hoard(place, target, &envelope);
         let copies = std::iter::repeat_n(Box::new(envelope), fate.iter().flatten().count());
@@ -58,33 +58,33 @@ impl World {
     pub(super) fn peer_lost(&mut self, from: u32, to: u32) {
         let host = &self.hosts[to as usize];
         if !self.net.is_cut(from, to) && host.process.is_some() {
-            self.deliver(to, host.life, Input::Lost { node: NodeId(from + 1) });
+            self.deliver(to, host.incarnation, Input::Lost { node: NodeId(from + 1) });
         }
     }
 
-    pub(super) fn peer_arrives(&mut self, sent: u64, (from, to): (u32, u32), mut envelope: Envelope, how: How) {
+    pub(super) fn peer_arrives(&mut self, sent: u64, (from, to): (u32, u32), mut envelope: Envelope, how: Delivery) {
         let host = &self.hosts[to as usize];
         let Some(process) = host.process.as_ref().filter(|_| !self.net.is_cut(from, to)) else { return };
-        if sent < process.born {
+        if sent < process.booted_at {
             self.oracle.misled(NodeId(to + 1));
         }
         // More such lists are waited for in vain; then the followers campaign, and again, before their leader wakes (seed 0x89746e).
-        if how != How::Plain && envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty()) {
+        if how != Delivery::Normal && envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty()) {
             self.misled_until = self.now + self.elections(3);
         }
-        if how != How::Plain {
+        if how != Delivery::Normal {
             self.tally.stray_messages += 1;
-            self.tally.fault(if how == How::Late { "late_message" } else { "duplicate_message" });
+            self.tally.fault(if how == Delivery::Late { "late_message" } else { "duplicate_message" });
         }
-        if self.steps.is_multiple_of(SAMPLE) || envelope.level > host.runs || !is_routine(&envelope) {
-            envelope = match through_bytes(&envelope, host.runs) {
+        if self.steps.is_multiple_of(SAMPLE) || envelope.level > host.supported_level || !is_routine(&envelope) {
+            envelope = match through_bytes(&envelope, host.supported_level) {
                 Ok(read) => read,
                 // An older version that came back is refused by the others, and refuses them.
-                Err(BadEnvelope::Version(_)) if host.runs < self.level => return,
+                Err(BadEnvelope::Version(_)) if host.supported_level < self.level => return,
                 Err(error) => panic!("broker {} cannot read what broker {} wrote: {error}", to + 1, from + 1),
             };
         }
-        let life = host.life;
+        let life = host.incarnation;
         self.damage_pieces(to, &mut envelope);
         self.deliver(to, life, Input::Peer { from: NodeId(from + 1), envelope });
     }

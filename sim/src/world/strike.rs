@@ -6,10 +6,10 @@ use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
 
 use super::{Phase, SimEvent, World};
-use crate::network::{CLIENTS, Places, only};
+use crate::network::{CLIENTS, EndpointSet, only};
 use crate::random::distribution;
 use crate::scenario::Target;
-use crate::scenario::plan::{Fault, Rotten, Way};
+use crate::scenario::plan::{CorruptionTarget, Fault, IsolationDirection};
 use crate::scenario::{SECOND, TopicSpec};
 use crate::workload;
 
@@ -95,7 +95,7 @@ impl World {
             Fault::Rot { target, what, down } => self.rot(&fault, *target, *what, *down),
             Fault::BadRead { target } => {
                 let place = self.resolve(*target);
-                self.hosts[place as usize].reads_badly = true;
+                self.hosts[place as usize].corrupt_next_read = true;
             }
             Fault::ClientKill { nth, down } => self.strike_client(&fault, *nth, *down),
             Fault::Version { target, newest, down } => self.replace_version(&fault, *target, *newest, *down),
@@ -103,20 +103,20 @@ impl World {
     }
 
     /// Cuts the links between a broker and the others, and clients if they are on the other side.
-    fn isolate(&mut self, id: u64, place: u32, way: Way, clients: bool) {
+    fn isolate(&mut self, id: u64, place: u32, way: IsolationDirection, clients: bool) {
         let all = self.all_brokers() & !only(place);
         let others = if clients { all | self.all_clients() } else { all };
-        if matches!(way, Way::Both | Way::Mute) {
+        if matches!(way, IsolationDirection::Both | IsolationDirection::Mute) {
             self.net.cut(id, only(place), others);
         }
-        if matches!(way, Way::Both | Way::Deaf) {
+        if matches!(way, IsolationDirection::Both | IsolationDirection::Deaf) {
             self.net.cut(id, others, only(place));
         }
         self.tally.partitions += 1;
     }
 
     /// Cuts the links between the brokers of one side and all others.
-    fn split(&mut self, id: u64, side: Places) {
+    fn split(&mut self, id: u64, side: EndpointSet) {
         let side = side & self.all_brokers();
         let others = self.all_brokers() & !side;
         self.net.cut(id, side, others);
@@ -147,7 +147,7 @@ impl World {
         if self.hosts[place as usize].process.is_some() {
             self.hosts[place as usize].fail_next = Some(down);
             // Most is written to the journal: it would hardly ever be anything else.
-            self.hosts[place as usize].fail_beside = self.nemesis.per_mille(500);
+            self.hosts[place as usize].fail_outside_journal = self.nemesis.per_mille(500);
             self.tell(Some(place), format!("fault: {fault} (broker {})", place + 1));
         }
     }
@@ -196,7 +196,7 @@ impl World {
     /// A broker's monotonic clock leaps ahead.
     fn leap(&mut self, fault: &Fault, target: Target, millis: u64) {
         let place = self.resolve(target);
-        let life = self.hosts[place as usize].life;
+        let life = self.hosts[place as usize].incarnation;
         if let Some(process) = &mut self.hosts[place as usize].process {
             process.clock.leap(millis);
             self.record.tables().clock_leaps();
@@ -219,12 +219,12 @@ impl World {
 
     /// Replaces a disk by an empty one, once in a run, and only if a majority of everything that was on it is elsewhere.
     fn wipe(&mut self, fault: &Fault, place: u32, down: u64) {
-        if self.hosts.iter().any(|host| host.wiped > 0 || host.rotten) {
+        if self.hosts.iter().any(|host| host.wiped > 0 || host.corrupted) {
             return;
         }
         // A broker that is no member yet is not registered, so nothing was put on it.
         let few = |topic: &TopicSpec| topic.replication < 3 || topic.min_insync > 2;
-        let few = self.scenario.topics.iter().any(few) || self.board.has_few_replicas();
+        let few = self.scenario.topics.iter().any(few) || self.shared.has_few_replicas();
         if self.hosts[place as usize].member && (few || self.scenario.voters < 3) {
             return;
         }
@@ -257,14 +257,14 @@ impl World {
     }
 
     pub(super) fn mend(&mut self, id: u64) {
-        self.net.mend(id);
+        self.net.end_fault(id);
     }
 
-    fn all_brokers(&self) -> Places {
+    fn all_brokers(&self) -> EndpointSet {
         (1 << self.scenario.brokers) - 1
     }
 
-    fn all_clients(&self) -> Places {
+    fn all_clients(&self) -> EndpointSet {
         !(only(CLIENTS) - 1)
     }
 
@@ -309,15 +309,15 @@ impl World {
     /// The operator asks a broker to stop; it is started again `down` after it did.
     pub(super) fn ask_to_stop(&mut self, place: u32, down: u64) {
         let host = &mut self.hosts[place as usize];
-        let life = host.life;
-        if self.phase == Phase::Chaos && host.process.is_some() && host.stop_asked.is_none() {
-            host.stop_asked = Some(down);
+        let life = host.incarnation;
+        if self.phase == Phase::Chaos && host.process.is_some() && host.stop_requested.is_none() {
+            host.stop_requested = Some(down);
             self.deliver(place, life, Input::Stop);
         }
     }
 
     /// Kills a broker and damages its disk, unless a disk was damaged before: no more than one copy is lost.
-    fn rot(&mut self, fault: &Fault, target: Target, what: Rotten, down: u64) {
+    fn rot(&mut self, fault: &Fault, target: Target, what: CorruptionTarget, down: u64) {
         let place = self.resolve(target);
         if !self.may_lose_a_copy() {
             return;
@@ -327,34 +327,34 @@ impl World {
         }
         // A file may be read after its bits have flipped, and before the broker starts again and looks at them all.
         let served = self.now.saturating_add(SERVES_DAMAGED) < self.scenario.chaos
-            && what == Rotten::Segment
+            && what == CorruptionTarget::Segment
             && self.hosts[place as usize].crash_rng.per_mille(500);
-        let life = if served { self.hosts[place as usize].life } else { self.end_process(place, false) };
+        let life = if served { self.hosts[place as usize].incarnation } else { self.end_process(place, false) };
         let host = &mut self.hosts[place as usize];
         let (disk, rng) = (&mut host.disk, &mut host.crash_rng);
         let mut harm = |kind: FileKind| {
             if served || rng.per_mille(500) {
-                disk.rot(kind, rng).map(|(file, at)| format!("a bit flips in byte {at} of {file}"))
+                disk.flip_bit(kind, rng).map(|(file, at)| format!("a bit flips in byte {at} of {file}"))
             } else {
-                disk.harm(kind, rng).map(|(file, len)| format!("{file} is cut to {len} bytes"))
+                disk.truncate_or_remove(kind, rng).map(|(file, len)| format!("{file} is cut to {len} bytes"))
             }
         };
         let harmed = match what {
-            Rotten::Journal => {
-                let flipped = disk.rot(FileKind::Journal, rng);
+            CorruptionTarget::Journal => {
+                let flipped = disk.flip_bit(FileKind::Journal, rng);
                 flipped.map(|(file, at)| format!("a bit flips in byte {at} of {file}"))
             }
-            Rotten::Vanished => {
-                let files = disk.vanish(FileKind::Journal);
+            CorruptionTarget::Vanished => {
+                let files = disk.remove_all(FileKind::Journal);
                 (files > 0).then(|| format!("{files} files of the journal are removed"))
             }
-            Rotten::State => harm(FileKind::State),
-            Rotten::Segment => harm(FileKind::Segment),
-            Rotten::Index => harm(FileKind::SegmentIndex),
+            CorruptionTarget::State => harm(FileKind::State),
+            CorruptionTarget::Segment => harm(FileKind::Segment),
+            CorruptionTarget::Index => harm(FileKind::SegmentIndex),
         };
         let harmless = harmed.is_none();
         if let Some(text) = harmed {
-            (host.rotten, host.healed) = (true, false);
+            (host.corrupted, host.repaired) = (true, false);
             // What it has not read yet looks whole, or is written over.
             self.plan_trials(place, if served { SERVES_DAMAGED + 2 * SECOND } else { 0 });
             self.struck(fault, Some(place));
@@ -362,7 +362,7 @@ impl World {
             self.story.that_lasts();
             // An operator that sees that much missing may not want this disk any more.
             let odds = if self.scenario.trials > 0 { 250 } else { 500 };
-            if what == Rotten::Vanished && self.hosts[place as usize].crash_rng.per_mille(odds) {
+            if what == CorruptionTarget::Vanished && self.hosts[place as usize].crash_rng.per_mille(odds) {
                 return self.lose_or_replace(place, life);
             }
         }
@@ -379,15 +379,15 @@ impl World {
 
     /// Whether all that is on a disk is on a majority of the others.
     fn may_lose_a_copy(&self) -> bool {
-        let spoilt = self.hosts.iter().any(|host| host.rotten && !host.healed || host.wiped > 0);
-        !spoilt && !self.board.has_few_replicas()
+        let spoilt = self.hosts.iter().any(|host| host.corrupted && !host.repaired || host.wiped > 0);
+        !spoilt && !self.shared.has_few_replicas()
     }
 
     /// A disk is about to carry out an operation. If a [`Fault::BadRead`] waits for it, a bit flips first.
     pub(super) fn maybe_read_badly(&mut self, place: u32, op: OpId) {
         let host = &self.hosts[place as usize];
         let in_time = self.phase == Phase::Chaos && self.now.saturating_add(SERVES_DAMAGED) < self.scenario.chaos;
-        if !host.reads_badly || !in_time {
+        if !host.corrupt_next_read || !in_time {
             return;
         }
         let Some(&DiskCommand::Read { file, at, len }) = host.disk.in_flight(op) else { return };
@@ -398,9 +398,9 @@ impl World {
             return;
         }
         let host = &mut self.hosts[place as usize];
-        let Some(at) = host.disk.rot_within(file, at..at.saturating_add(len), &mut self.read_rng) else { return };
-        (host.reads_badly, host.rotten, host.healed) = (false, true, false);
-        let life = host.life;
+        let Some(at) = host.disk.flip_bit_within(file, at..at.saturating_add(len), &mut self.read_rng) else { return };
+        (host.corrupt_next_read, host.corrupted, host.repaired) = (false, true, false);
+        let life = host.incarnation;
         self.plan_trials(place, SERVES_DAMAGED + 2 * SECOND);
         self.struck(&Fault::BadRead { target: Target::Node(place + 1) }, None);
         self.tell(Some(place), format!("fault: on broker {}, a bit flips in byte {at} of {file}", place + 1));
@@ -426,7 +426,7 @@ impl World {
         if self.crash_rng.per_mille(odds) {
             self.targeted_crashes_left -= 1;
             let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.crash_rng);
-            let life = self.hosts[place as usize].life;
+            let life = self.hosts[place as usize].incarnation;
             self.queue.push(at, SimEvent::Ambush { place, life });
         }
     }
@@ -438,7 +438,7 @@ impl World {
         }
         self.targeted_crashes_left -= 1;
         let at = self.now + distribution::TARGETED_CRASH.draw(&mut self.word_rng);
-        let life = self.hosts[place as usize].life;
+        let life = self.hosts[place as usize].incarnation;
         self.queue.push(at, SimEvent::Ambush { place, life });
     }
 
@@ -484,7 +484,7 @@ impl World {
 
     pub(super) fn targeted_crash(&mut self, place: u32, life: u64) {
         let host = &self.hosts[place as usize];
-        if self.phase != Phase::Chaos || host.life != life || host.process.is_none() {
+        if self.phase != Phase::Chaos || host.incarnation != life || host.process.is_none() {
             return;
         }
         self.tally.fault("targeted-crash");
@@ -510,23 +510,23 @@ impl World {
             host.fail_next = None;
             host.full_until = 0;
             host.config.newest_level = FeatureLevel::NEWEST;
-            if host.runs < FeatureLevel::NEWEST && host.process.is_some() {
+            if host.supported_level < FeatureLevel::NEWEST && host.process.is_some() {
                 // The last brokers of an older version are replaced.
                 self.end_process(place, false);
             }
             let host = &mut self.hosts[place as usize];
-            let (life, down) = (host.life, host.process.is_none());
+            let (life, down) = (host.incarnation, host.process.is_none());
             if down {
                 self.boot(place, life);
             } else if let Some(process) = host.alive(life)
-                && process.turn.is_some()
+                && process.next_step.is_some()
             {
                 let at = now.max(process.busy_until);
-                process.turn = Some(at);
+                process.next_step = Some(at);
                 self.queue.push(at, SimEvent::Turn { place, life, at });
             }
         }
-        self.add_client(workload::prober(&self.scenario), crate::scenario::SECOND);
+        self.add_client(workload::write_probe(&self.scenario), crate::scenario::SECOND);
         self.phase = Phase::Settling {
             deadline: self.now + self.scenario.settle,
             quiet_from: self.now + crate::scenario::SECOND,

@@ -41,10 +41,10 @@ impl World {
         if !healed {
             return self.queue.push(self.now + LOOK_EVERY, SimEvent::Trial { place, left });
         }
-        let mut rng = Rng::stream(self.scenario.seed, &[streams::TRIAL, host.life]);
-        if !host.healed {
+        let mut rng = Rng::stream(self.scenario.seed, &[streams::RESTART_AFTER_REPAIR, host.incarnation]);
+        if !host.repaired {
             // What it says of the damage in files that it writes from now on counts, too.
-            host.healed = true;
+            host.repaired = true;
             let after = rng.between(10_000, 4 * SECOND);
             return self.queue.push(self.now + after, SimEvent::Trial { place, left });
         }

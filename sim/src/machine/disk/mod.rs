@@ -367,7 +367,7 @@ impl Disk {
     }
 
     /// Ends an allocation in flight because no space is left. `None` if it needs none, or is no allocation: it goes on.
-    pub fn refuse(&mut self, op: OpId) -> Option<DiskResult> {
+    pub fn fail_allocation(&mut self, op: OpId) -> Option<DiskResult> {
         let Some(DiskCommand::Allocate { file, len }) = self.in_flight(op) else {
             return None;
         };
@@ -379,7 +379,7 @@ impl Disk {
     }
 
     /// Flips a bit in a block of the journal that a later one follows, or in any file of another kind. Says where.
-    pub fn rot(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
+    pub fn flip_bit(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
         let (file, at) = match kind {
             FileKind::Journal => {
                 // A header that is wiped is no block, and proves none.
@@ -420,7 +420,7 @@ impl Disk {
     }
 
     /// Flips a bit of one of these bytes of a file, and says of which. `None` if it has none of them.
-    pub fn rot_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
+    pub fn flip_bit_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
         let cache = &mut self.files.get_mut(&file)?.cache;
         let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
         // Who looks for a batch reads only headers, and passes over the rest.
@@ -431,7 +431,7 @@ impl Disk {
     }
 
     /// Removes a file of this kind, or cuts it off, as a careless hand does. Says which, and to what length.
-    pub fn harm(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
+    pub fn truncate_or_remove(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
         let files: Vec<(FileId, u64)> = self.files.iter().map(|(id, file)| (*id, file.cache.len() as u64)).collect();
         let files: Vec<(FileId, u64)> = files.into_iter().filter(|(id, len)| id.kind() == kind && *len > 0).collect();
         let (file, len) = *rng.pick(&files)?;
@@ -447,7 +447,7 @@ impl Disk {
     }
 
     /// Removes every file of this kind. Says how many there were.
-    pub fn vanish(&mut self, kind: FileKind) -> usize {
+    pub fn remove_all(&mut self, kind: FileKind) -> usize {
         let files: Vec<FileId> = self.files.keys().copied().filter(|file| file.kind() == kind).collect();
         files.iter().for_each(|file| self.remove(*file));
         files.len()
@@ -629,6 +629,38 @@ impl Keep {
             Keep::First(share) => rank < total * share / 1_000,
             Keep::Last(share) => rank >= total * share / 1_000,
         }
+    }
+}
+
+impl Disk {
+    #[doc(hidden)]
+    #[deprecated(note = "use `fail_allocation`")]
+    pub fn refuse(&mut self, op: OpId) -> Option<DiskResult> {
+        self.fail_allocation(op)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `flip_bit`")]
+    pub fn rot(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
+        self.flip_bit(kind, rng)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `flip_bit_within`")]
+    pub fn rot_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
+        self.flip_bit_within(file, bytes, rng)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `truncate_or_remove`")]
+    pub fn harm(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
+        self.truncate_or_remove(kind, rng)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `remove_all`")]
+    pub fn vanish(&mut self, kind: FileKind) -> usize {
+        self.remove_all(kind)
     }
 }
 

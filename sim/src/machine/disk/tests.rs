@@ -238,13 +238,13 @@ fn what_a_failed_sync_lost_no_later_sync_brings_back() {
 fn a_full_disk_refuses_growth_and_nothing_else() {
     let mut rig = Rig::new(1);
     let more = rig.issue(DiskCommand::Allocate { file: file(1), len: 16_384 });
-    assert_eq!(rig.disk.refuse(more), Some(Err(DiskError::Full)));
+    assert_eq!(rig.disk.fail_allocation(more), Some(Err(DiskError::Full)));
     assert!(rig.disk.finish(more).is_none(), "it is answered");
     let same = rig.issue(DiskCommand::Allocate { file: file(1), len: 8_192 });
-    assert_eq!(rig.disk.refuse(same), None);
+    assert_eq!(rig.disk.fail_allocation(same), None);
     assert_eq!(rig.disk.finish(same), Some(Ok(DiskOutput::Done)));
     let write = rig.write(0, 1, 10, true);
-    assert_eq!(rig.disk.refuse(write), None);
+    assert_eq!(rig.disk.fail_allocation(write), None);
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn rot_hits_journal_blocks_that_a_later_one_follows() {
     for seed in 0..50 {
         let mut rig = Rig::new(seed);
         rig.now(DiskCommand::Allocate { file: journal, len: 4096 }).expect("made");
-        assert_eq!(rig.disk.rot(FileKind::Journal, &mut rig.rng), None);
+        assert_eq!(rig.disk.flip_bit(FileKind::Journal, &mut rig.rng), None);
         for at in [0, 512, 1024] {
             let bytes = vec![Bytes::from(vec![9; 512])];
             rig.now(DiskCommand::Write { file: journal, at, bytes, durable: true, cold: false }).expect("written");
@@ -262,7 +262,7 @@ fn rot_hits_journal_blocks_that_a_later_one_follows() {
         let (next, bytes) = (FileId::new(FileKind::Journal, 1, 8), vec![Bytes::from(vec![0; 512])]);
         rig.now(DiskCommand::Allocate { file: next, len: 4096 }).expect("made");
         rig.now(DiskCommand::Write { file: next, at: 0, bytes, durable: true, cold: false }).expect("written");
-        let (file, at) = rig.disk.rot(FileKind::Journal, &mut rig.rng).expect("there are two");
+        let (file, at) = rig.disk.flip_bit(FileKind::Journal, &mut rig.rng).expect("there are two");
         assert!(file == journal && at < 1024, "{at}");
         rig.disk.power_loss(&mut rig.rng);
         let Ok(DiskOutput::Read(bytes)) = rig.now(DiskCommand::Read { file: journal, at: 0, len: 1536 }) else {

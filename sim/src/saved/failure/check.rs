@@ -6,10 +6,10 @@
 use std::ops::RangeInclusive;
 use tidelog_core::level::FeatureLevel;
 
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
-use crate::scenario::{Act, ConsumerSpec, GroupSpec, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec};
+use crate::scenario::{ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec};
 
 /// The location of an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -139,7 +139,7 @@ fn check_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {
     if !(1..=200).contains(&name.len()) || !name.chars().all(letter) || matches!(name, "." | "..") {
         return Err(format!("invalid topic name `{name}`: use 1 to 200 letters, digits, `.`, `_` and `-`"));
     }
-    if name.starts_with("act-") && scenario.ending.contains(&Act::Manage) {
+    if name.starts_with("act-") && scenario.ending.contains(&LivenessCheck::Manage) {
         return Err(format!("invalid topic name `{name}`: the liveness check `manage` reserves the prefix `act-`"));
     }
     within("partitions", topic.partitions.into(), 1..=1_000)?;
@@ -198,19 +198,19 @@ fn check_consumer(consumer: &ConsumerSpec) -> Result<(), String> {
     within("asks (per thousand)", consumer.asks, PER_MILLE)
 }
 
-fn check_act(scenario: &Scenario, act: &Act) -> Result<(), String> {
+fn check_act(scenario: &Scenario, act: &LivenessCheck) -> Result<(), String> {
     match act {
-        Act::Listen { wait, moves } => {
+        LivenessCheck::Listen { wait, moves } => {
             within("wait (microseconds)", *wait, 10_000..=60 * SECOND)?;
             moves.map_or(Ok(()), |target| check_target(scenario, target))
         }
-        Act::Stop { target, down } | Act::Kill { target, down, .. } => {
+        LivenessCheck::Stop { target, down } | LivenessCheck::Kill { target, down, .. } => {
             within("down (microseconds)", *down, 1..=60 * SECOND)?;
             check_target(scenario, *target)
         }
-        Act::Manage | Act::Mistakes | Act::Join | Act::Compact => Ok(()),
-        Act::Exam { requests } => within("requests", u64::from(*requests), 0..=5_000),
-        Act::Silence { lasts } => within("lasts (microseconds)", *lasts, 0..=DURATION_MAX),
+        LivenessCheck::Manage | LivenessCheck::Mistakes | LivenessCheck::Join | LivenessCheck::Compact => Ok(()),
+        LivenessCheck::Exam { requests } => within("requests", u64::from(*requests), 0..=5_000),
+        LivenessCheck::Silence { lasts } => within("lasts (microseconds)", *lasts, 0..=DURATION_MAX),
     }
 }
 
@@ -223,8 +223,8 @@ fn check_target(scenario: &Scenario, target: Target) -> Result<(), String> {
     }
 }
 
-fn weather(weather: &Weather) -> Result<(), String> {
-    let Weather { loss, duplicate, late, slow } = *weather;
+fn weather(weather: &NetworkFaults) -> Result<(), String> {
+    let NetworkFaults { loss, duplicate, late, slow } = *weather;
     let all = [("loss", loss), ("duplicate", duplicate), ("late", late), ("slow", slow)];
     all.into_iter().try_for_each(|(label, value)| within(&format!("{label} (per million)"), value, PPM))
 }

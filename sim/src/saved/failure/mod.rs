@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::scenario::Scenario;
-use crate::scenario::plan::{Fault, Plan, Timed};
+use crate::scenario::plan::{Fault, Plan, TimedFault};
 use check::Location;
 
 const HEADER: &str = "tidelog-sim 2";
@@ -164,7 +164,7 @@ struct Parser {
     fields: Map<String, Value>,
     /// The line number of each field, or of each item of a list.
     lines: BTreeMap<String, Vec<usize>>,
-    faults: Vec<(usize, Timed)>,
+    faults: Vec<(usize, TimedFault)>,
 }
 
 impl Parser {
@@ -197,7 +197,7 @@ impl Parser {
             "fault" => {
                 let at = name.parse().map_err(|_| format!(": expected microseconds, found `{name}`"))?;
                 let fault: Fault = json(value, before, 0)?;
-                self.faults.push((number, Timed { at, fault }));
+                self.faults.push((number, TimedFault { at, fault }));
                 Ok(())
             }
             other => Err(format!(": expected `scenario`, `fault` or `failed`, found `{other}`")),

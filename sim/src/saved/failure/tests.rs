@@ -1,5 +1,5 @@
 use super::*;
-use crate::scenario::{Act, SECOND};
+use crate::scenario::{LivenessCheck, SECOND};
 
 #[test]
 fn run_round_trips_through_text() {
@@ -71,9 +71,10 @@ fn example() -> String {
         (producer.idempotent, producer.acks, producer.skips) = (true, -1, 0);
     }
     scenario.consumers.truncate(1);
-    scenario.ending = vec![Act::Stop { target: crate::Target::Node(2), down: SECOND }];
+    scenario.ending = vec![LivenessCheck::Stop { target: crate::Target::Node(2), down: SECOND }];
     let mut plan = Plan::default();
-    plan.faults.push(Timed { at: 5 * SECOND, fault: Fault::Kill { target: crate::Target::Node(3), down: SECOND } });
+    plan.faults
+        .push(TimedFault { at: 5 * SECOND, fault: Fault::Kill { target: crate::Target::Node(3), down: SECOND } });
     let text = write(&scenario, &plan);
     parse(&text).expect("the example is valid");
     text

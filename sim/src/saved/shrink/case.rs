@@ -3,11 +3,11 @@
 
 use tidelog_core::rng::Rng;
 
-use crate::network::Weather;
+use crate::network::NetworkFaults;
 use crate::report::digest::Digest;
 use crate::saved::failure;
-use crate::scenario::plan::{Fault, Plan, Timed};
-use crate::scenario::{Act, Patience, Rates, SECOND, Scenario, Sizes, Target, TopicSpec};
+use crate::scenario::plan::{Fault, Plan, TimedFault};
+use crate::scenario::{ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec};
 
 /// The time by which a cluster has normally formed and created its topics.
 const FORMED: u64 = SECOND;
@@ -35,14 +35,14 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),
     |it| it.older = false,
     |it| (it.spread, it.late) = (it.spread.min(50_000), 0),
-    |it| it.weather = Weather::default(),
+    |it| it.weather = NetworkFaults::default(),
     |it| it.rates.targeted_crash = 0,
     |it| it.held = 0,
     |it| it.bad_pieces = 0,
     |it| it.wrong_list = false,
     |it| it.auto_create = false,
     |it| it.trials = 0,
-    |it| it.patience = Patience::default(),
+    |it| it.patience = ClientTimeouts::default(),
     |it| it.producers.iter_mut().for_each(|producer| producer.skips = 0),
     |it| topics(it, |topic| topic.partitions = 1),
     |it| topics(it, |topic| (topic.deletions, topic.late) = (0, 0)),
@@ -136,7 +136,7 @@ impl Case {
         drop_randomly(&mut scenario.groups, 0, drop_rate, rng);
         drop_randomly(&mut scenario.ending, 0, drop_rate, rng);
         if scenario.table.is_none() {
-            scenario.ending.retain(|act| *act != Act::Compact);
+            scenario.ending.retain(|act| *act != LivenessCheck::Compact);
         }
         slow_down(scenario, rng);
         if rng.per_mille(500) {
@@ -146,7 +146,7 @@ impl Case {
     }
 
     /// Samples this run's faults for a fault phase of `chaos` microseconds.
-    fn sample_faults(&self, chaos: u64, rng: &mut Rng) -> Vec<Timed> {
+    fn sample_faults(&self, chaos: u64, rng: &mut Rng) -> Vec<TimedFault> {
         let mut faults = self.plan.faults.clone();
         let from = FORMED.min(chaos / 2);
         match rng.below(8) {

@@ -21,7 +21,7 @@ use tidelog_core::rng::Rng;
 
 use crate::random::streams;
 use crate::saved::failure;
-use crate::scenario::{Act, SECOND, Turn};
+use crate::scenario::{ClientTurn, LivenessCheck, SECOND};
 
 /// The most steps to spend on sketches without an improvement. They take about twenty seconds.
 const SKETCH_STEPS_MAX: u64 = 2_500_000;
@@ -42,7 +42,7 @@ pub struct Attempt {
     /// The virtual time at the end of the run, in microseconds.
     pub micros: u64,
     /// The turns that clients took.
-    pub turns: Vec<Turn>,
+    pub turns: Vec<ClientTurn>,
 }
 
 /// Runs a case with a step limit. Returns `None` to stop shrinking, for example at a time limit.
@@ -71,7 +71,7 @@ impl Failing {
 
 /// Returns a smaller run that fails like `original`, and whether it is 1-minimal. It is, unless `run` returned `None`.
 pub fn shrink(original: Failing, run: &mut Runner<'_>) -> (Failing, bool) {
-    let rng = Rng::stream(original.case.scenario.seed, &[streams::SKETCH]);
+    let rng = Rng::stream(original.case.scenario.seed, &[streams::SHRINK]);
     let mut shrinker = Shrinker { best: original, run, rng, passed: BTreeSet::new(), spent: 0, timed_out: false };
     if shrinker.best.case.scenario.turns.is_empty() {
         while shrinker.sketch() {}
@@ -124,7 +124,7 @@ impl Shrinker<'_, '_> {
         let mut case = self.best.case.clone();
         change(&mut case);
         if case.scenario.turns.is_empty() && !self.best.case.scenario.turns.is_empty() {
-            case.scenario.turns.push(Turn::NONE);
+            case.scenario.turns.push(ClientTurn::NONE);
         }
         if case == self.best.case {
             return false;
@@ -193,11 +193,13 @@ impl Shrinker<'_, '_> {
 
     /// Bisects the number of requests in a final model check, so that it ends with the first wrong response.
     fn shorten_model_check(&mut self) -> bool {
-        let Some(Act::Exam { mut requests }) = self.best.case.scenario.ending.last().cloned() else { return false };
+        let Some(LivenessCheck::Exam { mut requests }) = self.best.case.scenario.ending.last().cloned() else {
+            return false;
+        };
         let (before, last, mut too_few) = (requests, self.best.case.scenario.ending.len() - 1, 0);
         while too_few + 1 < requests {
             let half = requests.midpoint(too_few);
-            match self.change(|case| case.scenario.ending[last] = Act::Exam { requests: half }) {
+            match self.change(|case| case.scenario.ending[last] = LivenessCheck::Exam { requests: half }) {
                 true => requests = half,
                 false => too_few = half,
             }
@@ -208,7 +210,7 @@ impl Shrinker<'_, '_> {
     /// Lists the turns that were taken in the scenario, so that they can be removed. This does not change the run.
     fn list_turns(&mut self) {
         let taken = &self.best.attempt.turns;
-        self.best.case.scenario.turns = if taken.is_empty() { vec![Turn::NONE] } else { taken.clone() };
+        self.best.case.scenario.turns = if taken.is_empty() { vec![ClientTurn::NONE] } else { taken.clone() };
     }
 
     /// Removes entries until a full pass removes none.
@@ -245,14 +247,14 @@ mod tests {
 
     /// Shrinks a mock run that fails as long as it has two specific faults and the `needed` turns. Allows `runs`
     /// attempts.
-    fn shrunk(needed: &[Turn], mut runs: u32) -> (Failing, bool) {
+    fn shrunk(needed: &[ClientTurn], mut runs: u32) -> (Failing, bool) {
         let case = Case::draw(7);
         let faults = [case.plan.faults[1].fault.clone(), case.plan.faults[4].fault.clone()];
         let mut run = |case: &Case, _| {
             runs = runs.checked_sub(1)?;
-            let all = (1..=4).flat_map(|client| (1..100).map(move |nth| Turn { client, nth }));
+            let all = (1..=4).flat_map(|client| (1..100).map(move |nth| ClientTurn { client, nth }));
             let listed = &case.scenario.turns;
-            let turns: Vec<Turn> = all.filter(|turn| listed.is_empty() || listed.contains(turn)).collect();
+            let turns: Vec<ClientTurn> = all.filter(|turn| listed.is_empty() || listed.contains(turn)).collect();
             let has_faults = faults.iter().all(|fault| case.plan.faults.iter().any(|timed| timed.fault == *fault));
             let fails = has_faults && needed.iter().all(|turn| turns.contains(turn));
             Some(Attempt { fails, steps: 1_000, micros: case.scenario.chaos, turns })
@@ -263,7 +265,7 @@ mod tests {
 
     #[test]
     fn shrinking_keeps_exactly_the_needed_entries() {
-        for needed in [&[Turn { client: 2, nth: 17 }, Turn { client: 4, nth: 3 }][..], &[]] {
+        for needed in [&[ClientTurn { client: 2, nth: 17 }, ClientTurn { client: 4, nth: 3 }][..], &[]] {
             let (small, minimal) = shrunk(needed, 500);
             assert!(minimal);
             assert_eq!((small.entries(), &small.attempt.turns[..]), (2 + needed.len(), needed));

@@ -242,9 +242,9 @@ impl Worker {
         for _ in 0..count {
             let pad = if self.rng.per_mille(30) { self.rng.between(500, 5_000) } else { self.rng.between(0, 60) };
             let refused = self.spec.outlet != 0 && self.rng.per_mille(30);
-            let (nth, mark) = (desk.log.rows().count(), if refused { "!" } else { "" });
+            let (nth, mark) = (desk.recorder.rows().count(), if refused { "!" } else { "" });
             let line = format!("{nth}{mark}{}", ".".repeat(pad as usize));
-            desk.log.rows().written(line.as_bytes(), refused);
+            desk.recorder.rows().written(line.as_bytes(), refused);
             text.extend_from_slice(line.as_bytes());
             text.push(b'\n');
         }
@@ -323,7 +323,7 @@ impl Worker {
     /// The worker's process ends, where it stands.
     fn end(&mut self, desk: &mut WorkloadContext<'_>) {
         self.forget();
-        desk.wires.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
+        desk.net_effects.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
         self.turns_at = Some(desk.now + self.rng.between(1_000, 1_000_000));
     }
 
@@ -376,7 +376,7 @@ impl Worker {
                 WorkerEffect::Net(effect) => self.transmit(OWN, effect, desk),
                 WorkerEffect::Answer { id, answer } => {
                     if answer.body.as_ref().is_some_and(|body| server::tells(body.to_string().as_bytes())) {
-                        desk.log.rows().tells("an answer of its worker");
+                        desk.recorder.rows().tells("an answer of its worker");
                     }
                     let read = self.reads.take_if(|(asked, _)| *asked == id).zip(answer.body);
                     if let Some(((_, name), body)) = read {
@@ -385,7 +385,7 @@ impl Worker {
                 }
                 WorkerEffect::Note(note) | WorkerEffect::Warning(note) => {
                     if server::tells(note.as_bytes()) {
-                        desk.log.rows().tells("the log of its worker");
+                        desk.recorder.rows().tells("the log of its worker");
                     }
                 }
                 WorkerEffect::Halt => self.halted = true,
@@ -416,7 +416,7 @@ impl Worker {
         let second = desk.now / 1_000_000;
         self.busy = (second, if self.busy.0 == second { self.busy.1 + 1 } else { 0 });
         if self.busy.1 == BUSY {
-            desk.log.rows().spins();
+            desk.recorder.rows().spins();
         }
         match &input {
             TaskInput::Connector { .. } => self.disk(nth).writing = None,
@@ -434,7 +434,7 @@ impl Worker {
                     // The first pause is a second, unless told otherwise, and up to a quarter shorter; its clock may run fast.
                     let least = self.spec.restart_ms.min(1_000) * 1_000 * 3 / 4 * 9 / 10;
                     if let (Some(failed), false) = (task.failed.take(), std::mem::take(&mut task.ordered)) {
-                        desk.log.rows().began(desk.now - failed, least);
+                        desk.recorder.rows().began(desk.now - failed, least);
                     }
                     let system = System::numbered(self.spec.upstream).filter(|_| task.id.connector == "source");
                     let code = match system {
@@ -460,14 +460,14 @@ impl Worker {
     /// What the client of a task wants done, or that of the worker itself.
     fn transmit(&mut self, nth: u64, effect: Effect, desk: &mut WorkloadContext<'_>) {
         let outer = TASKS_APART * (self.life * TASKS_MAX + nth);
-        desk.wires.push(match effect {
+        desk.net_effects.push(match effect {
             Effect::Connect { conn, host, port } => {
                 self.conns.push(outer + conn);
                 Effect::Connect { conn: outer + conn, host, port }
             }
             Effect::Transmit { conn, bytes } => {
                 if bytes.iter().any(|part| server::tells(part)) {
-                    desk.log.rows().tells("what brokers are sent");
+                    desk.recorder.rows().tells("what brokers are sent");
                 }
                 Effect::Transmit { conn: outer + conn, bytes }
             }
@@ -571,7 +571,7 @@ impl Worker {
         }
         let there = self.outlet();
         let ordered = self.spec.partitions == 1;
-        let rows = desk.log.rows();
+        let rows = desk.recorder.rows();
         let all = |file: &[u8], refused| if ordered { rows.ends(file, refused) } else { rows.is_whole(file, refused) };
         if !self.server.owes && all(&there, false) && all(&self.letters.bytes, true) {
             self.arrived = true;
@@ -595,7 +595,7 @@ impl Program for Worker {
         self.attend(desk);
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         let (Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn }) = input else {
             unreachable!("its clients are woken and called by its tasks alone")
         };

@@ -50,7 +50,7 @@ impl Syllabus {
             let weight = rng.between(1, 3) as usize;
             kinds.extend(subject.iter().flat_map(|kind| std::iter::repeat_n(kind, weight * kind.0)));
         }
-        Self { kinds, remembers: !scenario.forgets() }
+        Self { kinds, remembers: !scenario.expires_producers() }
     }
 
     pub(super) fn draw(&self, model: &Model, rng: &mut Rng) -> Question {

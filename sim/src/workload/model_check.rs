@@ -11,10 +11,10 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::model::{Cluster, Exchange, Model};
 
 use self::draw::{Question, Syllabus};
-use super::lines::Lines;
+use super::raw_connections::Lines;
 use crate::scenario::{SECOND, Scenario};
-use crate::workload::board::{EXAMINER, Grade};
 use crate::workload::program::{Program, WorkloadContext};
+use crate::workload::shared_state::{MODEL_CHECK_CLIENT_ID, ModelCheckResult};
 
 /// Microseconds until it looks again whether the cluster is at rest.
 const LOOK_AGAIN: u64 = 5_000;
@@ -52,7 +52,7 @@ impl Examiner {
             config,
             syllabus: Syllabus::new(scenario, &mut rng),
             rng,
-            lines: Lines::named(EXAMINER),
+            lines: Lines::named(MODEL_CHECK_CLIENT_ID),
             model: None,
             requests,
             passed: 0,
@@ -66,11 +66,11 @@ impl Examiner {
     }
 
     /// Judges the last answer and asks on. Gives how the exam ended, if it did.
-    fn go_on(&mut self, desk: &mut WorkloadContext<'_>) -> Option<Grade> {
-        let Some(cluster) = desk.board.exam.cluster.take() else {
+    fn go_on(&mut self, desk: &mut WorkloadContext<'_>) -> Option<ModelCheckResult> {
+        let Some(cluster) = desk.shared.model_check.cluster.take() else {
             desk.wake = Some(desk.now + LOOK_AGAIN);
             let late = desk.now > *self.restless_since.get_or_insert(desk.now) + REST_WITHIN;
-            return late.then_some(Grade::CutShort("the cluster does not come to rest"));
+            return late.then_some(ModelCheckResult::Aborted("the cluster does not come to rest"));
         };
         if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && desk.now < self.sent + REST_WITHIN {
             desk.wake = Some(desk.now + LOOK_AGAIN);
@@ -79,7 +79,7 @@ impl Examiner {
         self.restless_since = None;
         let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()));
         if !is_steady(model.cluster(), &cluster) {
-            return Some(Grade::CutShort("a leader or the feature level has changed"));
+            return Some(ModelCheckResult::Aborted("a leader or the feature level has changed"));
         }
         if let Some(exchange) = self.exchange.take() {
             let away = cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
@@ -90,19 +90,19 @@ impl Examiner {
                     desk.wake = Some(desk.now + self.repeats * REPEAT_AFTER);
                     return None;
                 }
-                Err(_) if away => return Some(Grade::CutShort("a leader may be handing over")),
+                Err(_) if away => return Some(ModelCheckResult::Aborted("a leader may be handing over")),
                 Err(mut unlike) => {
                     unlike.violation.evidence.push(format!("it is request {} of the exam", self.passed + 1));
-                    return Some(Grade::Failed(unlike.violation));
+                    return Some(ModelCheckResult::Failed(unlike.violation));
                 }
             }
         }
         if self.passed == self.requests {
-            return Some(Grade::Passed);
+            return Some(ModelCheckResult::Passed);
         }
         let question = self.question.get_or_insert_with(|| self.syllabus.draw(model, &mut self.rng));
-        let conn = self.lines.to(question.node, &mut desk.wires);
-        self.lines.send(conn, question.version, &question.body, (), &mut desk.wires);
+        let conn = self.lines.to(question.node, &mut desk.net_effects);
+        self.lines.send(conn, question.version, &question.body, (), &mut desk.net_effects);
         self.sent = desk.now;
         None
     }
@@ -116,9 +116,9 @@ impl Examiner {
         self.exchange = Some(Exchange { node: *node, request, told, took_ms: (now - self.sent) / 1_000 });
     }
 
-    fn end(&mut self, grade: Grade, desk: &mut WorkloadContext<'_>) {
-        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.wires));
-        (self.over, desk.board.exam.grade) = (true, Some(grade));
+    fn end(&mut self, grade: ModelCheckResult, desk: &mut WorkloadContext<'_>) {
+        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
+        (self.over, desk.shared.model_check.result) = (true, Some(grade));
     }
 }
 
@@ -147,11 +147,11 @@ impl Program for Examiner {
         }
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         if matches!(input, Input::Disconnected { .. }) && !self.over {
-            return self.end(Grade::CutShort("a connection has closed"), desk);
+            return self.end(ModelCheckResult::Aborted("a connection has closed"), desk);
         }
-        if let Some(((), told)) = self.lines.heard(input, &mut desk.wires).pop() {
+        if let Some(((), told)) = self.lines.heard(input, &mut desk.net_effects).pop() {
             self.answered(told, desk.now);
             desk.wake = Some(desk.now + 1);
         }

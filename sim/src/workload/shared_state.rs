@@ -6,24 +6,24 @@ use tidelog_properties::Violation;
 use tidelog_properties::model::Cluster;
 
 /// The client id of the examiner.
-pub(crate) const EXAMINER: &str = "examiner";
+pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
 /// What the world and the examiner tell each other.
 #[derive(Debug, Default)]
-pub(crate) struct Exam {
+pub(crate) struct ModelCheck {
     /// Which client it is, once there is one.
-    pub(crate) examiner: Option<u32>,
+    pub(crate) client: Option<u32>,
     /// Whenever it wakes: the cluster, if that is at rest.
     pub(crate) cluster: Option<Cluster>,
-    pub(crate) grade: Option<Grade>,
+    pub(crate) result: Option<ModelCheckResult>,
 }
 
 /// How an exam ended.
 #[derive(Debug)]
-pub(crate) enum Grade {
+pub(crate) enum ModelCheckResult {
     Passed,
     /// This happened, after which the model cannot say what is right.
-    CutShort(&'static str),
+    Aborted(&'static str),
     Failed(Violation),
 }
 
@@ -33,32 +33,32 @@ pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) partitions: i32,
     /// Whether it is deleted now and then, and made again.
-    pub(crate) mortal: bool,
+    pub(crate) recreated: bool,
 }
 
 /// The topics that stand, in the order in which they were first made. One that is deleted stays until it is made again:
 /// clients learn of a deletion from brokers.
 #[derive(Debug, Default)]
-pub(crate) struct TopicList {
-    pub(crate) exam: Exam,
+pub(crate) struct SharedState {
+    pub(crate) model_check: ModelCheck,
     topics: Vec<Topic>,
     few_replicas: bool,
-    hurry: bool,
+    deletion_requested: bool,
     /// Records that were acknowledged to the prober, and given to the listener, and when: microseconds.
-    acked: BTreeMap<Place, u64>,
-    heard: BTreeMap<Place, u64>,
+    acked: BTreeMap<RecordPosition, u64>,
+    received: BTreeMap<RecordPosition, u64>,
     /// Where logs began when the listener had to go on from there: what came before is over.
-    begins: BTreeMap<(String, i32), i64>,
+    log_starts: BTreeMap<(String, i32), i64>,
     /// Whether there is a listener.
-    listens: bool,
+    long_poll_active: bool,
     /// The values of records that members of each group have dealt with.
-    done: BTreeMap<u32, BTreeSet<u64>>,
+    consumed: BTreeMap<u32, BTreeSet<u64>>,
 }
 
 /// Topic, partition and offset of a record.
-pub(crate) type Place = (String, i32, i64);
+pub(crate) type RecordPosition = (String, i32, i64);
 
-impl TopicList {
+impl SharedState {
     /// The admin client asks for a topic with fewer replicas than planned: no disk may be lost from now on.
     pub(crate) fn expect_few_replicas(&mut self) {
         self.few_replicas = true;
@@ -69,18 +69,18 @@ impl TopicList {
     }
 
     /// The admin client is to delete a topic at once, if any may be deleted.
-    pub(crate) fn hurry(&mut self) {
-        self.hurry = true;
+    pub(crate) fn request_deletion(&mut self) {
+        self.deletion_requested = true;
     }
 
     /// Whether that is so. Asked once.
-    pub(crate) fn take_hurry(&mut self) -> bool {
-        std::mem::take(&mut self.hurry)
+    pub(crate) fn take_deletion_request(&mut self) -> bool {
+        std::mem::take(&mut self.deletion_requested)
     }
 
-    pub(crate) fn insert(&mut self, name: &str, partitions: i32, mortal: bool) {
+    pub(crate) fn insert(&mut self, name: &str, partitions: i32, recreated: bool) {
         if self.topic(name).is_none() {
-            self.topics.push(Topic { name: name.to_owned(), partitions, mortal });
+            self.topics.push(Topic { name: name.to_owned(), partitions, recreated });
         }
     }
 
@@ -92,48 +92,50 @@ impl TopicList {
     }
 
     /// A listener begins: what was heard before does not count.
-    pub(crate) fn listen(&mut self) {
-        (self.listens, self.acked, self.heard, self.begins) = (true, BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    pub(crate) fn start_long_poll(&mut self) {
+        (self.long_poll_active, self.acked, self.received, self.log_starts) =
+            (true, BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     }
 
     /// A record was acknowledged to the prober.
-    pub(crate) fn acked(&mut self, place: Place, now: u64) {
-        if self.listens {
-            self.acked.insert(place, now);
+    pub(crate) fn acked(&mut self, record: RecordPosition, now: u64) {
+        if self.long_poll_active {
+            self.acked.insert(record, now);
         }
     }
 
     /// A record was given to the listener.
-    pub(crate) fn heard(&mut self, place: Place, now: u64) {
-        self.heard.insert(place, now);
+    pub(crate) fn received(&mut self, record: RecordPosition, now: u64) {
+        self.received.insert(record, now);
     }
 
     /// The listener goes on from here, where the log begins.
-    pub(crate) fn begins(&mut self, topic: &str, partition: i32, offset: i64) {
-        self.begins.insert((topic.to_owned(), partition), offset);
+    pub(crate) fn set_log_start(&mut self, topic: &str, partition: i32, offset: i64) {
+        self.log_starts.insert((topic.to_owned(), partition), offset);
     }
 
     /// The first record that was acknowledged and not heard within `limit` microseconds, as far as can be said at `now`; and whether
     /// all that was acknowledged was heard.
-    pub(crate) fn overdue(&self, limit: u64, now: u64) -> (Option<(&Place, u64)>, bool) {
-        let stands = |(topic, partition, offset): &Place| {
-            self.begins.get(&(topic.clone(), *partition)).is_none_or(|begins| begins <= offset)
+    pub(crate) fn overdue(&self, limit: u64, now: u64) -> (Option<(&RecordPosition, u64)>, bool) {
+        let retained = |(topic, partition, offset): &RecordPosition| {
+            self.log_starts.get(&(topic.clone(), *partition)).is_none_or(|start| start <= offset)
         };
-        let late = |(place, at): &(&Place, &u64)| self.heard.get(*place).copied().unwrap_or(now) > **at + limit;
-        let mut owed = self.acked.iter().filter(|(place, _)| stands(place));
-        let all = owed.clone().all(|(place, _)| self.heard.contains_key(place));
-        (owed.find(late).map(|(place, at)| (place, *at)), all)
+        let late =
+            |(record, at): &(&RecordPosition, &u64)| self.received.get(*record).copied().unwrap_or(now) > **at + limit;
+        let mut expected = self.acked.iter().filter(|(record, _)| retained(record));
+        let all = expected.clone().all(|(record, _)| self.received.contains_key(record));
+        (expected.find(late).map(|(record, at)| (record, *at)), all)
     }
 
     /// A member of a group has dealt with these records.
-    pub(crate) fn done_in_group(&mut self, group: u32, values: impl Iterator<Item = u64>) {
-        self.done.entry(group).or_default().extend(values);
+    pub(crate) fn add_consumed(&mut self, group: u32, values: impl Iterator<Item = u64>) {
+        self.consumed.entry(group).or_default().extend(values);
     }
 
     /// What the members of a group have dealt with.
-    pub(crate) fn done_in(&self, group: u32) -> &BTreeSet<u64> {
+    pub(crate) fn consumed_by(&self, group: u32) -> &BTreeSet<u64> {
         static NOTHING: BTreeSet<u64> = BTreeSet::new();
-        self.done.get(&group).unwrap_or(&NOTHING)
+        self.consumed.get(&group).unwrap_or(&NOTHING)
     }
 
     /// Every partition of every topic.

@@ -6,8 +6,8 @@ use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::by_hand::{COMMIT_VERSION, Consumer, JOIN_UNTOLD_VERSION, JOIN_VERSION, coordinator, find_coordinator};
-use super::lines::Lines;
+use super::raw_connections::Lines;
+use super::raw_member::{COMMIT_VERSION, Consumer, JOIN_UNTOLD_VERSION, JOIN_VERSION, coordinator, find_coordinator};
 use crate::scenario::SECOND;
 use crate::workload::program::{Program, WorkloadContext};
 
@@ -90,7 +90,7 @@ impl Newcomer {
 
     /// Another group, from the beginning: what was to come has not.
     fn begin_anew(&mut self, desk: &mut WorkloadContext<'_>) {
-        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.wires));
+        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
         self.attempt += 1;
         let group = format!("newcomers-{}", self.attempt);
         self.idler = Consumer::new(group.clone(), FOR_EVER_MS, REBALANCE_MS);
@@ -101,7 +101,7 @@ impl Newcomer {
 
     /// Each has a connection of its own.
     fn ask(&mut self, who: Who, desk: &mut WorkloadContext<'_>) {
-        let conn = self.lines.open(self.coordinator, &mut desk.wires);
+        let conn = self.lines.open(self.coordinator, &mut desk.net_effects);
         let (version, body) = match who {
             Who::Finder => (6, find_coordinator(&self.consumer.group)),
             Who::Idler => (JOIN_VERSION, self.idler.join()),
@@ -114,7 +114,7 @@ impl Newcomer {
             }
             Who::Newcomer if !self.consumer.assigned => (5, self.consumer.sync()),
             Who::Newcomer if self.commits < COMMITS => {
-                let places = desk.board.partitions();
+                let places = desk.shared.partitions();
                 let place = self.rng.pick(&places).cloned().expect("there are topics after the heal");
                 (COMMIT_VERSION, self.consumer.commit(place, i64::from(self.commits)))
             }
@@ -123,7 +123,7 @@ impl Newcomer {
         if who == Who::Ghost {
             self.ghost = conn;
         }
-        self.lines.send(conn, version, &body, who, &mut desk.wires);
+        self.lines.send(conn, version, &body, who, &mut desk.net_effects);
     }
 
     fn after(&mut self, pause: u64, next: Next, desk: &mut WorkloadContext<'_>) {
@@ -204,7 +204,7 @@ impl Program for Newcomer {
                 self.ask(Who::Finder, desk);
             }
             Next::Come => {
-                self.lines.cut(self.ghost, &mut desk.wires);
+                self.lines.cut(self.ghost, &mut desk.net_effects);
                 self.ask(Who::Newcomer, desk);
             }
             Next::Return => self.ask(Who::Idler, desk),
@@ -214,11 +214,11 @@ impl Program for Newcomer {
         }
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         if matches!(input, Input::Disconnected { conn } if self.lines.all().contains(&conn)) {
             return self.begin_anew(desk);
         }
-        for (who, answer) in self.lines.heard(input, &mut desk.wires) {
+        for (who, answer) in self.lines.heard(input, &mut desk.net_effects) {
             self.told(who, &answer, desk);
         }
     }

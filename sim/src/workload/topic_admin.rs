@@ -79,7 +79,7 @@ impl Program for Curator {
             return;
         }
         let Some(spec) = self.rng.pick(&self.topics).cloned() else { return };
-        let Some(partitions) = desk.board.topic(&spec.name).map(|topic| topic.partitions) else {
+        let Some(partitions) = desk.shared.topic(&spec.name).map(|topic| topic.partitions) else {
             desk.wake = Some(desk.now + self.spec.pause);
             return;
         };
@@ -99,7 +99,7 @@ impl Program for Curator {
             }
             _ => {
                 let partition = self.rng.below(partitions.unsigned_abs().into()) as i32;
-                let op = desk.log.offsets(&name, partition, Which::Latest);
+                let op = desk.recorder.offsets(&name, partition, Which::Latest);
                 let operation = Operation::ListOffsets { topic: name.clone(), partition, at: Position::Latest };
                 self.doing.begin(Doing::End(name, partition, op), operation, desk);
             }
@@ -112,19 +112,21 @@ impl Program for Curator {
         match (doing, result) {
             (Doing::End(topic, partition, op), Ok(Outcome::Offset { offset, .. })) => {
                 let offset = offset.map(|offset| offset.0);
-                desk.log.end(op, history::Outcome::Offsets { offset, timestamp: None });
+                desk.recorder.end(op, history::Outcome::Offsets { offset, timestamp: None });
                 let end = offset.unwrap_or_default();
                 let before = end - self.rng.below(end.clamp(1, 200).unsigned_abs()) as i64;
                 if self.draining || before <= 0 {
                     return;
                 }
-                let op = desk.log.begin(Op::DeleteRecords { topic: topic.clone(), partition, before });
+                let op = desk.recorder.begin(Op::DeleteRecords { topic: topic.clone(), partition, before });
                 let before = Some(Offset(before));
                 self.doing.begin(Doing::Delete(op), Operation::DeleteRecords { topic, partition, before }, desk);
             }
-            (Doing::End(_, _, op), Err(failure)) | (Doing::Delete(op), Err(failure)) => desk.log.fail(op, &failure),
-            (Doing::Delete(op), Ok(Outcome::RecordsDeleted { .. })) => desk.log.end(op, history::Outcome::Done),
-            (Doing::Grow(name, partitions), Ok(Outcome::Altered)) => desk.board.grow(&name, partitions),
+            (Doing::End(_, _, op), Err(failure)) | (Doing::Delete(op), Err(failure)) => {
+                desk.recorder.fail(op, &failure)
+            }
+            (Doing::Delete(op), Ok(Outcome::RecordsDeleted { .. })) => desk.recorder.end(op, history::Outcome::Done),
+            (Doing::Grow(name, partitions), Ok(Outcome::Altered)) => desk.shared.grow(&name, partitions),
             (Doing::Alter, Ok(Outcome::Altered)) | (Doing::Alter | Doing::Grow(..), Err(_)) => {}
             (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
         }

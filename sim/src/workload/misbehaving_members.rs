@@ -7,8 +7,10 @@ use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::by_hand::{COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions};
-use super::lines::Lines;
+use super::raw_connections::Lines;
+use super::raw_member::{
+    COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions,
+};
 use crate::scenario::GroupSpec;
 use crate::workload::program::{Program, WorkloadContext};
 
@@ -90,13 +92,13 @@ impl Strays {
     fn act(&mut self, coordinator: i32, desk: &mut WorkloadContext<'_>) {
         let at = self.rng.below(self.strays.len() as u64) as usize;
         let chance = self.rng.below(1_000);
-        let places = desk.board.partitions();
+        let places = desk.shared.partitions();
         let Some(place) = self.rng.pick(&places).cloned() else { return };
         let Stray { number, consumer, conn, waits } = &mut self.strays[at];
         if *waits {
             // Whoever waits may give up, and nobody hears of it.
             if chance < 50 {
-                conn.take().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.wires));
+                conn.take().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
                 self.strays.swap_remove(at);
             }
             return;
@@ -125,9 +127,9 @@ impl Strays {
             }
         };
         let known = conn.filter(|conn| self.lines.all().contains(conn));
-        let line = known.unwrap_or_else(|| self.lines.open(coordinator, &mut desk.wires));
+        let line = known.unwrap_or_else(|| self.lines.open(coordinator, &mut desk.net_effects));
         (*conn, *waits) = (Some(line), true);
-        self.lines.send(line, version, &body, About::Consumer(*number), &mut desk.wires);
+        self.lines.send(line, version, &body, About::Consumer(*number), &mut desk.net_effects);
     }
 
     fn learn(&mut self, number: u64, answer: &ResponseBody) {
@@ -177,15 +179,21 @@ impl Program for Strays {
         self.recruit();
         if self.coordinator.is_none() || self.rng.per_mille(20) {
             let node = self.any_broker();
-            let conn = self.lines.to(node, &mut desk.wires);
-            self.lines.send(conn, FIND_VERSION, &find_coordinator(&self.group), About::Coordinator, &mut desk.wires);
+            let conn = self.lines.to(node, &mut desk.net_effects);
+            self.lines.send(
+                conn,
+                FIND_VERSION,
+                &find_coordinator(&self.group),
+                About::Coordinator,
+                &mut desk.net_effects,
+            );
         }
         if self.rng.per_mille(200) {
             // Whoever coordinated once may still think so.
             let node = self.any_broker();
             let body = positions(&self.group);
-            let conn = self.lines.to(node, &mut desk.wires);
-            self.lines.send(conn, FETCH_VERSION, &body, About::Positions, &mut desk.wires);
+            let conn = self.lines.to(node, &mut desk.net_effects);
+            self.lines.send(conn, FETCH_VERSION, &body, About::Positions, &mut desk.net_effects);
         }
         if let Some(coordinator) = self.coordinator {
             self.act(coordinator, desk);
@@ -193,7 +201,7 @@ impl Program for Strays {
         desk.wake = Some(desk.now + self.rng.between(1, self.spec.pause));
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         let gone = match &input {
             Input::Disconnected { conn } => Some(*conn),
             _ => None,
@@ -201,7 +209,7 @@ impl Program for Strays {
         for stray in self.strays.iter_mut().filter(|stray| gone.is_some() && stray.conn == gone) {
             (stray.conn, stray.waits) = (None, false);
         }
-        for (about, body) in self.lines.heard(input, &mut desk.wires) {
+        for (about, body) in self.lines.heard(input, &mut desk.net_effects) {
             match (about, body) {
                 (About::Coordinator, ResponseBody::FindCoordinator(told)) => self.coordinator = coordinator(&told),
                 (About::Consumer(number), told) => self.learn(number, &told),

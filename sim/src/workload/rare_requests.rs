@@ -15,7 +15,7 @@ use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
 use tidelog_core::rng::Rng;
 
-use super::lines::Lines;
+use super::raw_connections::Lines;
 use crate::workload::program::{Program, WorkloadContext};
 
 /// What has a configuration.
@@ -167,18 +167,18 @@ impl Program for Inquirer {
     }
 
     fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let (node, body) = self.question(&desk.board.partitions());
+        let (node, body) = self.question(&desk.shared.partitions());
         let (low, high) = served(&body);
         let version = self.rng.between(low as u64, high as u64) as i16;
-        let out: &mut Vec<Effect> = &mut desk.wires;
+        let out: &mut Vec<Effect> = &mut desk.net_effects;
         let conn = self.lines.to(node, out);
         self.lines.send(conn, version, &body, (), out);
         self.flood(out);
         desk.wake = Some(desk.now + self.rng.between(self.pause / 2, self.pause * 3 / 2));
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        for ((), body) in self.lines.heard(input, &mut desk.wires) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+        for ((), body) in self.lines.heard(input, &mut desk.net_effects) {
             let ResponseBody::Metadata(told) = body else { continue };
             for topic in told.topics {
                 let Some(name) = topic.name else { continue };

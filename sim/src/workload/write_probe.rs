@@ -46,9 +46,9 @@ impl Program for Prober {
     }
 
     fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let left = self.left.get_or_insert_with(|| desk.board.partitions());
+        let left = self.left.get_or_insert_with(|| desk.shared.partitions());
         for (topic, partition) in std::mem::take(left) {
-            let value = desk.log.value();
+            let value = desk.recorder.value();
             let record = producer::record(value, 8, desk.clocks.wall, &mut Rng::stream(value, &[]));
             let how = Sending {
                 idempotent: !self.forgets,
@@ -58,7 +58,7 @@ impl Program for Prober {
                 may_repeat: self.forgets,
                 by_key: false,
             };
-            let op = desk.log.send(&how, &record, value);
+            let op = desk.recorder.send(&how, &record, value);
             let call = self.calls.mint();
             desk.calls.push((call, Operation::Produce { topic: topic.clone(), partition: Some(partition), record }));
             self.waiting.insert(call, (topic, partition, op));
@@ -72,14 +72,14 @@ impl Program for Prober {
         match result {
             Ok(Outcome::Produced { offset, .. }) => {
                 let offset = offset.map(|offset| offset.0);
-                desk.log.sent(op, offset, -1);
+                desk.recorder.sent(op, offset, -1);
                 if let Some(offset) = offset {
-                    desk.board.acked((topic, partition, offset), desk.now);
+                    desk.shared.acked((topic, partition, offset), desk.now);
                 }
             }
             Ok(other) => panic!("a produce gave {other:?}"),
             Err(failure) => {
-                desk.log.fail(op, &failure);
+                desk.recorder.fail(op, &failure);
                 self.last_failure = failure.to_string();
                 // Its clock, or the broker's, is off by hours: the partition has answered, as its topic wants.
                 if matches!(failure, Failure::Definite { error: ErrorCode::InvalidTimestamp, .. }) {

@@ -8,8 +8,10 @@ use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::by_hand::{COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions};
-use super::lines::Lines;
+use super::raw_connections::Lines;
+use super::raw_member::{
+    COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions,
+};
 use crate::scenario::GroupSpec;
 use crate::workload::program::{Program, WorkloadContext};
 
@@ -79,7 +81,7 @@ impl Twins {
     /// One of them says something to their coordinator.
     fn act(&mut self, desk: &WorkloadContext<'_>) -> (Who, i16, tidelog_core::kafka::RequestBody) {
         self.offset += 1;
-        let place = self.rng.pick(&desk.board.partitions()).cloned();
+        let place = self.rng.pick(&desk.shared.partitions()).cloned();
         let chance = self.rng.below(1_000);
         if let Some((former, place)) = self.former.as_ref().zip(place.clone())
             && chance < 200
@@ -146,8 +148,8 @@ impl Program for Twins {
         desk.wake = Some(desk.now + self.rng.between(1, 2 * self.spec.pause));
         if self.rng.per_mille(500) {
             let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-            let conn = self.lines.to(node, &mut desk.wires);
-            let place = self.rng.pick(&desk.board.partitions()).cloned().filter(|_| !self.reader.1);
+            let conn = self.lines.to(node, &mut desk.net_effects);
+            let place = self.rng.pick(&desk.shared.partitions()).cloned().filter(|_| !self.reader.1);
             let (who, version, body) = match place {
                 Some(place) => {
                     self.offset += 1;
@@ -156,12 +158,12 @@ impl Program for Twins {
                 None if self.rng.per_mille(500) => (Who::Stranger, FETCH_VERSION, positions(&self.reader.0.group)),
                 None => (Who::Stranger, FETCH_VERSION, positions(&self.group)),
             };
-            self.lines.send(conn, version, &body, who, &mut desk.wires);
+            self.lines.send(conn, version, &body, who, &mut desk.net_effects);
         }
         if self.asked.is_some() {
             // An answer that does not come is not waited for until the end.
             if self.rng.per_mille(30) {
-                self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.wires));
+                self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
                 (self.coordinator, self.asked) = (None, None);
             }
             return;
@@ -173,14 +175,14 @@ impl Program for Twins {
                 (node, (Who::Finder, 6, find_coordinator(&self.group)))
             }
         };
-        let conn = self.lines.to(node, &mut desk.wires);
-        self.lines.send(conn, version, &body, who, &mut desk.wires);
+        let conn = self.lines.to(node, &mut desk.net_effects);
+        self.lines.send(conn, version, &body, who, &mut desk.net_effects);
         self.asked = Some(conn);
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         self.asked = self.asked.filter(|asked| !matches!(input, Input::Disconnected { conn } if conn == *asked));
-        for (who, body) in self.lines.heard(input, &mut desk.wires) {
+        for (who, body) in self.lines.heard(input, &mut desk.net_effects) {
             match who {
                 Who::Stranger => continue,
                 Who::Reader => {

@@ -11,7 +11,7 @@ const ALONE: u64 = 50;
 impl Scenario {
     /// Makes some runs those of one broker. What could not but lose what was acknowledged, or has no meaning, is left out.
     pub(super) fn draw_alone(&mut self) {
-        let mut rng = Rng::stream(self.seed, &[streams::ALONE]);
+        let mut rng = Rng::stream(self.seed, &[streams::SINGLE_BROKER]);
         if !rng.per_mille(ALONE) {
             return;
         }

@@ -17,8 +17,8 @@ use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_core::rng::Rng;
 
 use crate::scenario::RawSpec;
-use crate::workload::lines::Lines;
 use crate::workload::program::{Program, WorkloadContext};
+use crate::workload::raw_connections::Lines;
 use writer::{Books, Key, Place, Writer};
 
 /// The version of Metadata requests, and of those for producer ids, which let a producer say what it has (KIP-360).
@@ -105,7 +105,7 @@ impl Raw {
                 self.writers.push(writer);
                 continue;
             }
-            let places = desk.board.partitions();
+            let places = desk.shared.partitions();
             let (Some(place), Some(id)) = (self.rng.pick(&places).cloned(), self.ids.pop()) else {
                 return;
             };
@@ -116,7 +116,7 @@ impl Raw {
             let writer = self.writers.swap_remove(at);
             // Its id writes elsewhere, too, as ids do.
             if self.rng.per_mille(300) {
-                let places = desk.board.partitions();
+                let places = desk.shared.partitions();
                 let place = self.rng.pick(&places).cloned();
                 self.retired.extend(place.map(|place| Writer::new(place, writer.id)));
             }
@@ -137,7 +137,7 @@ impl Raw {
             let act = self.writers[at].act(&mut self.books, &mut self.rng, desk);
             acts.push((node, act.elsewhere, act.batches));
         }
-        let mut out = std::mem::take(&mut desk.wires);
+        let mut out = std::mem::take(&mut desk.net_effects);
         if let [(one, _, first), (other, _, second)] = acts.as_mut_slice()
             && one == other
             && self.rng.per_mille(700)
@@ -163,7 +163,7 @@ impl Raw {
         for conn in self.lines.all().iter().rev().skip(LINES_MAX) {
             self.lines.cut(*conn, &mut out);
         }
-        desk.wires = out;
+        desk.net_effects = out;
     }
 
     fn send(&mut self, conn: u64, batches: Vec<Key>, out: &mut Vec<Effect>) {
@@ -234,9 +234,9 @@ impl Program for Raw {
         if self.draining {
             return;
         }
-        let mut out = std::mem::take(&mut desk.wires);
+        let mut out = std::mem::take(&mut desk.net_effects);
         self.ask(&mut out);
-        desk.wires = out;
+        desk.net_effects = out;
         self.recruit(desk);
         if !self.writers.is_empty() && !self.leaders.is_empty() {
             self.act(desk);
@@ -244,10 +244,10 @@ impl Program for Raw {
         desk.wake = Some(desk.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        let mut out = std::mem::take(&mut desk.wires);
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+        let mut out = std::mem::take(&mut desk.net_effects);
         let answers = self.lines.heard(input, &mut out);
-        desk.wires = out;
+        desk.net_effects = out;
         for (about, body) in answers {
             match (about, body) {
                 (About::Leaders, ResponseBody::Metadata(response)) => {

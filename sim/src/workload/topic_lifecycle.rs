@@ -108,7 +108,7 @@ impl Admin {
         } = spec;
         let partitions = partitions as i32;
         self.fates[at].stage = Stage::Creating;
-        let op = desk.log.begin(Op::CreateTopic {
+        let op = desk.recorder.begin(Op::CreateTopic {
             topic: name.clone(),
             partitions,
             retention: kept_ms > 0 || kept_bytes > 0,
@@ -148,7 +148,7 @@ impl Admin {
                 (name.clone(), Operation::DeleteTopic { name })
             }
         };
-        let op = desk.log.begin(Op::DeleteTopic { topic });
+        let op = desk.recorder.begin(Op::DeleteTopic { topic });
         self.ask(at, op, operation, desk);
     }
 
@@ -175,7 +175,7 @@ impl Program for Admin {
     }
 
     fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if desk.board.take_hurry()
+        if desk.shared.take_deletion_request()
             && let Some(fate) = self.fates.iter_mut().find(|fate| fate.spec.deletions > 0)
             && let Stage::Standing(id) = fate.stage
         {
@@ -215,7 +215,7 @@ impl Program for Admin {
         let next = match (*stage, &result) {
             (Stage::Creating, Ok(Outcome::Created { id })) => {
                 if spec.deletions > 0 {
-                    desk.log.topic_made(op, &spec.name, *id);
+                    desk.recorder.topic_made(op, &spec.name, *id);
                 }
                 Stage::Standing(Some(*id))
             }
@@ -234,8 +234,8 @@ impl Program for Admin {
             }
         };
         match &result {
-            Ok(_) => desk.log.end(op, history::Outcome::Done),
-            Err(failure) => desk.log.fail(op, failure),
+            Ok(_) => desk.recorder.end(op, history::Outcome::Done),
+            Err(failure) => desk.recorder.fail(op, failure),
         }
         let Fate { spec, stage, .. } = &mut self.fates[at];
         *stage = next;
@@ -243,11 +243,11 @@ impl Program for Admin {
             *times += 1;
             if *times > PATIENCE && spec.replication == 3 {
                 spec.replication = 2;
-                desk.board.expect_few_replicas();
+                desk.shared.expect_few_replicas();
             }
         }
         if matches!(stage, Stage::Standing(_)) {
-            desk.board.insert(&spec.name, spec.partitions as i32, spec.deletions > 0);
+            desk.shared.insert(&spec.name, spec.partitions as i32, spec.deletions > 0);
         }
         desk.wake = self.next(desk.now);
     }

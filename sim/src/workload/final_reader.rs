@@ -62,9 +62,9 @@ impl Program for Reader {
         if !self.doing.is_idle() {
             return;
         }
-        let places = self.places.get_or_insert_with(|| desk.board.partitions()).clone();
+        let places = self.places.get_or_insert_with(|| desk.shared.partitions()).clone();
         let (doing, operation) = if let Some(place) = places.iter().find(|place| !self.ends.contains_key(*place)) {
-            let op = desk.log.offsets(&place.0, place.1, Which::Latest);
+            let op = desk.recorder.offsets(&place.0, place.1, Which::Latest);
             let (topic, partition) = place.clone();
             let at = Position::Latest;
             (Doing::End(place.clone(), op), Operation::ListOffsets { topic, partition, at })
@@ -77,7 +77,7 @@ impl Program for Reader {
             let polls = self
                 .positions
                 .iter()
-                .map(|(place, from)| (place.clone(), desk.log.poll(&place.0, place.1, *from, true)))
+                .map(|(place, from)| (place.clone(), desk.recorder.poll(&place.0, place.1, *from, true)))
                 .collect();
             let operation = Operation::Poll { max_records: 500, max_wait: Duration::from_millis(200) };
             (Doing::Poll(polls), operation)
@@ -96,14 +96,14 @@ impl Program for Reader {
                     offset: offset.map(|offset| offset.0),
                     timestamp: timestamp.map(|timestamp| timestamp.0),
                 };
-                desk.log.end(op, outcome);
+                desk.recorder.end(op, outcome);
                 if let Some(end) = offset {
                     self.ends.insert(place, end.0);
                 }
             }
             (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
                 for at in &progress {
-                    desk.log.assigned(&at.topic, at.partition);
+                    desk.recorder.assigned(&at.topic, at.partition);
                 }
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
             }
@@ -115,7 +115,7 @@ impl Program for Reader {
                         panic!("a poll of {place:?} gave no progress there");
                     };
                     let here = records.iter().filter(|record| record.topic == place.0 && record.partition == place.1);
-                    desk.log.polled(op, here, next);
+                    desk.recorder.polled(op, here, next);
                 }
             }
             (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
@@ -132,7 +132,7 @@ impl Program for Reader {
                     Doing::Assign => Vec::new(),
                     Doing::Poll(polls) => polls.into_iter().map(|(_, op)| op).collect(),
                 };
-                ops.into_iter().for_each(|op| desk.log.fail_poll(op, &failure));
+                ops.into_iter().for_each(|op| desk.recorder.fail_poll(op, &failure));
             }
         }
     }

@@ -23,7 +23,7 @@ pub enum Target {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 #[allow(missing_docs, reason = "the fields are said by the variant's sentence")]
-pub enum Act {
+pub enum LivenessCheck {
     /// A consumer waits for records in a long poll of `wait`; then a producer writes one to every partition. If `moves`, that leader is
     /// asked to stop in between, and started again soon.
     Listen { wait: u64, moves: Option<Target> },
@@ -55,31 +55,31 @@ pub enum Act {
 const EXAM_REQUESTS: u32 = 600;
 
 /// The acts of a run. In most of them an exam comes last.
-pub(super) fn draw(scenario: &Scenario) -> Vec<Act> {
+pub(super) fn draw(scenario: &Scenario) -> Vec<LivenessCheck> {
     let seed = scenario.seed;
     let mut acts = draw_timed(seed, scenario.brokers);
     // Where records are kept for seconds only, brokers are busy for as long; and compaction is after many commits of a sink, whose session
     // ends long after it.
     let busy = scenario.topics.iter().any(|topic| topic.kept_ms > 0) || scenario.connect.is_some();
-    acts.retain(|act| !busy || !matches!(act, Act::Silence { .. }));
-    if Rng::stream(seed, &[streams::ENDING, 2]).per_mille(500) {
-        acts.push(Act::Mistakes);
+    acts.retain(|act| !busy || !matches!(act, LivenessCheck::Silence { .. }));
+    if Rng::stream(seed, &[streams::LIVENESS_CHECKS, 2]).per_mille(500) {
+        acts.push(LivenessCheck::Mistakes);
     }
-    if scenario.has_groups() && Rng::stream(seed, &[streams::ENDING, 3]).per_mille(250) {
-        acts.push(Act::Join);
+    if scenario.has_groups() && Rng::stream(seed, &[streams::LIVENESS_CHECKS, 3]).per_mille(250) {
+        acts.push(LivenessCheck::Join);
     }
-    if scenario.table.is_some() && Rng::stream(seed, &[streams::ENDING, 4]).per_mille(300) {
-        acts.insert(0, Act::Compact);
+    if scenario.table.is_some() && Rng::stream(seed, &[streams::LIVENESS_CHECKS, 4]).per_mille(300) {
+        acts.insert(0, LivenessCheck::Compact);
     }
-    if Rng::stream(seed, &[streams::EXAM]).per_mille(700) {
-        acts.push(Act::Exam { requests: EXAM_REQUESTS });
+    if Rng::stream(seed, &[streams::MODEL_CHECK]).per_mille(700) {
+        acts.push(LivenessCheck::Exam { requests: EXAM_REQUESTS });
     }
     acts
 }
 
 /// Those that are about time: none in more than half of the runs.
-fn draw_timed(seed: u64, brokers: u32) -> Vec<Act> {
-    let mut rng = Rng::stream(seed, &[streams::ENDING]);
+fn draw_timed(seed: u64, brokers: u32) -> Vec<LivenessCheck> {
+    let mut rng = Rng::stream(seed, &[streams::LIVENESS_CHECKS]);
     // A broker that runs alone always has acts: there is no other broker to notice its mistakes.
     if brokers > 1 && !rng.per_mille(450) {
         return Vec::new();
@@ -90,20 +90,20 @@ fn draw_timed(seed: u64, brokers: u32) -> Vec<Act> {
         let moves = rng.per_mille(400).then(|| leader(&mut rng));
         // A partition that comes to another leader waits for the fetch that is under way there, as with Kafka's own clients.
         let wait = if moves.is_some() { SECOND / 2 } else { 20 * SECOND };
-        acts.push(Act::Listen { wait, moves });
+        acts.push(LivenessCheck::Listen { wait, moves });
     }
     if rng.per_mille(400) {
-        acts.push(Act::Stop { target: leader(&mut rng), down: rng.between(SECOND / 10, SECOND) });
+        acts.push(LivenessCheck::Stop { target: leader(&mut rng), down: rng.between(SECOND / 10, SECOND) });
     }
     if rng.per_mille(350) {
-        let power = Rng::stream(seed, &[streams::ENDING, 1]).per_mille(500);
-        acts.push(Act::Kill { target: leader(&mut rng), down: rng.between(SECOND, 3 * SECOND), power });
+        let power = Rng::stream(seed, &[streams::LIVENESS_CHECKS, 1]).per_mille(500);
+        acts.push(LivenessCheck::Kill { target: leader(&mut rng), down: rng.between(SECOND, 3 * SECOND), power });
     }
     if rng.per_mille(350) {
-        acts.push(Act::Manage);
+        acts.push(LivenessCheck::Manage);
     }
     if rng.per_mille(400) || acts.is_empty() {
-        acts.push(Act::Silence { lasts: 20 * SECOND });
+        acts.push(LivenessCheck::Silence { lasts: 20 * SECOND });
     }
     let first = rng.below(acts.len() as u64) as usize;
     acts.rotate_left(first);

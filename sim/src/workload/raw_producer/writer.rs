@@ -48,12 +48,12 @@ impl Books {
         let mut builder = Builder::new().producer(ProducerId(key.id), key.epoch, key.first);
         let mut records = Vec::new();
         for _ in 0..key.count {
-            let value = desk.log.value();
+            let value = desk.recorder.value();
             let record = producer::record(value, value % 40, desk.clocks.wall, &mut Rng::stream(value, &[]));
             let (topic, partition) = (key.place.0.as_str(), key.place.1);
             // It may come again after its producer was forgotten, and then stands twice.
             let how = Sending { idempotent: false, acks: -1, topic, partition, may_repeat: true, by_key: false };
-            records.push(desk.log.send(&how, &record, value));
+            records.push(desk.recorder.send(&how, &record, value));
             let timestamp = record.timestamp.unwrap_or(desk.clocks.wall);
             builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
         }
@@ -70,14 +70,14 @@ impl Books {
         let Some(made) = self.made.get_mut(key).filter(|made| !made.acknowledged) else { return };
         made.acknowledged = true;
         for (offset, record) in (base..).zip(&made.records) {
-            desk.log.sent(*record, Some(offset), -1);
+            desk.recorder.sent(*record, Some(offset), -1);
         }
     }
 }
 
 /// What a writer does: the batches it sends, each in a request, and whether on another connection than before.
 #[derive(Debug, Default)]
-pub(super) struct Act {
+pub(super) struct Sends {
     pub(super) batches: Vec<Key>,
     pub(super) elsewhere: bool,
 }
@@ -162,7 +162,7 @@ impl Writer {
     }
 
     /// What it does now.
-    pub(super) fn act(&mut self, books: &mut Books, rng: &mut Rng, desk: &mut WorkloadContext<'_>) -> Act {
+    pub(super) fn act(&mut self, books: &mut Books, rng: &mut Rng, desk: &mut WorkloadContext<'_>) -> Sends {
         let act = match () {
             () if std::mem::take(&mut self.back) && !self.line.is_empty() => self.act_back(rng),
             () if self.line.is_empty() => self.act_first(rng),
@@ -175,7 +175,7 @@ impl Writer {
     }
 
     /// The first batches of all.
-    fn act_first(&mut self, rng: &mut Rng) -> Act {
+    fn act_first(&mut self, rng: &mut Rng) -> Sends {
         let batches = match rng.below(10) {
             0 => {
                 let far = rng.below(2) * (1 << 20);
@@ -187,11 +187,11 @@ impl Writer {
                 self.go_on(many, rng)
             }
         };
-        Act { batches, elsewhere: rng.per_mille(200) }
+        Sends { batches, elsewhere: rng.per_mille(200) }
     }
 
     /// After a while of silence.
-    fn act_back(&mut self, rng: &mut Rng) -> Act {
+    fn act_back(&mut self, rng: &mut Rng) -> Sends {
         let batches = match rng.below(10) {
             0 | 1 => self.go_on(2, rng),
             2..=4 => self.one_of_line(5, rng),
@@ -203,7 +203,7 @@ impl Writer {
             }
             _ => self.leap(rng),
         };
-        Act { batches, elsewhere: false }
+        Sends { batches, elsewhere: false }
     }
 
     /// A batch of the last so many in line.
@@ -213,7 +213,7 @@ impl Writer {
     }
 
     /// Its sequence is broken.
-    fn act_broken(&mut self, rng: &mut Rng) -> Act {
+    fn act_broken(&mut self, rng: &mut Rng) -> Sends {
         self.broken = false;
         let batches = match rng.below(10) {
             // It goes on after what was taken, as if it had not sent the rest.
@@ -229,16 +229,16 @@ impl Writer {
                 self.go_on(5, rng)
             }
         };
-        Act { batches, elsewhere: rng.per_mille(200) }
+        Sends { batches, elsewhere: rng.per_mille(200) }
     }
 
     /// What was not taken is sent again, in order, here or on another connection.
-    fn act_again(&mut self, rng: &mut Rng) -> Act {
+    fn act_again(&mut self, rng: &mut Rng) -> Sends {
         let open = self.line.iter().filter(|(_, taken)| !taken).map(|(key, _)| key.clone());
-        Act { batches: open.take(5).collect(), elsewhere: rng.per_mille(300) }
+        Sends { batches: open.take(5).collect(), elsewhere: rng.per_mille(300) }
     }
 
-    fn act_odd(&mut self, rng: &mut Rng) -> Act {
+    fn act_odd(&mut self, rng: &mut Rng) -> Sends {
         let mut elsewhere = false;
         let batches = match rng.below(100) {
             0..=34 => {
@@ -300,6 +300,6 @@ impl Writer {
                 keys
             }
         };
-        Act { batches, elsewhere }
+        Sends { batches, elsewhere }
     }
 }

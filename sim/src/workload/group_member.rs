@@ -84,8 +84,8 @@ impl Member {
 
     /// A partition whose end the last one does not know.
     fn unknown_end(&self, desk: &WorkloadContext<'_>) -> Option<(String, i32)> {
-        let lasting = |(topic, _): &(String, i32)| desk.board.topic(topic).is_some_and(|topic| !topic.mortal);
-        let mut places = desk.board.partitions().into_iter().filter(lasting);
+        let lasting = |(topic, _): &(String, i32)| desk.shared.topic(topic).is_some_and(|topic| !topic.recreated);
+        let mut places = desk.shared.partitions().into_iter().filter(lasting);
         places.find(|place| self.who.nth.is_none() && !self.ends.contains_key(place))
     }
 
@@ -147,9 +147,9 @@ impl Program for Member {
             }
             (Doing::Commit, Ok(Outcome::Committed { .. })) => {}
             (Doing::Poll, Ok(Outcome::Polled { records, progress })) => {
-                desk.log.reads(records.len());
+                desk.recorder.reads(records.len());
                 let values = records.iter().filter_map(|record| number(record.value.as_deref()));
-                desk.board.done_in_group(self.who.group, values);
+                desk.shared.add_consumed(self.who.group, values);
                 self.progress = progress;
                 if self.who.nth.is_none() {
                     self.draining = self.unread().is_none();

@@ -46,13 +46,13 @@ impl Program for Listener {
         }
         if self.positions.is_empty() {
             let from = self.from;
-            let all = desk.board.partitions().into_iter();
+            let all = desk.shared.partitions().into_iter();
             let partitions = all.map(|(topic, partition)| Assignment { topic, partition, from }).collect();
             self.doing.begin(Doing::Assign, Operation::Assign { partitions }, desk);
             return;
         }
         let polls = self.positions.iter().map(|((topic, partition), from)| {
-            (topic.clone(), *partition, desk.log.poll(topic, *partition, *from, false))
+            (topic.clone(), *partition, desk.recorder.poll(topic, *partition, *from, false))
         });
         let (polls, max_wait) = (Doing::Poll(polls.collect()), Duration::from_micros(self.wait));
         self.doing.begin(polls, Operation::Poll { max_records: 500, max_wait }, desk);
@@ -64,9 +64,9 @@ impl Program for Listener {
         match (doing, result) {
             (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
                 for at in &progress {
-                    desk.log.assigned(&at.topic, at.partition);
+                    desk.recorder.assigned(&at.topic, at.partition);
                     if self.from == Position::Earliest {
-                        desk.board.begins(&at.topic, at.partition, at.position.0);
+                        desk.shared.set_log_start(&at.topic, at.partition, at.position.0);
                     }
                 }
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
@@ -78,10 +78,10 @@ impl Program for Listener {
                         panic!("a poll of {topic}-{partition} gave no progress there");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
-                    desk.log.polled(op, here, next);
+                    desk.recorder.polled(op, here, next);
                 }
                 for record in records {
-                    desk.board.heard((record.topic, record.partition, record.offset.0), desk.now);
+                    desk.shared.received((record.topic, record.partition, record.offset.0), desk.now);
                 }
             }
             (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
@@ -95,7 +95,7 @@ impl Program for Listener {
                 match doing {
                     Doing::Assign => {}
                     Doing::Poll(polls) => {
-                        polls.into_iter().for_each(|(_, _, op)| desk.log.fail_poll(op, &failure));
+                        polls.into_iter().for_each(|(_, _, op)| desk.recorder.fail_poll(op, &failure));
                     }
                 }
             }

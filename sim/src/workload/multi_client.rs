@@ -46,10 +46,10 @@ impl Process {
         let mut own = WorkloadContext {
             now: desk.now,
             clocks: desk.clocks,
-            log: &mut *desk.log,
-            board: &mut *desk.board,
+            recorder: &mut *desk.recorder,
+            shared: &mut *desk.shared,
             calls: Vec::new(),
-            wires: Vec::new(),
+            net_effects: Vec::new(),
             wake: None,
         };
         thought(part.program.as_mut(), &mut own);
@@ -67,10 +67,12 @@ impl Process {
         for effect in effects {
             match effect {
                 Effect::Connect { conn, host, port } => {
-                    desk.wires.push(Effect::Connect { conn: outer(conn), host, port });
+                    desk.net_effects.push(Effect::Connect { conn: outer(conn), host, port });
                 }
-                Effect::Transmit { conn, bytes } => desk.wires.push(Effect::Transmit { conn: outer(conn), bytes }),
-                Effect::Disconnect { conn } => desk.wires.push(Effect::Disconnect { conn: outer(conn) }),
+                Effect::Transmit { conn, bytes } => {
+                    desk.net_effects.push(Effect::Transmit { conn: outer(conn), bytes })
+                }
+                Effect::Disconnect { conn } => desk.net_effects.push(Effect::Disconnect { conn: outer(conn) }),
                 Effect::WakeAt(moment) => self.parts[nth].alarm = Some(moment),
                 Effect::Completed { call, result } => {
                     self.think(nth, desk, |program, desk| program.completed(call, result, desk));
@@ -107,7 +109,7 @@ impl Program for Process {
         self.attend(desk);
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
         let count = self.parts.len() as u64;
         let inner = |conn: u64| (conn / count, (conn % count) as usize);
         let (nth, input) = match input {

@@ -24,7 +24,7 @@ const SLOW_DELETIONS: u64 = 600;
 /// The patience of the clients of a run. None of it in scenarios that were saved before it was drawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Patience {
+pub struct ClientTimeouts {
     /// The bit set of clients that wait: bit 0 is the one that makes the topics, then come producers, then consumers.
     pub clients: u64,
     /// Whether the clients that come after the heal wait, too.
@@ -36,10 +36,10 @@ pub struct Patience {
     pub poll: u64,
 }
 
-impl Patience {
+impl ClientTimeouts {
     /// A third of runs has patient clients.
     pub(super) fn draw(seed: u64, clients: u32) -> Self {
-        let mut rng = Rng::stream(seed, &[streams::PATIENCE]);
+        let mut rng = Rng::stream(seed, &[streams::CLIENT_TIMEOUTS]);
         if !rng.per_mille(340) {
             return Self { slow_deletions: SLOW_DELETIONS, ..Self::default() };
         }

@@ -90,7 +90,7 @@ impl Writer {
 
     fn write(&mut self, key: u64, desk: &mut WorkloadContext<'_>) {
         let name = format!("{key}.{}", self.names[key as usize]);
-        let version = desk.log.value();
+        let version = desk.recorder.value();
         let deletes = self.rng.per_mille(self.spec.deletions);
         let len = if self.rng.per_mille(50) { self.rng.between(1_000, 6_000) } else { self.rng.between(0, 300) };
         let record = Record {
@@ -99,7 +99,7 @@ impl Writer {
             headers: vec![(VERSION.to_owned(), Some(Bytes::copy_from_slice(&version.to_be_bytes())))],
             timestamp: Some(desk.clocks.wall),
         };
-        desk.log.tables().sent(&name, version, deletes);
+        desk.recorder.tables().sent(&name, version, deletes);
         let operation = Operation::Produce { topic: TOPIC.to_owned(), partition: Some(0), record };
         self.doing.begin(Writing::Record { key, name, version, deletes }, operation, desk);
     }
@@ -107,7 +107,7 @@ impl Writer {
     /// Deletes all but the newest records, or even those.
     fn cut(&mut self, last: Offset, desk: &mut WorkloadContext<'_>) {
         let before = (last.0 + 1 - self.rng.below(40) as i64).max(0);
-        desk.log.tables().deletes(before);
+        desk.recorder.tables().deletes(before);
         let before = Offset(before);
         let operation = Operation::DeleteRecords { topic: TOPIC.to_owned(), partition: 0, before: Some(before) };
         self.doing.begin(Writing::Cut(before.0), operation, desk);
@@ -157,12 +157,12 @@ impl Program for Writer {
                 self.made = true;
             }
             (Writing::Creating, Err(_)) => desk.wake = Some(desk.now + AGAIN),
-            (Writing::Cut(before), Ok(_)) => desk.log.tables().deleted(before),
+            (Writing::Cut(before), Ok(_)) => desk.recorder.tables().deleted(before),
             // Perhaps they go, perhaps they stay.
             (Writing::Cut(_), Err(_)) => {}
             (Writing::Record { key, name, version, deletes }, Ok(outcome)) => {
                 if let Outcome::Produced { offset, .. } = outcome {
-                    desk.log.tables().acked(&name, version, offset.map(|offset| offset.0));
+                    desk.recorder.tables().acked(&name, version, offset.map(|offset| offset.0));
                     self.last = self.last.max(offset);
                 }
                 // Most that are deleted stay so: only then is a tombstone missed.
@@ -254,7 +254,7 @@ impl Reader {
         let version = record.headers.iter().find(|(name, _)| name == VERSION).and_then(|(_, value)| value.as_deref());
         let version = version.and_then(|value| value.try_into().ok()).map_or(0, u64::from_be_bytes);
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
-        desk.log.tables().seen(reader, &key, version, record.offset.0);
+        desk.recorder.tables().seen(reader, &key, version, record.offset.0);
     }
 }
 
@@ -280,7 +280,7 @@ impl Program for Reader {
             return;
         }
         if self.read.is_none() {
-            desk.log.tables().read_begins(READER);
+            desk.recorder.tables().read_begins(READER);
         }
         let max_records = if self.draining { 500 } else { self.spec.takes as usize };
         let (doing, operation) = Read::next(self.read.as_ref(), max_records);
@@ -302,7 +302,7 @@ impl Program for Reader {
                 });
                 if let Some(read) = self.read.take_if(|read| read.is_over()) {
                     let in_time = (desk.now - read.since) / 1_000 < self.spec.tombstones_stay_ms;
-                    desk.log.tables().read_ends(READER, in_time);
+                    desk.recorder.tables().read_ends(READER, in_time);
                     desk.wake = Some(desk.now + self.rng.between(self.spec.reads / 2, self.spec.reads * 3 / 2));
                 }
             }

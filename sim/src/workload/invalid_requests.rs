@@ -7,7 +7,7 @@ use tidelog_core::kafka::SUPPORTED;
 use tidelog_core::rng::Rng;
 use tidelog_properties::fields::mistakes;
 
-use super::lines::Lines;
+use super::raw_connections::Lines;
 use crate::workload::program::{Program, WorkloadContext};
 
 /// Microseconds until it asks another broker, if one is not there.
@@ -44,12 +44,12 @@ impl Program for Novice {
         let served = SUPPORTED.iter().find(|(api, ..)| *api == mistake.api_key());
         let newest = served.map(|(.., newest)| *newest).expect("it asks for what is served");
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-        let conn = self.lines.to(node, &mut desk.wires);
-        self.lines.send(conn, newest, mistake, (), &mut desk.wires);
+        let conn = self.lines.to(node, &mut desk.net_effects);
+        self.lines.send(conn, newest, mistake, (), &mut desk.net_effects);
     }
 
-    fn heard(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        let answers = self.lines.heard(input, &mut desk.wires).len();
+    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+        let answers = self.lines.heard(input, &mut desk.net_effects).len();
         self.made += answers;
         if !self.lines.wait() {
             desk.wake = Some(desk.now + if answers > 0 { 1 } else { AGAIN });
