@@ -1,9 +1,9 @@
 //! What is judged while the world runs: the white-box checkers, and what a host alone can see.
 
-mod due;
-mod ready;
-pub(crate) mod space;
-pub(crate) mod writes;
+mod deadlines;
+pub(crate) mod disk_usage;
+pub(crate) mod durability;
+mod readiness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -26,7 +26,7 @@ use tidelog_properties::sequences::{Sent, Sequences};
 use tidelog_properties::timestamps::Timestamps;
 use tidelog_properties::whitebox::Whitebox;
 
-use crate::oracle::writes::Writes;
+use crate::oracle::durability::Writes;
 use crate::report::finding::Finding;
 use crate::report::invariants;
 use crate::report::verdict::Verdict;
@@ -50,8 +50,8 @@ pub(crate) struct Oracle {
     acks_all: BTreeSet<(NodeId, ConnId, RequestId)>,
     /// Requests for producer ids that are not answered, and the id that each had.
     ids_wanted: BTreeMap<(NodeId, ConnId, RequestId), i64>,
-    due: due::Due,
-    ready: ready::Ready,
+    due: deadlines::Deadlines,
+    ready: readiness::Readiness,
     fields: Fields,
     groups: ConsumerGroups,
     /// Promises that are not held to, for once.
@@ -78,8 +78,8 @@ impl Oracle {
             acks_all: BTreeSet::new(),
             ids_wanted: BTreeMap::new(),
             writes: Writes::default(),
-            due: due::Due::default(),
-            ready: ready::Ready::default(),
+            due: deadlines::Deadlines::default(),
+            ready: readiness::Readiness::default(),
             fields: Fields::new(),
             groups: if scenario.groups.iter().any(|group| group.kept > 0) { groups.expiring() } else { groups },
             without,
@@ -131,13 +131,13 @@ impl Oracle {
     /// The process of a broker has ended.
     pub(crate) fn died(&mut self, node: NodeId) {
         self.whitebox.crashed(node);
-        self.writes.died(node);
+        self.writes.exited(node);
         self.responses.crashed(node);
         self.sequences.crashed(node);
         self.producers.crashed(node);
         self.acks_all.retain(|(of, ..)| *of != node);
         self.ids_wanted.retain(|(of, ..), _| *of != node);
-        self.due.died(node);
+        self.due.exited(node);
         self.fields.crashed(node);
         self.groups.crashed(node);
     }
@@ -192,12 +192,12 @@ impl Oracle {
 
     /// A broker hears what was said before it started.
     pub(crate) fn misled(&mut self, node: NodeId) {
-        self.ready.misled(node);
+        self.ready.exempt(node);
     }
 
     /// A broker says that it is ready.
     pub(crate) fn ready(&mut self, node: NodeId, groups: &[GroupStatus]) {
-        if let Some(sentence) = self.ready.said(node, groups) {
+        if let Some(sentence) = self.ready.check(node, groups) {
             let about = invariants::brokers_in(&sentence.to_lowercase());
             let finding =
                 Finding { property: "ready-early".to_owned(), sentence, evidence: Vec::new(), about, around: None };
@@ -468,22 +468,22 @@ impl Oracle {
 
     /// The disk of a broker is full until then.
     pub(crate) fn filled(&mut self, now: u64, node: NodeId, until: u64) {
-        self.due.filled(now, node, until);
+        self.due.disk_full(now, node, until);
     }
 
     /// A broker is asked; it promises to have asked others within `promise` microseconds.
     pub(crate) fn due(&mut self, now: u64, line: (NodeId, ConnId), id: RequestId, request: &Request, promise: u64) {
-        let allowed = due::allowed(request, promise);
-        if due::is_answered(request) {
-            self.due.asked(now, line, id, allowed, due::waits_for_room(request));
+        let allowed = deadlines::allowed(request, promise);
+        if deadlines::expects_response(request) {
+            self.due.received(now, line, id, allowed, deadlines::needs_disk_space(request));
         } else {
-            self.due.told(now, line, allowed);
+            self.due.reserve(now, line, allowed);
         }
     }
 
     /// A broker answers; until `excused` it was in no state to.
     pub(crate) fn in_time(&mut self, now: u64, line: (NodeId, ConnId), id: RequestId, excused: u64) {
-        if let Some(late) = self.due.answered(now, line, id, excused) {
+        if let Some(late) = self.due.responded(now, line, id, excused) {
             self.answered_late(&late);
         }
     }
@@ -495,8 +495,8 @@ impl Oracle {
         }
     }
 
-    fn answered_late(&mut self, late: &due::Late) {
-        let due::Late { node, conn, id, allowed, took } = *late;
+    fn answered_late(&mut self, late: &deadlines::Late) {
+        let deadlines::Late { node, conn, id, allowed, took } = *late;
         let what = format!("broker {node} did not answer request {id} on connection {conn} for {} ms", took / 1_000);
         self.late("answered-late", &what, allowed, &[node]);
     }

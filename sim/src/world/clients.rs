@@ -1,4 +1,4 @@
-//! Client connections and the clients behind them.
+//! Runs the clients and their connections to the brokers.
 
 use bytes::Bytes;
 use tidelog_core::client;
@@ -7,8 +7,8 @@ use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::{FrameReader, RequestBody, decode_request};
 use tidelog_core::rng::Rng;
 
+use super::attribution::Actor;
 use super::brokers::joined;
-use super::concern::Work;
 use super::{Phase, SimEvent, World};
 use crate::machine::clock::{Alarm, Clock};
 use crate::network::CLIENTS;
@@ -19,66 +19,68 @@ use crate::report::trace::clipped;
 use crate::scenario::ClientTurn;
 use crate::workload::program::{Program, WorkloadContext};
 
-/// How long a client tries to connect to a broker that it cannot reach, in microseconds.
+/// Time after which connecting to an unreachable broker fails, in microseconds.
 const CONNECT_TIMEOUT: u64 = 1_500_000;
 
-/// Lives of one client are so far apart among the processes of a history.
-const CLIENT_LIVES_APART: u64 = 10_000;
+/// Distance between the history's process ids for successive incarnations of one client.
+const INCARNATION_STRIDE: u64 = 10_000;
 
 impl World {
     pub(super) fn client_wake(&mut self, client: u32, at: u64) {
-        let (ring, again) = self.clients[client as usize].alarm.due(at);
-        if let Some(at) = again {
+        let (fires, next_at) = self.clients[client as usize].alarm.due(at);
+        if let Some(at) = next_at {
             self.queue.push(at, SimEvent::ClientWake { client, at });
         }
-        if ring {
+        if fires {
             self.client_step(client, client::Input::Wake);
         }
     }
 
     pub(super) fn program_wake(&mut self, client: u32, at: u64) {
-        let (ring, again) = self.clients[client as usize].thinks.due(at);
-        if let Some(at) = again {
+        let (fires, next_at) = self.clients[client as usize].program_alarm.due(at);
+        if let Some(at) = next_at {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
-        if ring {
-            let who = &mut self.clients[client as usize];
-            // What a client began it finishes unasked: a list of turns that ends with a failure has none for that.
+        if fires {
+            let state = &mut self.clients[client as usize];
+            // After the fault phase a client finishes its work without using turns, because the turn list of a shrunk
+            // run ends at the failure.
             let finishes = match self.phase {
-                Phase::Chaos => false,
+                Phase::Faults => false,
                 Phase::Settling { quiet_from, .. } => self.now >= quiet_from,
-                Phase::Ending | Phase::Reading { .. } | Phase::Closing { .. } | Phase::Done => true,
+                Phase::Liveness | Phase::Reading { .. } | Phase::Closing { .. } | Phase::Done => true,
             };
-            who.turns += u64::from(!finishes);
-            let turn = ClientTurn { client, nth: who.turns };
-            let acts = finishes || self.turns.is_empty() || self.turns.contains(&turn);
-            self.show_cluster(client);
-            self.think(client, |program, desk| match program.pause().filter(|_| !acts) {
-                Some(pause) => desk.wake = Some(desk.now + pause),
-                None => program.wake(desk),
+            state.turns += u64::from(!finishes);
+            let turn = ClientTurn { client, nth: state.turns };
+            let takes_turn = finishes || self.turns.is_empty() || self.turns.contains(&turn);
+            self.refresh_model_view(client);
+            self.run_program(client, |program, cx| match program.pause().filter(|_| !takes_turn) {
+                Some(pause) => cx.wake = Some(cx.now + pause),
+                None => program.wake(cx),
             });
         }
     }
 
-    /// Lets a program think, and hands its calls to its Kafka client.
-    fn think(&mut self, client: u32, thought: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
-        let who = &mut self.clients[client as usize];
-        // To the checkers, a client that comes back is another one: nothing orders it after what it left behind.
-        self.record.at(self.now, u64::from(client) + who.life * CLIENT_LIVES_APART);
-        let mut desk = WorkloadContext {
+    /// Runs `action` on a client's program, and passes the resulting calls to its Kafka client.
+    fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
+        let state = &mut self.clients[client as usize];
+        // A restarted client is a new process in the history: its operations are not ordered after those that it left
+        // pending.
+        self.record.at(self.now, u64::from(client) + state.incarnation * INCARNATION_STRIDE);
+        let mut cx = WorkloadContext {
             now: self.now,
-            clocks: who.clock.read(self.now),
+            clocks: state.clock.read(self.now),
             recorder: &mut self.record,
             shared: &mut self.shared,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,
         };
-        self.work = Some(Work::Client(client));
-        thought(who.program.as_mut(), &mut desk);
-        self.work = None;
-        let WorkloadContext { calls, net_effects: wires, wake, .. } = desk;
-        if let Some(at) = wake.and_then(|at| who.thinks.set(at.max(self.now + 1))) {
+        self.running = Some(Actor::Client(client));
+        action(state.program.as_mut(), &mut cx);
+        self.running = None;
+        let WorkloadContext { calls, net_effects: wires, wake, .. } = cx;
+        if let Some(at) = wake.and_then(|at| state.program_alarm.set(at.max(self.now + 1))) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
         for effect in wires {
@@ -97,21 +99,21 @@ impl World {
     }
 
     fn client_step(&mut self, client: u32, input: client::Input) {
-        let who = &mut self.clients[client as usize];
-        let now = who.clock.read(self.now);
+        let state = &mut self.clients[client as usize];
+        let now = state.clock.read(self.now);
         self.digest.word(self.now);
         self.digest.word(u64::from(CLIENTS + client));
         if self.trace.is_some() {
             let text = format!("client {client} {}", show(&input));
-            self.line(None, || text);
+            self.trace_line(None, || text);
         }
         if self.clients[client as usize].raw {
-            return self.think(client, |program, desk| program.on_network_input(input, desk));
+            return self.run_program(client, |program, cx| program.on_network_input(input, cx));
         }
         let mut client_effects = std::mem::take(&mut self.client_effects);
-        self.work = Some(Work::Client(client));
+        self.running = Some(Actor::Client(client));
         self.clients[client as usize].client.step(now, input, &mut client_effects);
-        self.work = None;
+        self.running = None;
         let mut ended = Vec::new();
         for effect in client_effects.drain(..) {
             match effect {
@@ -119,9 +121,9 @@ impl World {
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
                 client::Effect::WakeAt(moment) => {
-                    let who = &mut self.clients[client as usize];
-                    let when = who.clock.when(moment).max(self.now + 1);
-                    if let Some(at) = who.alarm.set(when) {
+                    let state = &mut self.clients[client as usize];
+                    let when = state.clock.when(moment).max(self.now + 1);
+                    if let Some(at) = state.alarm.set(when) {
                         self.queue.push(at, SimEvent::ClientWake { client, at });
                     }
                 }
@@ -132,20 +134,20 @@ impl World {
         for (call, result) in ended {
             if self.trace.is_some() {
                 let text = format!("client {client}   completed {call:?}: {}", short(&result));
-                self.line(None, || text);
+                self.trace_line(None, || text);
             }
-            self.think(client, |program, desk| program.completed(call, result, desk));
+            self.run_program(client, |program, cx| program.completed(call, result, cx));
         }
     }
 
     fn transmit(&mut self, client: u32, name: u64, bytes: Bytes) {
-        let who = &mut self.clients[client as usize];
-        let Some(id) = who.wires.get(&name).copied() else {
+        let state = &mut self.clients[client as usize];
+        let Some(id) = state.wires.get(&name).copied() else {
             return;
         };
         self.digest.bytes(&bytes);
         if let Some(wire) = self.wires.get_mut(&id) {
-            wire.up.send(self.now, bytes, &mut who.rng);
+            wire.up.send(self.now, bytes, &mut state.rng);
         }
         self.schedule(id, Direction::Up);
     }
@@ -162,19 +164,21 @@ impl World {
     }
 
     fn connect(&mut self, client: u32, name: u64, host: &str) {
-        let place = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
-        let Some(place) = place.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1) else {
+        let broker_index = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
+        let Some(broker_index) =
+            broker_index.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1)
+        else {
             panic!("a client was told to connect to `{host}`, which nobody is");
         };
         let latency = distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
-        let cut = self.net.is_cut(CLIENTS + client, place) || self.net.is_cut(place, CLIENTS + client);
+        let cut = self.net.is_cut(CLIENTS + client, broker_index) || self.net.is_cut(broker_index, CLIENTS + client);
         let at = self.now + latency;
-        match self.hosts[place as usize].process {
+        match self.hosts[broker_index as usize].process {
             Some(_) if !cut => {}
             _ => {
                 let at = if cut { self.now + CONNECT_TIMEOUT } else { at };
-                let life = self.clients[client as usize].life;
-                self.queue.push(at, SimEvent::Refused { client, life, name });
+                let incarnation = self.clients[client as usize].incarnation;
+                self.queue.push(at, SimEvent::Refused { client, incarnation, name });
                 return;
             }
         }
@@ -185,8 +189,8 @@ impl World {
             ClientConnection {
                 client,
                 name,
-                broker: place,
-                incarnation: self.hosts[place as usize].incarnation,
+                broker: broker_index,
+                incarnation: self.hosts[broker_index as usize].incarnation,
                 conn: None,
                 broker_open: false,
                 client_open: true,
@@ -201,26 +205,26 @@ impl World {
         self.queue.push(at, SimEvent::Accept { wire });
     }
 
-    pub(super) fn refused(&mut self, client: u32, life: u64, name: u64) {
-        if self.clients[client as usize].life == life {
+    pub(super) fn connection_refused(&mut self, client: u32, incarnation: u64, name: u64) {
+        if self.clients[client as usize].incarnation == incarnation {
             self.client_step(client, client::Input::Disconnected { conn: name });
         }
     }
 
-    /// A client process dies: what it asked for and was not told it will never know.
+    /// Kills a client process and restarts it after `down` microseconds. The results of its pending calls stay unknown.
     pub(super) fn kill_client(&mut self, client: u32, down: u64) {
-        let who = &mut self.clients[client as usize];
-        if who.down {
+        let state = &mut self.clients[client as usize];
+        if state.down {
             return;
         }
-        who.life += 1;
-        who.down = true;
-        let life = who.life;
-        let config = who.program.restarted(life);
-        who.client = client::Client::new(client::Config { mutants: self.mutants, ..config });
-        who.alarm = Alarm::default();
-        who.thinks = Alarm::default();
-        let wires: Vec<u64> = std::mem::take(&mut who.wires).into_values().collect();
+        state.incarnation += 1;
+        state.down = true;
+        let incarnation = state.incarnation;
+        let config = state.program.restarted(incarnation);
+        state.client = client::Client::new(client::Config { mutants: self.mutants, ..config });
+        state.alarm = Alarm::default();
+        state.program_alarm = Alarm::default();
+        let wires: Vec<u64> = std::mem::take(&mut state.wires).into_values().collect();
         for id in wires {
             let delivered = self.nemesis.per_mille(500);
             if let Some(wire) = self.wires.get_mut(&id) {
@@ -228,26 +232,26 @@ impl World {
             }
             self.break_wire(id, delivered);
         }
-        self.queue.push(self.now.saturating_add(down), SimEvent::ClientBack { client, life });
+        self.queue.push(self.now.saturating_add(down), SimEvent::RestartClient { client, incarnation });
     }
 
-    pub(super) fn client_back(&mut self, client: u32, life: u64) {
-        let who = &mut self.clients[client as usize];
-        if who.life == life && std::mem::take(&mut who.down) {
-            let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client), life]);
-            who.clock = Clock::draw(self.now, 0, &mut rng);
-            self.think(client, |program, desk| program.wake(desk));
+    pub(super) fn restart_client(&mut self, client: u32, incarnation: u64) {
+        let state = &mut self.clients[client as usize];
+        if state.incarnation == incarnation && std::mem::take(&mut state.down) {
+            let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client), incarnation]);
+            state.clock = Clock::draw(self.now, 0, &mut rng);
+            self.run_program(client, |program, cx| program.wake(cx));
         }
     }
 
-    /// The broker accepts a connection, if it is still there.
+    /// Accepts a connection at the broker, or closes it if that incarnation has ended.
     pub(super) fn accept(&mut self, id: u64) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
-        let (place, life, client) = (wire.broker, wire.incarnation, wire.client);
+        let (broker_index, incarnation, client) = (wire.broker, wire.incarnation, wire.client);
         let at = self.now + distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
-        let Some(process) = self.hosts[place as usize].alive(life) else {
+        let Some(process) = self.hosts[broker_index as usize].alive(incarnation) else {
             self.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;
         };
@@ -256,7 +260,7 @@ impl World {
         process.connections.insert(conn, id);
         wire.conn = Some(conn);
         wire.broker_open = true;
-        self.deliver(place, life, Input::Opened { conn, peer: format!("client-{client}") });
+        self.deliver(broker_index, incarnation, Input::Opened { conn, peer: format!("client-{client}") });
         self.queue.push(at, SimEvent::Connected { wire: id });
     }
 
@@ -286,8 +290,8 @@ impl World {
         }
     }
 
-    /// The first chunk of a stream has come, unless the network is cut: then it is sent again later.
-    pub(super) fn stream(&mut self, id: u64, way: Direction) {
+    /// Delivers the first chunk of a stream. During a network partition it is retransmitted later.
+    pub(super) fn deliver_chunk(&mut self, id: u64, way: Direction) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
@@ -300,9 +304,9 @@ impl World {
             return;
         }
         if self.net.is_cut(from, to) {
-            let again = self.now + distribution::RETRANSMIT.draw(&mut self.clients[wire.client as usize].rng);
+            let next_at = self.now + distribution::RETRANSMIT.draw(&mut self.clients[wire.client as usize].rng);
             stream.scheduled = true;
-            self.queue.push(again, SimEvent::Stream { wire: id, way });
+            self.queue.push(next_at, SimEvent::Stream { wire: id, way });
             return;
         }
         let chunk = stream.chunks.pop_front();
@@ -315,11 +319,11 @@ impl World {
                 }
             }
             (None, Direction::Up) => {
-                self.gone_at_broker(id);
+                self.closed_at_broker(id);
                 return;
             }
             (None, Direction::Down) => {
-                self.gone_at_client(id);
+                self.closed_at_client(id);
                 return;
             }
         }
@@ -329,12 +333,12 @@ impl World {
     fn bytes_at_broker(&mut self, id: u64, bytes: &Bytes) {
         if let Some(wire) = self.wires.get_mut(&id).filter(|wire| wire.broker_open) {
             wire.frames.feed(bytes);
-            self.requests(id);
+            self.deliver_requests(id);
         }
     }
 
-    /// Hands whole requests to the broker while it reads from the connection.
-    fn requests(&mut self, id: u64) {
+    /// Delivers the complete requests of a connection while the broker reads from it.
+    fn deliver_requests(&mut self, id: u64) {
         loop {
             let Some(wire) = self.wires.get_mut(&id).filter(|wire| wire.broker_open && !wire.muted) else {
                 return;
@@ -347,31 +351,33 @@ impl World {
             let Some(conn) = wire.conn else {
                 return;
             };
-            let (place, life) = (wire.broker, wire.incarnation);
+            let (broker_index, incarnation) = (wire.broker, wire.incarnation);
             let request = RequestId(wire.next_request);
             wire.next_request += 1;
             match decode_request(frame) {
                 Ok(mut decoded) => {
                     let client = wire.client as usize;
                     match decoded.body {
-                        RequestBody::DeleteTopics(_) => self.slow_deletion(),
-                        RequestBody::UpdateFeatures(_) => drop(self.raising.insert((place, life, conn, request))),
+                        RequestBody::DeleteTopics(_) => self.maybe_stall_during_deletion(),
+                        RequestBody::UpdateFeatures(_) => {
+                            self.level_requests.insert((broker_index, incarnation, conn, request));
+                        }
                         _ => {}
                     }
                     let skips = self.clients.get_mut(client).and_then(|client| client.skips.as_mut());
                     if skips.is_some_and(|skips| skips.apply(&mut decoded)) {
                         self.tally.fault("skipped_sequences");
                     }
-                    self.deliver(place, life, Input::Request { conn, id: request, request: decoded });
+                    self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
                 Err(error) => panic!("a broker cannot read what a client wrote: {error:?}"),
             }
         }
     }
 
-    /// A broker answers: its bytes go down the wire, in the order of the effects.
-    pub(super) fn respond(&mut self, place: u32, life: u64, at: u64, conn: ConnId, bytes: Bytes) {
-        let Some(id) = self.wire_of(place, life, conn) else {
+    /// Sends a response. Responses arrive in the order of the broker's effects.
+    pub(super) fn respond(&mut self, broker_index: u32, incarnation: u64, at: u64, conn: ConnId, bytes: Bytes) {
+        let Some(id) = self.wire_of(broker_index, incarnation, conn) else {
             return;
         };
         let Some(wire) = self.wires.get_mut(&id).filter(|wire| wire.broker_open) else {
@@ -382,10 +388,11 @@ impl World {
         self.schedule(id, Direction::Down);
     }
 
-    /// The process of a broker hears that an answer has left its machine, often after the client has it and asks for more.
-    pub(super) fn flush(&mut self, place: u32, life: u64, at: u64, conn: ConnId) {
+    /// Schedules the notification that a response has left the machine. It often arrives after the client's next
+    /// request.
+    pub(super) fn flush(&mut self, broker_index: u32, incarnation: u64, at: u64, conn: ConnId) {
         self.digest.word(conn.0);
-        if let Some(id) = self.wire_of(place, life, conn)
+        if let Some(id) = self.wire_of(broker_index, incarnation, conn)
             && let Some(wire) = self.wires.get(&id)
         {
             let late = distribution::WIRE_LATENCY.draw(&mut self.clients[wire.client as usize].rng);
@@ -397,21 +404,21 @@ impl World {
         let Some(wire) = self.wires.get(&id).filter(|wire| wire.broker_open) else {
             return;
         };
-        let (place, life) = (wire.broker, wire.incarnation);
+        let (broker_index, incarnation) = (wire.broker, wire.incarnation);
         if let Some(conn) = wire.conn {
-            self.deliver(place, life, Input::Flushed { conn });
+            self.deliver(broker_index, incarnation, Input::Flushed { conn });
         }
     }
 
-    fn wire_of(&mut self, place: u32, life: u64, conn: ConnId) -> Option<u64> {
-        self.hosts[place as usize].alive(life)?.connections.get(&conn).copied()
+    fn wire_of(&mut self, broker_index: u32, incarnation: u64, conn: ConnId) -> Option<u64> {
+        self.hosts[broker_index as usize].alive(incarnation)?.connections.get(&conn).copied()
     }
 
-    pub(super) fn broker_closes(&mut self, place: u32, life: u64, at: u64, conn: ConnId) {
-        if let Some(process) = self.hosts[place as usize].alive(life) {
+    pub(super) fn broker_closes(&mut self, broker_index: u32, incarnation: u64, at: u64, conn: ConnId) {
+        if let Some(process) = self.hosts[broker_index as usize].alive(incarnation) {
             process.closing.insert(conn);
         }
-        let Some(id) = self.wire_of(place, life, conn) else {
+        let Some(id) = self.wire_of(broker_index, incarnation, conn) else {
             return;
         };
         if let Some(wire) = self.wires.get_mut(&id) {
@@ -422,37 +429,37 @@ impl World {
         self.queue.push(at, SimEvent::BrokerHangsUp { wire: id });
     }
 
-    pub(super) fn set_muted(&mut self, place: u32, life: u64, conn: ConnId, muted: bool) {
+    pub(super) fn set_muted(&mut self, broker_index: u32, incarnation: u64, conn: ConnId, muted: bool) {
         self.digest.word(conn.0 << 1 | u64::from(muted));
-        let Some(id) = self.wire_of(place, life, conn) else {
+        let Some(id) = self.wire_of(broker_index, incarnation, conn) else {
             return;
         };
         if let Some(wire) = self.wires.get_mut(&id) {
             wire.muted = muted;
         }
         if !muted {
-            self.requests(id);
+            self.deliver_requests(id);
             self.schedule(id, Direction::Up);
         }
     }
 
-    /// The broker learns that a connection is gone.
-    pub(super) fn gone_at_broker(&mut self, id: u64) {
+    /// Notifies the broker that a connection has closed.
+    pub(super) fn closed_at_broker(&mut self, id: u64) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
-        let (place, life, conn) = (wire.broker, wire.incarnation, wire.conn);
+        let (broker_index, incarnation, conn) = (wire.broker, wire.incarnation, wire.conn);
         if std::mem::take(&mut wire.broker_open)
-            && let (Some(conn), Some(process)) = (conn, self.hosts[place as usize].alive(life))
+            && let (Some(conn), Some(process)) = (conn, self.hosts[broker_index as usize].alive(incarnation))
         {
             process.connections.remove(&conn);
-            self.deliver(place, life, Input::Closed { conn });
+            self.deliver(broker_index, incarnation, Input::Closed { conn });
         }
-        self.forget(id);
+        self.drop_wire_if_closed(id);
     }
 
-    /// The client learns that a connection is gone.
-    pub(super) fn gone_at_client(&mut self, id: u64) {
+    /// Notifies the client that a connection has closed.
+    pub(super) fn closed_at_client(&mut self, id: u64) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
         };
@@ -461,10 +468,10 @@ impl World {
             self.clients[client as usize].wires.remove(&name);
             self.client_step(client, client::Input::Disconnected { conn: name });
         }
-        self.forget(id);
+        self.drop_wire_if_closed(id);
     }
 
-    fn forget(&mut self, id: u64) {
+    fn drop_wire_if_closed(&mut self, id: u64) {
         let Some(wire) = self.wires.get(&id) else {
             return;
         };
@@ -474,7 +481,8 @@ impl World {
         }
     }
 
-    /// A connection breaks: each side learns it soon, or after what is under way has come if `delivered`.
+    /// Breaks a connection. Both sides notice shortly afterwards, or, if `delivered` is set, after the bytes in flight
+    /// arrive.
     pub(super) fn break_wire(&mut self, id: u64, delivered: bool) {
         let Some(wire) = self.wires.get_mut(&id) else {
             return;
@@ -491,18 +499,20 @@ impl World {
         self.queue.push(if delivered { down } else { soon }, SimEvent::ClientHangsUp { wire: id });
     }
 
-    /// All connections to a host break, because its process ends.
-    pub(super) fn hang_up_all(&mut self, place: u32) {
-        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.broker == place).map(|(id, _)| *id).collect();
+    /// Breaks all client connections of a broker whose process ends.
+    pub(super) fn hang_up_all(&mut self, broker_index: u32) {
+        let ids: Vec<u64> =
+            self.wires.iter().filter(|(_, wire)| wire.broker == broker_index).map(|(id, _)| *id).collect();
         for id in ids {
             let delivered = self.nemesis.per_mille(500);
             self.break_wire(id, delivered);
         }
     }
 
-    /// Connections to a host break; the process lives on.
-    pub(super) fn reset_all(&mut self, place: u32, delivered: bool) -> usize {
-        let ids: Vec<u64> = self.wires.iter().filter(|(_, wire)| wire.broker == place).map(|(id, _)| *id).collect();
+    /// Breaks all client connections of a running broker, and returns their number.
+    pub(super) fn reset_all(&mut self, broker_index: u32, delivered: bool) -> usize {
+        let ids: Vec<u64> =
+            self.wires.iter().filter(|(_, wire)| wire.broker == broker_index).map(|(id, _)| *id).collect();
         ids.iter().for_each(|id| self.break_wire(*id, delivered));
         ids.len()
     }

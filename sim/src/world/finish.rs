@@ -1,4 +1,5 @@
-//! The end of a run: settle, read everything, judge.
+//! The end of a run: waits for the cluster to settle, reads every partition, runs the final checks, and builds the
+//! outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,69 +10,70 @@ use tidelog_core::id::{FileId, FileKind, Index, NodeId, ProducerId, RaftGroupId,
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_properties::history::{self, Op, name_of};
 
-use super::concern::{Cause, Work};
+use super::attribution::{Actor, Cause};
 use super::{Phase, SimEvent, World};
 use crate::machine::host::{Host, Process};
-use crate::oracle::space;
+use crate::oracle::disk_usage;
 use crate::report::finding::Finding;
 use crate::report::invariants;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::{SECOND, TopicSpec};
 use crate::workload;
 
-/// How often progress is looked at, in microseconds.
-pub(super) const LOOK_EVERY: u64 = 250_000;
-/// How long fresh consumers may take to read everything.
-const READING: u64 = 30 * SECOND;
-/// How long brokers may take to answer what was asked before everything was read.
-const CLOSING: u64 = 4 * SECOND;
-/// The most writes to a journal in that time, in which leaders may still change, and no client writes a record.
+/// Interval between progress checks, in microseconds.
+pub(super) const POLL_INTERVAL: u64 = 250_000;
+/// Time allowed for the final consumers to read every partition, in microseconds.
+const READ_TIMEOUT: u64 = 30 * SECOND;
+/// Time allowed after the final reads for brokers to respond to pending requests, in microseconds.
+const CLOSING_TIME: u64 = 4 * SECOND;
+/// The most journal writes allowed in that time. No records are produced, but leaders may still change.
 const CLOSING_WRITES_MAX: u64 = 200;
-/// A broker that wrote nothing to its journal for so long has nothing to do.
-const RESTED: u64 = SECOND;
-/// Within that time after its start a broker has read all its files once: a run does not make more of them.
-const SCRUBBED: u64 = 5 * SECOND;
-/// A run with fewer acknowledged records tested nothing.
+/// A broker counts as idle after this many microseconds without a journal write.
+const IDLE_AFTER: u64 = SECOND;
+/// Time after its start within which a broker must have scrubbed all its files, in microseconds. Runs write little
+/// data.
+const SCRUB_TIMEOUT: u64 = 5 * SECOND;
+/// A run with fewer acknowledged records is vacuous.
 const ACKED_MIN: u64 = 100;
 
 impl World {
     pub(super) fn check_progress(&mut self) {
         let waiting = match self.phase {
-            Phase::Chaos | Phase::Done => return,
+            Phase::Faults | Phase::Done => return,
             Phase::Settling { quiet_from, .. } => {
                 if self.now >= quiet_from {
                     self.clients.iter_mut().for_each(|client| client.program.drain());
                 }
                 self.stuck_brokers().or_else(|| self.stuck_clients(quiet_from))
             }
-            Phase::Ending => None,
+            Phase::Liveness => None,
             Phase::Reading { .. } => self.stuck_clients(0),
             Phase::Closing { until } => {
                 if self.now >= until {
                     let owed = std::mem::take(&mut self.owed);
                     self.oracle.finish(self.now, owed);
-                    self.judge_muted();
-                    self.judge_replicas_of_groups();
+                    self.check_unmuted();
+                    self.check_offsets_replicas();
                     self.phase = Phase::Done;
                     return;
                 }
                 None
             }
         };
-        self.judge_lateness();
+        self.check_deadlines();
         match (self.phase, waiting) {
             (Phase::Settling { .. }, None) => {
-                self.tell(None, "every partition has a leader and every client has finished".to_owned());
-                self.begin_ending();
+                self.add_to_timeline(None, "every partition has a leader and every client has finished".to_owned());
+                self.start_liveness_checks();
             }
             (Phase::Reading { .. }, None) => {
-                self.tell(None, "everything has been read".to_owned());
+                self.add_to_timeline(None, "everything has been read".to_owned());
                 self.owed = self.oracle.owed();
                 self.hosts.iter_mut().for_each(|host| host.journal_writes_at_final_read = host.journal_writes);
-                self.phase = Phase::Closing { until: self.now + CLOSING };
+                self.phase = Phase::Closing { until: self.now + CLOSING_TIME };
             }
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
-                if self.now >= deadline && !self.reads_on(deadline) =>
+                if self.now >= deadline && !self.is_still_reading(deadline) =>
             {
                 self.oracle.stuck(&stuck, (self.now - self.scenario.chaos) / SECOND);
                 self.phase = Phase::Done;
@@ -79,45 +81,47 @@ impl World {
             }
             (
                 Phase::Settling { .. }
-                | Phase::Ending
+                | Phase::Liveness
                 | Phase::Reading { .. }
                 | Phase::Closing { .. }
-                | Phase::Chaos
+                | Phase::Faults
                 | Phase::Done,
                 _,
             ) => {}
         }
-        if self.phase == Phase::Ending {
-            self.play();
-            if self.ending_is_over() {
+        if self.phase == Phase::Liveness {
+            self.poll_liveness_check();
+            if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);
                 for member in workload::last_members(&self.scenario) {
                     self.add_client(member, 1_000);
                 }
-                self.phase = Phase::Reading { deadline: self.now + READING };
+                self.phase = Phase::Reading { deadline: self.now + READ_TIMEOUT };
             }
         }
-        self.queue.push(self.now + LOOK_EVERY, SimEvent::Check);
+        self.queue.push(self.now + POLL_INTERVAL, SimEvent::Check);
     }
 
-    /// Whether somebody who is late still reads: he has small answers and a long way to go, and is not stuck.
-    fn reads_on(&mut self, deadline: u64) -> bool {
+    /// Whether to extend the deadline because consumers still make progress, as one with a small fetch size and a long
+    /// backlog does.
+    fn is_still_reading(&mut self, deadline: u64) -> bool {
         let polled = self.record.records_polled();
-        if polled > self.read_on.0 {
-            self.read_on = (polled, self.now);
+        if polled > self.read_progress.0 {
+            self.read_progress = (polled, self.now);
         }
-        self.now < self.read_on.1 + SECOND && self.now < deadline + 4 * READING
+        self.now < self.read_progress.1 + SECOND && self.now < deadline + 4 * READ_TIMEOUT
     }
 
-    /// What was asked and should have been answered by now.
-    pub(super) fn judge_lateness(&mut self) {
+    /// Reports a response that is overdue.
+    pub(super) fn check_deadlines(&mut self) {
         let hosts = &self.hosts;
         let excused = |node: NodeId| hosts.get(node.0 as usize - 1).map_or(0, |host| host.excused_until);
         self.oracle.judge_lateness(self.now, excused);
     }
 
-    /// Where consumer groups stand is on three brokers, if the cluster began with so many: not on as many as were up when the first of them came.
-    fn judge_replicas_of_groups(&mut self) {
+    /// Checks that `__consumer_offsets` has three replicas (or one per initial voter, if there are fewer), however many
+    /// brokers were up when the topic was created.
+    fn check_offsets_replicas(&mut self) {
         if self.hosts.iter().any(|host| host.lost || host.process.is_none()) {
             return;
         }
@@ -136,16 +140,16 @@ impl World {
         }
     }
 
-    /// No client is held back any more when there is nothing left to be written.
-    fn judge_muted(&mut self) {
+    /// Checks that no connection is still muted after all writes have finished.
+    fn check_unmuted(&mut self) {
         let muted = self.wires.values().find(|wire| wire.muted && wire.broker_open && wire.client_open);
-        if let Some((place, client)) = muted.map(|wire| (wire.broker, wire.client)) {
-            let what = format!("broker {} still does not read what client {client} sends", place + 1);
-            self.oracle.late("muted", &what, CLOSING, &[NodeId(place + 1)]);
+        if let Some((broker_index, client)) = muted.map(|wire| (wire.broker, wire.client)) {
+            let problem = format!("broker {} still does not read what client {client} sends", broker_index + 1);
+            self.oracle.late("muted", &problem, CLOSING_TIME, &[NodeId(broker_index + 1)]);
         }
     }
 
-    /// What a broker still waits for.
+    /// Describes why the brokers have not settled yet, or returns `None` if they have.
     pub(super) fn stuck_brokers(&self) -> Option<String> {
         let mut led = std::collections::BTreeMap::new();
         for host in &self.hosts {
@@ -185,36 +189,36 @@ impl World {
             return Some("clients still begin new work".to_owned());
         }
         let (at, client) = self.clients.iter().enumerate().find(|(_, client)| !client.program.idle())?;
-        let troubles: Vec<String> = client.client.troubles().iter().take(3).map(ToString::to_string).collect();
-        let told =
-            if troubles.is_empty() { String::new() } else { format!("; last it was told: {}", troubles.join(", ")) };
-        Some(format!("client {at} waits for {}{told}", client.program.waiting_for()))
+        let errors: Vec<String> = client.client.troubles().iter().take(3).map(ToString::to_string).collect();
+        let last_errors =
+            if errors.is_empty() { String::new() } else { format!("; last it was told: {}", errors.join(", ")) };
+        Some(format!("client {at} waits for {}{last_errors}", client.program.waiting_for()))
     }
 
-    /// What the run says, after [`World::run`].
+    /// Runs the final checks and returns the outcome. Call it after [`World::run`].
     pub fn outcome(&mut self) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracle.is_broken_inside() {
             self.audit(self.oracle.broken());
-            self.judge_what_stands();
+            self.check_fetched_records();
         }
         let mut findings: Vec<(Verdict, Finding)> = self.oracle.found().collect();
         if findings.iter().all(|(verdict, _)| *verdict == Verdict::Liveness) && !cut_short {
             for host in &self.hosts {
                 if let Some(process) = &host.process {
-                    self.work = Some(Work::Broker(host.index, Cause::Other));
+                    self.running = Some(Actor::Broker(host.index, Cause::Other));
                     process.broker.check();
-                    self.work = None;
+                    self.running = None;
                 }
             }
-            // A consumer that did not come to the end of reading cannot say what is not there.
+            // Missing records prove nothing if the final reads did not finish.
             let stuck = !findings.is_empty();
             let seen = self.record.check().into_iter().filter(|finding| !(stuck && finding.property == "unseen"));
             findings.splice(0..0, seen.map(|finding| (Verdict::History, finding)));
             if findings.is_empty() && self.scenario.drills {
-                findings.extend(self.drills().into_iter().map(|finding| (Verdict::Invariant, finding)));
+                findings.extend(self.run_robustness_tests().into_iter().map(|finding| (Verdict::Invariant, finding)));
             }
             self.oracle.retain_promised(&mut findings);
         }
@@ -224,11 +228,12 @@ impl World {
             None if self.tally.acked < ACKED_MIN || !self.tally.touched_state() => Verdict::Vacuous,
             None => Verdict::Pass,
         };
-        self.result(verdict, findings.into_iter().map(|(_, finding)| finding).collect())
+        self.build_outcome(verdict, findings.into_iter().map(|(_, finding)| finding).collect())
     }
 
-    /// Holds what brokers showed of their partitions against what producers may leave out, and what times their topics allow.
-    fn judge_what_stands(&mut self) {
+    /// Checks the fetched records for sequence gaps, for timestamps that their topic must reject, and for records that
+    /// a consumer group skipped.
+    fn check_fetched_records(&mut self) {
         let brokers: Vec<&Broker> =
             self.hosts.iter().filter_map(|host| host.process.as_ref()).map(|process| &process.broker).collect();
         let mut deleted: BTreeMap<&str, BTreeSet<Index>> = BTreeMap::new();
@@ -242,7 +247,7 @@ impl World {
             names.extend(ids.map(|id| (id, spec.name.as_str())));
         }
         let heirs_below = |topic: TopicId| {
-            let before = deleted.get(names.get(&topic)?).and_then(|all| all.range(..created(topic)).next_back());
+            let before = deleted.get(names.get(&topic)?).and_then(|all| all.range(..creation_index(topic)).next_back());
             let first = before.map_or(0, |index| index.0 * u64::from(PRODUCER_IDS_PER_BLOCK));
             Some(ProducerId(i64::try_from(first).ok()?))
         };
@@ -257,13 +262,14 @@ impl World {
             records.iter().filter_map(move |seen| Some((poll.topic.as_str(), seen.value?)))
         });
         self.oracle.everything_read(heirs_below, values);
-        self.judge_groups();
+        self.check_consumer_groups();
     }
 
-    /// Every record that stands in a lasting topic was dealt with by every group, unless it may have gone before the group came there.
-    fn judge_groups(&mut self) {
+    /// Checks that every consumer group processed every record. Skips topics that can lose records to retention or
+    /// deletion.
+    fn check_consumer_groups(&mut self) {
         let keeps = |spec: &TopicSpec| spec.deletions == 0 && spec.kept_ms == 0 && spec.kept_bytes == 0;
-        let lasting = |topic: &str| self.scenario.topics.iter().any(|spec| spec.name == topic && keeps(spec));
+        let keeps_all = |topic: &str| self.scenario.topics.iter().any(|spec| spec.name == topic && keeps(spec));
         let mut skipped = Vec::new();
         for group in (0..).take(self.scenario.groups.len()) {
             let done = self.shared.consumed_by(group);
@@ -274,54 +280,57 @@ impl World {
                     }
                     _ => None,
                 });
-            let missed = read.filter(|(poll, _)| lasting(&poll.topic)).find_map(|(poll, records)| {
+            let missed = read.filter(|(poll, _)| keeps_all(&poll.topic)).find_map(|(poll, records)| {
                 let missed = records.iter().find(|seen| seen.value.is_some_and(|value| !done.contains(&value)))?;
                 Some(format!("{}/{} at offset {}", poll.topic, poll.partition, missed.offset))
             });
-            skipped.extend(missed.map(|place| (group, place)));
+            skipped.extend(missed.map(|record| (group, record)));
         }
-        skipped.iter().for_each(|(group, place)| self.oracle.skipped(*group, place));
+        skipped.iter().for_each(|(group, record)| self.oracle.skipped(*group, record));
     }
 
-    /// What a broker takes more of its disk than it needs, as far as it has nothing to do there.
-    fn wasted(&self, host: &Host, process: &Process) -> Option<String> {
-        let (lengths, held) = (host.disk.lengths(), process.broker.inspect().space());
+    /// Describes excess disk usage. Checks only the kinds of files that the broker is not working on.
+    fn excess_disk_usage(&self, host: &Host, process: &Process) -> Option<String> {
+        let (lengths, reported) = (host.disk.lengths(), process.broker.inspect().space());
         let settings = &host.config.settings;
         let logs = || match process.broker.inspect().has_file_io() || host.corrupted {
             true => None,
-            false => space::of_logs(&lengths, &held, settings),
+            false => disk_usage::check_idle_logs(&lengths, &reported, settings),
         };
-        if self.now.saturating_sub(host.last_journal_write) <= space::RESTED {
+        if self.now.saturating_sub(host.last_journal_write) <= disk_usage::IDLE_AFTER {
             return logs();
         }
-        space::of_resting_journal(&lengths, &held, settings).or_else(|| space::of_words(&lengths)).or_else(logs)
+        disk_usage::check_idle_journal(&lengths, &reported, settings)
+            .or_else(|| disk_usage::check_formation_files(&lengths))
+            .or_else(logs)
     }
 
-    /// Looks into every broker: what only the next leader or the next restart would show.
+    /// Audits every broker's state and files for defects that would show only after a leader change or a restart.
     fn audit(&mut self, stuck: bool) {
-        // A damaged file was closed early, and up to feature level 1 each replica closed its own; after a change of its age, many are small.
-        let alike = !self.scenario.older && self.hosts.iter().all(|host| !host.corrupted);
+        // Segment boundaries may differ between replicas after corruption, which closes a segment early, and up to
+        // feature level 1, where each replica rolls on its own. Time-based rolling creates many small segments.
+        let same_boundaries = !self.scenario.older && self.hosts.iter().all(|host| !host.corrupted);
         let timed = self.scenario.changes.is_some() || self.scenario.table.is_some();
         let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };
             let node = NodeId(host.index + 1);
             let mut audit = process.broker.inspect().audit(|file| host.disk.content(file));
-            // Where too few other brokers hold it, it cannot be made again.
+            // Injected corruption cannot be repaired if too few other brokers hold the data.
             if host.corrupted && (self.scenario.trials == 0 || self.shared.has_few_replicas() || audit.scrubs) {
                 audit.groups.iter_mut().for_each(|group| group.damage = None);
             }
-            if !alike {
+            if !same_boundaries {
                 audit.groups.iter_mut().for_each(|group| group.segments.clear());
             }
             if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
                 self.oracle.small_segments(host.index + 1, group);
             }
             let largest = crate::machine::host::segment_bytes(&self.scenario, 0);
-            if let Some((file, bytes)) = overfull(host, process, largest) {
+            if let Some((file, bytes)) = oversized_segment(host, process, largest) {
                 self.oracle.large_segment(host.index + 1, file, bytes, largest);
             }
-            if audit.scrubs && self.now > process.booted_at + SCRUBBED {
+            if audit.scrubs && self.now > process.booted_at + SCRUB_TIMEOUT {
                 self.oracle.unread(host.index + 1);
             }
             self.oracle.audited(self.now, node, &audit);
@@ -333,12 +342,12 @@ impl World {
             }
         }
         if !stuck {
-            self.audit_rested();
+            self.audit_idle();
         }
     }
 
-    /// Looks at what brokers should have done by themselves, some time after the last message.
-    pub(super) fn audit_rested(&mut self) {
+    /// Checks that the brokers have finished their cleanup. Call it some time after the last client request.
+    pub(super) fn audit_idle(&mut self) {
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };
             let node = NodeId(host.index + 1);
@@ -346,11 +355,11 @@ impl World {
             if host.corrupted {
                 audit.groups.iter_mut().for_each(|group| group.damage = None);
             }
-            if self.now.saturating_sub(host.last_journal_write) > RESTED {
+            if self.now.saturating_sub(host.last_journal_write) > IDLE_AFTER {
                 self.oracle.rested(self.now, node, &audit, self.scenario.sizes.journal_files.into());
             }
-            if let Some(what) = self.wasted(host, process) {
-                self.oracle.wasteful(host.index + 1, &what);
+            if let Some(problem) = self.excess_disk_usage(host, process) {
+                self.oracle.wasteful(host.index + 1, &problem);
             }
             let known = |file: &FileId| match file.kind() {
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
@@ -364,27 +373,28 @@ impl World {
         }
     }
 
-    /// The outcome of a run that ended in a panic with these words.
-    pub fn panicked(&mut self, words: &str) -> Outcome {
+    /// Returns the outcome of a run that panicked with `message`.
+    pub fn panicked(&mut self, message: &str) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
-        let who = self.at_work();
+        let subject = self.describe_panic();
         let finding = Finding {
             property: "no-panic".to_owned(),
-            sentence: format!("{who}: {words}"),
+            sentence: format!("{subject}: {message}"),
             evidence: Vec::new(),
             about: Vec::new(),
             around: None,
         };
-        self.result(Verdict::Panic, vec![finding])
+        self.build_outcome(Verdict::Panic, vec![finding])
     }
 
-    fn result(&self, verdict: Verdict, findings: Vec<Finding>) -> Outcome {
+    fn build_outcome(&self, verdict: Verdict, findings: Vec<Finding>) -> Outcome {
         let (about, around) = match findings.first() {
-            Some(finding) => (self.concerned(finding), finding.around),
+            Some(finding) => (self.subjects_of(finding), finding.around),
             None => (Vec::new(), None),
         };
-        // What led to it struck before it or soon after: what clients saw was often judged long after it happened.
+        // A history violation is often detected long after it happened, so show the timeline only until shortly after
+        // it.
         let until = match verdict {
             Verdict::History => around.map_or(self.now, |at| at + SECOND),
             Verdict::Pass
@@ -408,16 +418,16 @@ impl World {
     }
 }
 
-/// Whether most segments could have held the next one, too.
+/// Whether more than three, and more than a fifth, of the pairs of adjacent segments would fit into one segment.
 fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
     let pairs = group.segments.windows(2);
     let small = pairs.clone().filter(|pair| pair[0].1 + pair[1].1 <= segment_bytes).count();
     small > 3 && 5 * small > pairs.count()
 }
 
-/// A segment that held twice what it may before its last batch came, and how much that was. Twice, since one entry of
-/// groups appends several batches, and compaction may compress otherwise.
-fn overfull(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
+/// Finds a segment that exceeded twice the segment size before its last batch, and returns its size at that point. The
+/// factor allows for coordinator entries, which append several batches, and for recompression during compaction.
+fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
     let limit = segment_bytes.saturating_mul(2);
     let files = process.broker.inspect().space().written.into_iter();
     files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.corrupted).find_map(
@@ -429,8 +439,8 @@ fn overfull(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileI
     )
 }
 
-/// The index at which a topic came to be, which its id ends with.
-fn created(topic: TopicId) -> Index {
+/// Returns the metadata log index at which a topic was created. It is stored in the low bits of the topic id.
+fn creation_index(topic: TopicId) -> Index {
     let low = u64::from_be_bytes(std::array::from_fn(|at| topic.0[8 + at]));
     Index(low & (u64::MAX >> 2))
 }

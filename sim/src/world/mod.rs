@@ -1,24 +1,27 @@
-//! The world: brokers, clients, network, disks and clocks under one queue of virtual time.
+//! The simulated world: brokers, clients, network, disks and clocks, driven by one event queue in virtual time.
 //!
-//! One thread, one seed: the same scenario and plan give the same steps, byte for byte, in every build. Everything that
-//! happens goes through [`World::happen`], one thing at a time, and is chained into the trace hash.
+//! A run is single-threaded and deterministic: the same scenario and plan give the same steps, byte for byte, in every
+//! build. [`World::dispatch`] handles one event at a time, and all inputs and outputs go into the trace hash.
+//!
+//! A `broker_index` counts from 0; the broker's `node.id` is one more. Times are in virtual microseconds unless a name
+//! says otherwise.
 
+mod attribution;
 mod brokers;
+mod client_traffic;
 mod clients;
-mod concern;
-mod door;
-mod drills;
-mod epilogue;
-mod exam;
+mod delayed_messages;
 mod finish;
-mod full;
-mod hoard;
-mod lists;
+mod full_disk;
+mod liveness;
+mod model_check;
+mod nemesis;
 mod peers;
 pub(crate) mod queue;
-mod strike;
-mod trial;
-mod watch;
+mod repair_restarts;
+mod robustness_tests;
+mod step_checks;
+mod voter_lists;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,91 +54,97 @@ use crate::workload::program::Program;
 use crate::workload::sequence_gaps::SequenceGaps;
 use crate::workload::shared_state::SharedState;
 
-/// How a run is watched. None of it changes what happens.
+/// Settings of a run that are not part of its scenario or plan.
 #[derive(Default)]
 pub struct Options {
-    /// Planted bugs in every broker.
+    /// The planted bugs to enable in every broker and client.
     pub mutants: Mutants,
-    /// Gets a line for everything that happens.
+    /// Receives a trace line for every input, effect and event.
     pub trace: Option<Sink>,
-    /// Stop after so many steps, and judge nothing.
+    /// Stops the run after this many broker steps and skips the final checks.
     pub until: Option<u64>,
-    /// Keep the course of the run ([`World::course`]).
+    /// Records the trace prefix ([`World::course`]).
     pub course: bool,
-    /// What is left out of the run.
+    /// The faults and oracles to disable.
     pub without: Without,
 }
 
-/// What comes to pass at a moment of the queue. Brokers are named by place and incarnation, so that the dead get nothing.
+/// An entry of the event queue. Events for a broker carry its incarnation, so that they are dropped after a restart.
 #[derive(Debug)]
 enum SimEvent {
-    Boot { place: u32, life: u64 },
-    Turn { place: u32, life: u64, at: u64 },
-    Wake { place: u32, life: u64, at: u64 },
-    DiskDone { place: u32, life: u64, op: OpId },
-    Computed { place: u32, life: u64, job: JobId, output: Box<Output> },
+    Boot { broker_index: u32, incarnation: u64 },
+    Step { broker_index: u32, incarnation: u64, at: u64 },
+    Wake { broker_index: u32, incarnation: u64, at: u64 },
+    DiskDone { broker_index: u32, incarnation: u64, op: OpId },
+    Computed { broker_index: u32, incarnation: u64, job: JobId, output: Box<Output> },
     Peer { sent: u64, from: u32, to: u32, envelope: Box<Envelope>, how: Delivery },
     Lost { from: u32, to: u32 },
     Accept { wire: u64 },
     Connected { wire: u64 },
-    Refused { client: u32, life: u64, name: u64 },
+    Refused { client: u32, incarnation: u64, name: u64 },
     ProgramWake { client: u32, at: u64 },
     Stream { wire: u64, way: Direction },
     Flushed { wire: u64 },
     BrokerHangsUp { wire: u64 },
     ClientHangsUp { wire: u64 },
     ClientWake { client: u32, at: u64 },
-    Strike { fault: usize },
-    Mend { id: u64 },
-    Restart { place: u32, life: u64 },
-    Stop { place: u32, down: u64 },
-    Ambush { place: u32, life: u64 },
-    Trial { place: u32, left: u64 },
-    FullKill { place: u32, down: u64 },
-    FullCheck { place: u32, life: u64 },
-    ClientBack { client: u32, life: u64 },
+    InjectFault { fault: usize },
+    EndFault { id: u64 },
+    Restart { broker_index: u32, incarnation: u64 },
+    Stop { broker_index: u32, down: u64 },
+    TargetedCrash { broker_index: u32, incarnation: u64 },
+    RepairRestart { broker_index: u32, left: u64 },
+    FullKill { broker_index: u32, down: u64 },
+    FullCheck { broker_index: u32, incarnation: u64 },
+    RestartClient { client: u32, incarnation: u64 },
     Heal,
     Check,
-    Birth,
-    Relist { place: u32 },
+    CheckBootstrap,
+    CorrectVoters { broker_index: u32 },
 }
 
-/// A client process and its clocks.
+/// A client process.
 #[derive(Debug)]
 struct Client {
-    /// How often it was started again.
-    life: u64,
-    /// Killed, and not back yet.
+    /// The number of restarts so far.
+    incarnation: u64,
+    /// Whether it was killed and has not restarted yet.
     down: bool,
     program: Box<dyn Program>,
-    /// How often it thought what to do next.
+    /// The number of turns that its program was offered.
     turns: u64,
-    /// It speaks to brokers itself.
+    /// Whether the program encodes its own requests instead of using `client`.
     raw: bool,
     client: client::Client,
     clock: Clock,
     alarm: Alarm,
-    thinks: Alarm,
+    program_alarm: Alarm,
     rng: Rng,
     wires: BTreeMap<u64, u64>,
-    /// Gaps in the sequences of what it writes.
+    /// Injects gaps into its producer sequence numbers.
     skips: Option<SequenceGaps>,
 }
 
-/// Where the run is.
+/// The phases of a run, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Faults strike.
-    Chaos,
-    /// Everything is healed; clients finish what they began.
-    Settling { deadline: u64, quiet_from: u64 },
-    /// Acts whose time is measured.
-    Ending,
-    /// Fresh consumers read everything.
-    Reading { deadline: u64 },
-    /// Everything is read; what brokers still owe they have a while to give.
-    Closing { until: u64 },
-    /// It is over.
+    /// Faults are injected.
+    Faults,
+    /// All faults have ended, and clients finish their pending work.
+    Settling {
+        deadline: u64,
+        quiet_from: u64,
+    },
+    /// The liveness checks run.
+    Liveness,
+    /// New consumers read every partition.
+    Reading {
+        deadline: u64,
+    },
+    /// Brokers get time to respond to the requests that are still pending.
+    Closing {
+        until: u64,
+    },
     Done,
 }
 
@@ -154,22 +163,22 @@ pub struct World {
     wires: BTreeMap<u64, ClientConnection>,
     next_wire: u64,
     next_fault: u64,
-    /// Until then links between brokers suffer from faults.
-    rough_until: u64,
-    /// Until then a broker may miss a leader that is there.
-    misled_until: u64,
+    /// When the last network fault between brokers ends.
+    network_faults_until: u64,
+    /// Until this time, a stale list of quiescent Raft groups may make a broker lose track of a live leader.
+    stale_quiescence_until: u64,
     nemesis: Rng,
     crash_rng: Rng,
-    word_rng: Rng,
-    /// Says which read of a segment meets damage.
+    formation_rng: Rng,
+    /// Chooses the segment read that hits a flipped bit.
     read_rng: Rng,
     lost_rng: Rng,
     deletion_rng: Rng,
     targeted_crashes_left: u64,
-    piece_rng: Rng,
-    bad_pieces_left: u64,
-    /// The broker that runs with another list of voters, while it does.
-    mislisted: Option<u32>,
+    chunk_rng: Rng,
+    bad_chunks_left: u64,
+    /// The broker that currently runs with a wrong voter list.
+    wrong_voters: Option<u32>,
     samples: Samples,
     phase: Phase,
     digest: Digest,
@@ -178,39 +187,40 @@ pub struct World {
     oracle: Oracle,
     record: Recorder,
     trace: Option<Sink>,
-    course: Option<String>,
+    trace_prefix: Option<String>,
     until: Option<u64>,
     shared: SharedState,
     client_effects: Vec<client::Effect>,
     since_check: u32,
-    watch: watch::Watch,
-    /// How many records clients had read when it was last seen that they read on, and when.
-    read_on: (u64, u64),
+    step_checks: step_checks::StepChecks,
+    /// The number of records polled when reads last made progress, and the time of that.
+    read_progress: (u64, u64),
     owed: Owed,
-    hoard: hoard::Hoard,
-    /// Replicas whose configuration is joint, as far as they know.
-    unsettled: BTreeSet<(u32, RaftGroupId)>,
-    /// Disks that are no more, and since when.
-    gone: Vec<(DirectoryId, u64)>,
-    /// Clusters that have been founded.
-    founded: BTreeSet<ClusterId>,
-    ending: epilogue::Ending,
-    /// The highest feature level that some broker has seen in force after it was raised.
+    delayed: delayed_messages::DelayedMessages,
+    /// The replicas that are in a joint configuration, by broker index and Raft group.
+    joint_replicas: BTreeSet<(u32, RaftGroupId)>,
+    /// The replaced disks, each with the time of its replacement.
+    replaced_disks: Vec<(DirectoryId, u64)>,
+    /// The clusters that have been bootstrapped.
+    bootstrapped: BTreeSet<ClusterId>,
+    liveness: liveness::Liveness,
+    /// The highest feature level that any broker has reported as active.
     level: FeatureLevel,
-    /// Requests to raise it that were not refused: the controller's log may say so, in force or not. By broker and its life.
-    raising: BTreeSet<(u32, u64, ConnId, RequestId)>,
+    /// UpdateFeatures requests that have not been rejected and so may be in the metadata log, by broker index and
+    /// incarnation.
+    level_requests: BTreeSet<(u32, u64, ConnId, RequestId)>,
     mutants: Mutants,
-    /// From when on commits of members are heard by clocks that are years ahead, for a moment.
-    glitch: Option<u64>,
-    /// The broker or client that takes a step, while it does.
-    work: Option<concern::Work>,
+    /// When the wall clock glitch starts, if the scenario has one.
+    glitch_start: Option<u64>,
+    /// The broker or client that is taking a step. Used to attribute a panic.
+    running: Option<attribution::Actor>,
 }
 
-/// Every so many steps of a broker all of its invariants are asserted, whatever it touched.
+/// Interval, in broker steps, at which the broker that took the step has all its invariants asserted.
 const CHECK_EVERY: u32 = 500;
 
 impl World {
-    /// A world before its first moment.
+    /// Creates a world at time zero.
     pub fn new(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
         options.without.thin(&mut scenario, &mut plan);
         let seed = scenario.seed;
@@ -219,96 +229,98 @@ impl World {
             steps: 0,
             queue: crate::world::queue::Queue::new(),
             net: Net::new(seed, scenario.brokers, scenario.weather),
-            hosts: (0..scenario.brokers).map(|place| Host::new(place, &scenario, options.mutants)).collect(),
+            hosts: (0..scenario.brokers)
+                .map(|broker_index| Host::new(broker_index, &scenario, options.mutants))
+                .collect(),
             clients: Vec::new(),
             wires: BTreeMap::new(),
             next_wire: 1,
             next_fault: 1,
-            rough_until: 0,
-            misled_until: 0,
+            network_faults_until: 0,
+            stale_quiescence_until: 0,
             nemesis: Rng::stream(seed, &[streams::NEMESIS]),
             crash_rng: Rng::stream(seed, &[streams::TARGETED_CRASH]),
-            word_rng: Rng::stream(seed, &[streams::FORMATION_CRASH]),
+            formation_rng: Rng::stream(seed, &[streams::FORMATION_CRASH]),
             read_rng: Rng::stream(seed, &[streams::BAD_READS, 1]),
             deletion_rng: Rng::stream(seed, &[streams::SLOW_DELETION]),
             lost_rng: Rng::stream(seed, &[streams::PEER_LOSS]),
             targeted_crashes_left: scenario.rates.targeted_crash,
-            piece_rng: Rng::stream(seed, &[streams::BAD_PIECES, 1]),
-            bad_pieces_left: scenario.bad_pieces,
-            mislisted: None,
+            chunk_rng: Rng::stream(seed, &[streams::BAD_PIECES, 1]),
+            bad_chunks_left: scenario.bad_pieces,
+            wrong_voters: None,
             samples: Samples::default(),
-            phase: Phase::Chaos,
+            phase: Phase::Faults,
             digest: Digest::default(),
             story: Story::default(),
             tally: Tally::default(),
             oracle: Oracle::new(&scenario, options.without),
             record: Recorder::default(),
             trace: options.trace,
-            course: options.course.then(String::new),
+            trace_prefix: options.course.then(String::new),
             until: options.until,
             shared: SharedState::default(),
             client_effects: Vec::new(),
             since_check: 0,
-            watch: watch::Watch::default(),
-            read_on: (0, 0),
+            step_checks: step_checks::StepChecks::default(),
+            read_progress: (0, 0),
             owed: Owed::new(),
-            hoard: hoard::Hoard::new(seed, scenario.held),
-            unsettled: BTreeSet::new(),
-            gone: Vec::new(),
-            founded: BTreeSet::new(),
-            ending: epilogue::Ending::default(),
+            delayed: delayed_messages::DelayedMessages::new(seed, scenario.held),
+            joint_replicas: BTreeSet::new(),
+            replaced_disks: Vec::new(),
+            bootstrapped: BTreeSet::new(),
+            liveness: liveness::Liveness::default(),
             level: FeatureLevel::FIRST,
-            raising: BTreeSet::new(),
+            level_requests: BTreeSet::new(),
             mutants: options.mutants,
-            glitch: scenario.glitch(),
-            work: None,
+            glitch_start: scenario.glitch(),
+            running: None,
             turns: scenario.turns.iter().copied().collect(),
             scenario,
             plan,
         };
-        world.begin();
+        world.schedule_initial_events();
         world
     }
 
-    /// Plans what happens by itself: machines are switched on, clients begin, faults strike and are healed.
-    fn begin(&mut self) {
+    /// Schedules the broker and client starts, the planned faults, and the end of all faults.
+    fn schedule_initial_events(&mut self) {
         let seed = self.scenario.seed;
         self.digest.word(seed);
         let last = self.nemesis.below(u64::from(self.scenario.brokers)) as u32;
-        let mortal = self.scenario.topics.iter().filter(|topic| topic.deletions > 0);
-        self.record.set_recreated_topics(mortal.map(|topic| topic.name.clone()).collect());
-        for place in 0..self.scenario.brokers {
-            let late = if place == last { self.scenario.late } else { 0 };
+        let recreated = self.scenario.topics.iter().filter(|topic| topic.deletions > 0);
+        self.record.set_recreated_topics(recreated.map(|topic| topic.name.clone()).collect());
+        for broker_index in 0..self.scenario.brokers {
+            let late = if broker_index == last { self.scenario.late } else { 0 };
             let first = self.nemesis.below(self.scenario.spread);
-            let early = late > 0 && self.mislist(place, first + late);
-            self.queue.push(if early { first } else { first + late }, SimEvent::Boot { place, life: 0 });
+            let early = late > 0 && self.set_wrong_voters(broker_index, first + late);
+            self.queue.push(if early { first } else { first + late }, SimEvent::Boot { broker_index, incarnation: 0 });
         }
         for program in workload::programs(&self.scenario, self.mutants) {
             self.add_client(program, 20_000);
         }
-        // The first client makes the topics, then come the producers.
+        // Client 0 creates the topics. The producers follow.
         for (client, spec) in (1..).zip(&self.scenario.producers) {
             let rng = Rng::stream(seed, &[streams::SKIPS, client]);
             self.clients[client as usize].skips = (spec.skips > 0).then(|| SequenceGaps::new(spec.skips, rng));
         }
         for (fault, timed) in self.plan.faults.iter().enumerate() {
-            self.queue.push(timed.at, SimEvent::Strike { fault });
+            self.queue.push(timed.at, SimEvent::InjectFault { fault });
         }
         self.queue.push(self.scenario.chaos, SimEvent::Heal);
-        self.queue.push(self.born_by(), SimEvent::Birth);
+        self.queue.push(self.bootstrap_deadline(), SimEvent::CheckBootstrap);
     }
 
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
         let client = self.clients.len() as u32;
         let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client)]);
         let clock = Clock::draw(self.now, 0, &mut rng);
-        let mut thinks = Alarm::default();
+        let mut program_alarm = Alarm::default();
         let first = self.now + rng.below(within);
-        if let Some(at) = thinks.set(first) {
+        if let Some(at) = program_alarm.set(first) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
         self.clients.push(Client {
-            life: 0,
+            incarnation: 0,
             down: false,
             client: client::Client::new(client::Config { mutants: self.mutants, ..program.config() }),
             raw: program.is_raw(),
@@ -316,149 +328,151 @@ impl World {
             turns: 0,
             clock,
             alarm: Alarm::default(),
-            thinks,
+            program_alarm,
             rng,
             wires: BTreeMap::new(),
             skips: None,
         });
     }
 
-    /// Runs to the end: until everything was judged, an invariant broke, or the step asked for was reached.
+    /// Runs until the scenario ends, an oracle finds a violation, or [`Options::until`] is reached.
     pub fn run(&mut self) {
         while self.phase != Phase::Done {
-            let Some((at, what)) = self.queue.pop() else {
+            let Some((at, event)) = self.queue.pop() else {
                 unreachable!("before the end there is always a check to come")
             };
             debug_assert!(at >= self.now, "time does not go back");
             self.now = at;
-            // Sorting out what was found by rules that are left out takes long.
-            let looks = self.oracle.judges_all() || matches!(what, SimEvent::Strike { .. } | SimEvent::Check);
-            self.happen(what);
-            if (looks && self.oracle.broken()) || self.was_cut_short() {
+            // Filtering out the findings of disabled rules is slow, so it is not done after every event.
+            let check_now = self.oracle.judges_all() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
+            self.dispatch(event);
+            if (check_now && self.oracle.broken()) || self.was_cut_short() {
                 self.phase = Phase::Done;
             }
         }
     }
 
-    fn happen(&mut self, what: SimEvent) {
-        match what {
-            SimEvent::Boot { place, life } => self.boot(place, life),
-            SimEvent::Turn { place, life, at } => self.turn(place, life, at),
-            SimEvent::Wake { place, life, at } => self.wake(place, life, at),
-            SimEvent::DiskDone { place, life, op } => self.disk_done(place, life, op),
-            SimEvent::Computed { place, life, job, output } => {
-                self.deliver(place, life, tidelog_core::effect::Input::Computed { job, output: *output });
+    fn dispatch(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Boot { broker_index, incarnation } => self.boot(broker_index, incarnation),
+            SimEvent::Step { broker_index, incarnation, at } => self.step_broker(broker_index, incarnation, at),
+            SimEvent::Wake { broker_index, incarnation, at } => self.wake(broker_index, incarnation, at),
+            SimEvent::DiskDone { broker_index, incarnation, op } => self.disk_done(broker_index, incarnation, op),
+            SimEvent::Computed { broker_index, incarnation, job, output } => {
+                self.deliver(broker_index, incarnation, tidelog_core::effect::Input::Computed { job, output: *output });
             }
-            SimEvent::Peer { sent, from, to, envelope, how } => self.peer_arrives(sent, (from, to), *envelope, how),
+            SimEvent::Peer { sent, from, to, envelope, how } => self.deliver_envelope(sent, (from, to), *envelope, how),
             SimEvent::Lost { from, to } => self.peer_lost(from, to),
             SimEvent::Accept { wire } => self.accept(wire),
             SimEvent::Connected { wire } => self.connected(wire),
-            SimEvent::Refused { client, life, name } => self.refused(client, life, name),
-            SimEvent::Stream { wire, way } => self.stream(wire, way),
+            SimEvent::Refused { client, incarnation, name } => self.connection_refused(client, incarnation, name),
+            SimEvent::Stream { wire, way } => self.deliver_chunk(wire, way),
             SimEvent::Flushed { wire } => self.flushed(wire),
-            SimEvent::BrokerHangsUp { wire } => self.gone_at_broker(wire),
-            SimEvent::ClientHangsUp { wire } => self.gone_at_client(wire),
+            SimEvent::BrokerHangsUp { wire } => self.closed_at_broker(wire),
+            SimEvent::ClientHangsUp { wire } => self.closed_at_client(wire),
             SimEvent::ClientWake { client, at } => self.client_wake(client, at),
             SimEvent::ProgramWake { client, at } => self.program_wake(client, at),
-            SimEvent::Strike { fault } => self.strike(fault),
-            SimEvent::Mend { id } => self.mend(id),
-            SimEvent::Restart { place, life } => self.restart(place, life),
-            SimEvent::Stop { place, down } => self.ask_to_stop(place, down),
-            SimEvent::Ambush { place, life } => self.targeted_crash(place, life),
-            SimEvent::Trial { place, left } => self.trial(place, left),
-            SimEvent::FullKill { place, down } => self.full_kill(place, down),
-            SimEvent::FullCheck { place, life } => self.full_check(place, life),
-            SimEvent::ClientBack { client, life } => self.client_back(client, life),
+            SimEvent::InjectFault { fault } => self.inject_fault(fault),
+            SimEvent::EndFault { id } => self.end_fault(id),
+            SimEvent::Restart { broker_index, incarnation } => self.restart(broker_index, incarnation),
+            SimEvent::Stop { broker_index, down } => self.request_shutdown(broker_index, down),
+            SimEvent::TargetedCrash { broker_index, incarnation } => self.targeted_crash(broker_index, incarnation),
+            SimEvent::RepairRestart { broker_index, left } => self.restart_if_repaired(broker_index, left),
+            SimEvent::FullKill { broker_index, down } => self.kill_on_full_disk(broker_index, down),
+            SimEvent::FullCheck { broker_index, incarnation } => self.check_full_start(broker_index, incarnation),
+            SimEvent::RestartClient { client, incarnation } => self.restart_client(client, incarnation),
             SimEvent::Heal => self.heal(),
             SimEvent::Check => self.check_progress(),
-            SimEvent::Birth => self.judge_birth(),
-            SimEvent::Relist { place } => self.relist(place),
+            SimEvent::CheckBootstrap => self.check_bootstrapped(),
+            SimEvent::CorrectVoters { broker_index } => self.correct_voters(broker_index),
         }
     }
 
-    /// Virtual microseconds since the start.
+    /// Returns the virtual time since the start, in microseconds.
     pub fn now(&self) -> u64 {
         self.now
     }
 
-    /// Steps brokers took.
+    /// Returns the number of steps that all brokers have taken.
     pub fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// The chained hash of everything that happened so far.
+    /// Returns the hash of everything that has happened so far.
     pub fn trace_hash(&self) -> u64 {
         self.digest.value()
     }
 
-    /// A hexadecimal digit of the hash before each of the first steps, and some later ones: where two runs part, these differ within a step or two.
+    /// Returns the trace prefix: one hexadecimal digit of the trace hash for each of the first steps, and for some
+    /// later ones. The prefixes of two runs differ within a step or two of where the runs diverge. Empty unless
+    /// [`Options::course`] is set.
     pub fn course(&self) -> &str {
-        self.course.as_deref().unwrap_or_default()
+        self.trace_prefix.as_deref().unwrap_or_default()
     }
 
-    fn keep_course(&mut self) {
-        if let Some(course) = &mut self.course
+    fn extend_trace_prefix(&mut self) {
+        if let Some(course) = &mut self.trace_prefix
             && self.steps + 1 == crate::saved::failure::course_step(course.len())
         {
             course.push(char::from_digit(self.digest.value() as u32 & 0xf, 16).expect("less than 16"));
         }
     }
 
-    /// Whether it was ended by [`Options::until`]: then nothing was judged that is judged at the end.
+    /// Whether [`Options::until`] stopped the run. The final checks are skipped in that case.
     pub fn was_cut_short(&self) -> bool {
         self.until.is_some_and(|until| self.steps >= until)
     }
 
-    /// What has been counted so far.
+    /// Returns the counters of the run so far.
     pub fn tally(&self) -> &Tally {
         &self.tally
     }
 
-    /// The moments worth telling so far.
+    /// Returns the timeline so far: faults, elections, restarts and other notable events.
     pub fn story(&self) -> &Story {
         &self.story
     }
 
-    /// What every broker says of itself now; nothing if it does not run.
+    /// Returns the node id and status of every broker. The status is `None` if the broker is not running.
     pub fn statuses(&self) -> Vec<(u32, Option<Status>)> {
         let status = |host: &Host| host.process.as_ref().map(|process| process.broker.status());
         self.hosts.iter().map(|host| (host.index + 1, status(host))).collect()
     }
 
-    /// What the clients did and saw so far, as JSON lines.
+    /// Returns the history of client operations so far, as JSON lines.
     pub fn history(&self) -> String {
         self.record.history().to_json_lines()
     }
 
-    /// The turns that clients took so far, of those that may let one pass.
+    /// Returns the turns taken so far by the clients that can skip a turn. See [`Scenario::turns`].
     pub fn turns(&self) -> Vec<ClientTurn> {
-        let takes = self.clients.iter().zip(0..).filter(|(client, _)| client.program.pause().is_some());
-        let had =
-            takes.flat_map(|(client, number)| (1..=client.turns).map(move |nth| ClientTurn { client: number, nth }));
-        had.filter(|turn| self.turns.is_empty() || self.turns.contains(turn)).collect()
+        let can_skip = self.clients.iter().zip(0..).filter(|(client, _)| client.program.pause().is_some());
+        let offered =
+            can_skip.flat_map(|(client, number)| (1..=client.turns).map(move |nth| ClientTurn { client: number, nth }));
+        offered.filter(|turn| self.turns.is_empty() || self.turns.contains(turn)).collect()
     }
 
-    /// The scenario and plan that run.
+    /// Returns the scenario and plan of this run, without the disabled faults.
     pub fn inputs(&self) -> (&Scenario, &Plan) {
         (&self.scenario, &self.plan)
     }
 
-    fn line(&mut self, place: Option<u32>, text: impl FnOnce() -> String) {
+    fn trace_line(&mut self, broker_index: Option<u32>, text: impl FnOnce() -> String) {
         if let Some(sink) = &mut self.trace {
             sink(crate::report::trace::Line {
                 at: self.now,
                 step: self.steps,
-                node: place.map(|place| place + 1),
+                node: broker_index.map(|broker_index| broker_index + 1),
                 text: text(),
             });
         }
     }
 
-    /// A moment worth telling: into the story, the trace and the hash.
-    fn tell(&mut self, place: Option<u32>, text: String) {
+    /// Adds an entry to the timeline, the trace and the trace hash.
+    fn add_to_timeline(&mut self, broker_index: Option<u32>, text: String) {
         self.digest.word(self.now);
         self.digest.bytes(text.as_bytes());
-        self.line(place, || format!("*** {text}"));
-        self.story.tell(self.now, self.steps, place.map(|place| place + 1), text);
+        self.trace_line(broker_index, || format!("*** {text}"));
+        self.story.tell(self.now, self.steps, broker_index.map(|broker_index| broker_index + 1), text);
     }
 }

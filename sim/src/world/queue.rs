@@ -1,17 +1,17 @@
-//! The event queue: what happens next, by virtual time, then by the order in which it was asked for.
+//! The event queue, ordered by virtual time and then by insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// So many of the low bits of a key are its slot.
+/// The number of low bits of a key that hold the slot index.
 const SLOT_BITS: u32 = 26;
 
-/// A queue of things to come, in microseconds of virtual time.
+/// A priority queue of events, keyed by virtual microseconds.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Moment, sequence and slot in one number: the things themselves are large, and do not move.
+    /// Each key packs the time, the sequence number and the slot index. Events are large, so they stay in their slots.
     keys: BinaryHeap<Reverse<u128>>,
-    /// A key that comes before all of those. Most things are planned for at once, and so never go through the heap.
+    /// A key that is smaller than all keys in the heap. Most events are due at once and so bypass the heap.
     first: Option<u128>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
@@ -23,15 +23,15 @@ impl<T> Queue<T> {
         Self { keys: BinaryHeap::new(), first: None, slots: Vec::new(), free: Vec::new(), sequence: 0 }
     }
 
-    /// Plans `what` for the moment `at`.
+    /// Schedules `event` for time `at`.
     #[inline]
-    pub(crate) fn push(&mut self, at: u64, what: T) {
+    pub(crate) fn push(&mut self, at: u64, event: T) {
         let slot = self.free.pop().unwrap_or_else(|| {
             assert!(self.slots.len() < 1 << SLOT_BITS, "what is to come is bounded");
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[slot] = Some(what);
+        self.slots[slot] = Some(event);
         self.sequence += 1 << SLOT_BITS;
         let key = u128::from(at) << 64 | u128::from(self.sequence | slot as u64);
         let first = self.first.or_else(|| self.keys.peek().map(|key| key.0));
@@ -41,7 +41,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The next thing and its moment.
+    /// Removes the next event and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
         let key = self.first.take().or_else(|| Some(self.keys.pop()?.0))?;
         let slot = key as usize % (1 << SLOT_BITS);
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_first_then_order_of_asking() {
+    fn orders_by_time_then_by_insertion() {
         let mut queue = Queue::new();
         queue.push(5, 'c');
         queue.push(1, 'a');

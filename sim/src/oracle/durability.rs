@@ -1,64 +1,63 @@
-//! Whether what brokers call durable can be: an entry cannot stand on a disk before a write of the journal that was issued
-//! after the entry was there has come to its end. Knows the moments of writes, not what is in them.
+//! Checks that a broker reports an entry as durable only after a journal write that was issued after the append has
+//! completed. Only the order of the writes is tracked, not their contents.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::event::Event;
 use tidelog_core::id::{Index, NodeId, OpId, RaftGroupId, Term};
 
-/// The writes of one life of a broker, and what waits for them. Time is the order in which things were told.
+/// The journal writes and unpersisted entries of one incarnation, ordered by a logical clock.
 #[derive(Debug, Default)]
-struct Life {
+struct Incarnation {
     clock: u64,
     issued: BTreeMap<OpId, u64>,
-    /// When the latest write that is done was issued.
+    /// The latest issue time of any completed write.
     done: u64,
     appended: BTreeMap<(RaftGroupId, Index), (Term, u64)>,
 }
 
-/// See the module.
+/// The journal writes of all running brokers.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
-    lives: BTreeMap<NodeId, Life>,
+    incarnations: BTreeMap<NodeId, Incarnation>,
 }
 
 impl Writes {
-    /// A write of the journal is on its way.
+    /// Records that a journal write was issued.
     pub(crate) fn issued(&mut self, node: NodeId, op: OpId) {
-        let life = self.lives.entry(node).or_default();
-        life.clock += 1;
-        life.issued.insert(op, life.clock);
+        let incarnation = self.incarnations.entry(node).or_default();
+        incarnation.clock += 1;
+        incarnation.issued.insert(op, incarnation.clock);
     }
 
-    /// An operation has succeeded; whether it was a write of the journal is known here.
+    /// Records a successful disk operation. Ignores operations other than journal writes.
     pub(crate) fn done(&mut self, node: NodeId, op: OpId) {
-        let life = self.lives.entry(node).or_default();
-        let issued = life.issued.remove(&op).unwrap_or_default();
-        life.done = life.done.max(issued);
+        let incarnation = self.incarnations.entry(node).or_default();
+        let issued = incarnation.issued.remove(&op).unwrap_or_default();
+        incarnation.done = incarnation.done.max(issued);
     }
 
-    /// The life of a broker is over.
-    pub(crate) fn died(&mut self, node: NodeId) {
-        self.lives.remove(&node);
+    pub(crate) fn exited(&mut self, node: NodeId) {
+        self.incarnations.remove(&node);
     }
 
-    /// A broker says something. Gives what is wrong with it.
+    /// Tracks appends, and describes an entry that is reported as durable too early.
     pub(crate) fn event(&mut self, node: NodeId, event: &Event) -> Option<String> {
         match event {
             Event::Appended { group, index, term, .. } => {
-                let life = self.lives.entry(node).or_default();
-                life.clock += 1;
-                life.appended.insert((*group, *index), (*term, life.clock));
+                let incarnation = self.incarnations.entry(node).or_default();
+                incarnation.clock += 1;
+                incarnation.appended.insert((*group, *index), (*term, incarnation.clock));
                 None
             }
             Event::Persisted { group, index, term } => {
-                let life = self.lives.entry(node).or_default();
-                let known = life.appended.get(&(*group, *index)).copied();
-                let early = known.is_some_and(|(of, at)| of == *term && at > life.done);
+                let incarnation = self.incarnations.entry(node).or_default();
+                let known = incarnation.appended.get(&(*group, *index)).copied();
+                let early = known.is_some_and(|(of, at)| of == *term && at > incarnation.done);
                 let passed: Vec<_> =
-                    life.appended.range((*group, Index(0))..=(*group, *index)).map(|(key, _)| *key).collect();
+                    incarnation.appended.range((*group, Index(0))..=(*group, *index)).map(|(key, _)| *key).collect();
                 passed.into_iter().for_each(|key| {
-                    life.appended.remove(&key);
+                    incarnation.appended.remove(&key);
                 });
                 early.then(|| {
                     format!(
@@ -86,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_older_write_makes_nothing_newer_durable() {
+    fn write_issued_before_the_append_does_not_make_it_durable() {
         let mut writes = Writes::default();
         assert_eq!(writes.event(NODE, &appended(5, 1)), None);
         writes.issued(NODE, OpId(1));
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_issued_later_does() {
+    fn write_issued_after_the_append_makes_it_durable() {
         let mut writes = Writes::default();
         assert_eq!(writes.event(NODE, &appended(5, 1)), None);
         writes.issued(NODE, OpId(1));

@@ -1,4 +1,5 @@
-//! The last act: the examiner is shown the cluster whenever that is at rest, and what it finds is told to the oracle.
+//! Supports the model check ([`crate::Act::Exam`]): gives its client a view of the cluster whenever the cluster is
+//! idle, and reports the client's result.
 
 use std::collections::BTreeMap;
 
@@ -12,35 +13,37 @@ use crate::scenario::SECOND;
 use crate::workload::shared_state::ModelCheckResult;
 
 impl World {
-    /// Whether there can be an exam: no broker is gone for good, no clock is yet to be years ahead, and the names of the model are free.
-    pub(super) fn can_be_examined(&self) -> bool {
+    /// Whether the model check can run. It runs once, and needs all brokers, no pending clock glitch, and no scenario
+    /// topic with the model's name prefix.
+    pub(super) fn can_run_model_check(&self) -> bool {
         let named = self.scenario.topics.iter().any(|topic| topic.name.starts_with(PREFIX));
-        let glitches = self.glitch.is_some_and(|from| self.now < from + SECOND);
+        let glitches = self.glitch_start.is_some_and(|from| self.now < from + SECOND);
         !named && !glitches && self.shared.model_check.client.is_none() && self.hosts.iter().all(|host| !host.lost)
     }
 
-    /// A client is about to think.
-    pub(super) fn show_cluster(&mut self, client: u32) {
+    /// Refreshes the model check's view of the cluster if `client` is the one that runs it.
+    pub(super) fn refresh_model_view(&mut self, client: u32) {
         if self.shared.model_check.client == Some(client) {
-            self.shared.model_check.cluster = self.at_rest();
+            self.shared.model_check.cluster = self.idle_cluster();
         }
     }
 
-    /// Takes note of how the exam ended, if it just did.
-    pub(super) fn take_grade(&mut self) {
+    /// Records the result of the model check, if it has just finished.
+    pub(super) fn take_model_result(&mut self) {
         match self.shared.model_check.result.take() {
             None => {}
             Some(ModelCheckResult::Passed) => self.tally.mark("exam_passed"),
             Some(ModelCheckResult::Aborted(why)) => {
                 self.tally.mark("exam_cut_short");
-                self.tell(None, format!("the exam is cut short: {why}"));
+                self.add_to_timeline(None, format!("the exam is cut short: {why}"));
             }
             Some(ModelCheckResult::Failed(violation)) => self.oracle.violated(violation),
         }
     }
 
-    /// The cluster, if all brokers have the same image, and the leaders that the model knows of have nothing under way.
-    fn at_rest(&self) -> Option<Cluster> {
+    /// Returns a view of the cluster if all brokers have the same metadata image and the leaders of the model's
+    /// partitions have applied their whole logs.
+    fn idle_cluster(&self) -> Option<Cluster> {
         let processes: Vec<_> = self.hosts.iter().map(|host| host.process.as_ref()).collect::<Option<_>>()?;
         let image = processes.first()?.broker.inspect().image()?;
         let mut images = processes.iter().map(|process| process.broker.inspect().image());
@@ -52,8 +55,10 @@ impl World {
         let statuses: Vec<Status> = processes.iter().map(|process| process.broker.status()).collect();
         let mut topics = BTreeMap::new();
         for topic in image.topics_by_name().filter(|it| it.name.starts_with(PREFIX) || it.name == OFFSETS_TOPIC) {
-            let partitions =
-                topic.partitions.iter().map(|it| placed(&statuses, it.group, it.replicas.iter().map(|(node, _)| node)));
+            let partitions = topic
+                .partitions
+                .iter()
+                .map(|it| placement(&statuses, it.group, it.replicas.iter().map(|(node, _)| node)));
             topics.insert(topic.name.clone(), (topic.id, partitions.collect::<Option<_>>()?));
         }
         let voters = image.controllers().iter().filter(|(_, member)| member.voter).map(|(node, _)| node);
@@ -63,14 +68,15 @@ impl World {
             newest_level: FeatureLevel::NEWEST.0 as i16,
             auto_create: self.scenario.auto_create,
             clocks: (1..).zip(processes.iter().map(|process| process.clock.read(self.now).wall.0)).collect(),
-            controller: placed(&statuses, RaftGroupId::CONTROLLER, voters)?,
+            controller: placement(&statuses, RaftGroupId::CONTROLLER, voters)?,
             topics,
         })
     }
 }
 
-/// Where a group is, if a replica leads in its newest term and has applied all of its log.
-fn placed<'a>(statuses: &[Status], group: RaftGroupId, nodes: impl Iterator<Item = &'a NodeId>) -> Option<Placed> {
+/// Returns the replicas and leader of a Raft group if the leader of its newest term serves and has applied its whole
+/// log.
+fn placement<'a>(statuses: &[Status], group: RaftGroupId, nodes: impl Iterator<Item = &'a NodeId>) -> Option<Placed> {
     let replicas =
         statuses.iter().filter_map(|status| Some((status.node, status.groups.iter().find(|it| it.group == group)?)));
     let (node, leader) = replicas.max_by_key(|(_, replica)| (replica.term, replica.serving))?;

@@ -1,5 +1,7 @@
-//! Which steps of brokers are checked from inside. All would cost too much, and every so many would miss the rare ones: so the more often a
-//! kind of step was seen in a run, the more seldom it is checked. Changes nothing of what happens.
+//! Chooses the broker steps on which the broker's internal checks run.
+//!
+//! Checking every step is too slow, and checking at a fixed interval would miss the rare steps. So the more often a
+//! kind of step has occurred in a run, the less often it is checked. The checks do not affect the run.
 
 use tidelog_core::broker::Broker;
 use tidelog_core::disk::DiskCommand;
@@ -8,34 +10,35 @@ use tidelog_core::event::Event;
 use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Now;
 
-/// Kinds are told apart by so many bits of their hash.
+/// The number of hash bits that identify a kind of step.
 const KIND_BITS: u32 = 12;
 
-/// How often each kind of step was seen.
+/// Counts the steps of each kind.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct StepChecks {
     seen: Vec<u64>,
 }
 
-impl Default for Watch {
+impl Default for StepChecks {
     fn default() -> Self {
         Self { seen: vec![0; 1 << KIND_BITS] }
     }
 }
 
-impl Watch {
-    /// Lets a broker take a step. Panics if it is checked, and has left something undone or done something without a cause.
+impl StepChecks {
+    /// Runs one step of a broker. If the step is checked, panics when the broker left work undone or acted without a
+    /// cause.
     pub(super) fn step(&mut self, broker: &mut Broker, now: Now, input: Input, out: &mut Effects) {
-        let cause = of_input(&input);
+        let cause = input_kind(&input);
         let nth = self.count(cause | (u64::from(broker.check_circumstances(now)) << 16));
-        // Of n steps of a kind, three times the root of n.
+        // Checks about `3 * sqrt(n)` of the first `n` steps of a kind.
         let before = if 9 * nth - (9 * nth).isqrt().pow(2) < 9 { broker.check_before(now, &input) } else { None };
         broker.step(now, input, out);
         if let Some(before) = &before {
             broker.check_after(before, out);
         }
-        // This costs more: each time a kind has become twice as many.
-        let nth = self.count(cause | (of_output(out) << 24));
+        // This check is more expensive, so it runs only when the count of a kind has doubled.
+        let nth = self.count(cause | (output_kind(out) << 24));
         if nth.is_power_of_two() {
             broker.check_settled();
         }
@@ -48,7 +51,7 @@ impl Watch {
     }
 }
 
-fn of_input(input: &Input) -> u64 {
+fn input_kind(input: &Input) -> u64 {
     match input {
         Input::Request { request, .. } if !request.batches.is_empty() => 7,
         Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
@@ -57,11 +60,11 @@ fn of_input(input: &Input) -> u64 {
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,
         Input::Stop => 6,
-        Input::Peer { envelope, .. } => 8 + of_envelope(envelope),
+        Input::Peer { envelope, .. } => 8 + envelope_kind(envelope),
     }
 }
 
-fn of_envelope(envelope: &Envelope) -> u64 {
+fn envelope_kind(envelope: &Envelope) -> u64 {
     match envelope.copies.first().map(|message| &message.body) {
         None if !envelope.leading.is_empty() => 0,
         None => 1 + u64::from(envelope.quiescent.is_some()),
@@ -76,15 +79,15 @@ fn of_envelope(envelope: &Envelope) -> u64 {
     }
 }
 
-/// A bit for each kind of thing that is not in every step.
-fn of_output(out: &Effects) -> u64 {
+/// Returns a bit set of the uncommon events and effects of a step.
+fn output_kind(out: &Effects) -> u64 {
     let events = out.events.iter().map(|event| match event {
         Event::Elected { .. } | Event::Serving { .. } => 1,
         Event::Deposed { .. } => 2,
         Event::Configured { .. } => 3,
         Event::Checkpointed { .. } => 4,
         Event::Installing { .. } | Event::Note(_) | Event::Progress(_) => 5,
-        Event::Sometimes(mark) => 10 + mark.len() % 30,
+        Event::Sometimes(point) => 10 + point.len() % 30,
         _ => 0,
     });
     let effects = out.effects.iter().map(|effect| match effect {

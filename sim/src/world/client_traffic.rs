@@ -1,6 +1,6 @@
-//! Shows the requests that reach a broker, and the responses that leave it, to the checkers.
+//! Passes the requests that a broker receives, and the responses that it sends, to the oracles.
 //!
-//! Knows what is inside (which group a partition is, which life of a topic a name means) only to say which promise an answer makes.
+//! Reads the broker's metadata only to resolve a topic name and partition to a Raft group.
 
 use std::ops::RangeInclusive;
 
@@ -20,24 +20,24 @@ use crate::scenario::{SECOND, Scenario, TopicSpec};
 use crate::workload::history::Recorder;
 use crate::workload::incarnations;
 
-/// After so long, in microseconds, every broker of a healed cluster has heard which broker leads.
+/// Time within which every broker of a fault-free cluster learns of a new leader, in microseconds.
 const HEARD: u64 = 5 * SECOND;
 
 /// A request as it reaches a broker.
 pub(super) struct Asked<'a> {
     pub(super) now: u64,
-    /// What the broker's own clock says.
+    /// The broker's own wall clock.
     pub(super) wall: Timestamp,
-    pub(super) place: u32,
+    pub(super) broker_index: u32,
     pub(super) line: (NodeId, ConnId),
     pub(super) id: RequestId,
     pub(super) request: &'a Request,
 }
 
 impl Asked<'_> {
-    /// Shows it to the checkers of requests and responses.
+    /// Passes the request to the oracles.
     pub(super) fn shown(&self, broker: &Broker, scenario: &Scenario, oracle: &mut Oracle, record: &mut Recorder) {
-        let Self { now, wall, place, line, id, request } = *self;
+        let Self { now, wall, broker_index, line, id, request } = *self;
         let (node, conn) = line;
         oracle.asked(node, conn, id, acks(request));
         oracle.due(now, line, id, request, scenario.settings().request_timeout.0);
@@ -48,7 +48,7 @@ impl Asked<'_> {
         if let RequestBody::InitProducerId(wish) = &request.body {
             oracle.wants_id(node, conn, id, wish.producer_id);
         }
-        record.incarnations().on_request(place, broker, conn, id, request);
+        record.incarnations().on_request(broker_index, broker, conn, id, request);
         for (range, records) in bounded(&scenario.topics, wall, request) {
             oracle.offered(node, &records, &range);
         }
@@ -56,51 +56,54 @@ impl Asked<'_> {
 }
 
 impl World {
-    /// The highest feature level that the log of the controller may name: one in force, or one that was asked for and not refused.
-    pub(super) fn level_asked(&self) -> FeatureLevel {
-        if self.raising.is_empty() { self.level } else { self.level.max(self.scenario.versions().1) }
+    /// Returns the highest feature level that the metadata log may contain: the active level, or one that was requested
+    /// and not rejected.
+    pub(super) fn highest_possible_level(&self) -> FeatureLevel {
+        if self.level_requests.is_empty() { self.level } else { self.level.max(self.scenario.versions().1) }
     }
 
-    /// What an answer promises is held against what is known inside.
-    pub(super) fn answered(&mut self, place: u32, conn: ConnId, id: RequestId, response: &Response) {
+    /// Passes a response to the oracles.
+    pub(super) fn observe_response(&mut self, broker_index: u32, conn: ConnId, id: RequestId, response: &Response) {
         if let ResponseBody::Fetch(fetch) = &response.body {
-            self.oracle.served(place + 1, fetch);
+            self.oracle.served(broker_index + 1, fetch);
             self.oracle.shown(fetch);
         }
         if let ResponseBody::UpdateFeatures(told) = &response.body
             && ![ErrorCode::None, ErrorCode::RequestTimedOut].map(ErrorCode::code).contains(&told.error_code)
         {
-            self.raising.remove(&(place, self.hosts[place as usize].incarnation, conn, id));
+            self.level_requests.remove(&(broker_index, self.hosts[broker_index as usize].incarnation, conn, id));
         }
-        if let Some(process) = &self.hosts[place as usize].process {
+        if let Some(process) = &self.hosts[broker_index as usize].process {
             let groups = partitions(&process.broker, &self.scenario.topics);
             let calm = matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. });
-            let known = if calm && self.now >= self.misled_until { self.now.saturating_sub(HEARD) } else { 0 };
-            self.oracle.told((NodeId(place + 1), conn), id, response, known, &groups);
+            let known =
+                if calm && self.now >= self.stale_quiescence_until { self.now.saturating_sub(HEARD) } else { 0 };
+            self.oracle.told((NodeId(broker_index + 1), conn), id, response, known, &groups);
             if let ResponseBody::Metadata(told) = &response.body
                 && let Some(what) = misplaced(&process.broker, told)
             {
-                self.oracle.misplaced(NodeId(place + 1), &what);
+                self.oracle.misplaced(NodeId(broker_index + 1), &what);
             }
         }
         if let ResponseBody::InitProducerId(given) = &response.body
             && given.error_code == ErrorCode::None.code()
         {
-            self.oracle.gave_id(NodeId(place + 1), conn, id, given.producer_id, given.producer_epoch);
+            self.oracle.gave_id(NodeId(broker_index + 1), conn, id, given.producer_id, given.producer_epoch);
         }
-        let (ResponseBody::Produce(produce), Some(process)) = (&response.body, &self.hosts[place as usize].process)
+        let (ResponseBody::Produce(produce), Some(process)) =
+            (&response.body, &self.hosts[broker_index as usize].process)
         else {
             return;
         };
-        self.record.incarnations().on_response(place, &process.broker, conn, id, &response.body);
+        self.record.incarnations().on_response(broker_index, &process.broker, conn, id, &response.body);
         let answers = produce.responses.iter().flat_map(|topic| &topic.partition_responses);
         let answers: Vec<_> = answers.map(|answer| (answer.error_code, answer.base_offset)).collect();
-        self.oracle.taken(NodeId(place + 1), conn, id, &answers);
-        let acks_all = self.oracle.acks_all(NodeId(place + 1), conn, id);
+        self.oracle.taken(NodeId(broker_index + 1), conn, id, &answers);
+        let acks_all = self.oracle.acks_all(NodeId(broker_index + 1), conn, id);
         for topic in produce.responses.iter().filter(|_| acks_all) {
             let spec = self.scenario.topics.iter().find(|spec| spec.name == topic.name && spec.min_insync > 1);
             let known = spec.and_then(|spec| Some((spec, process.broker.inspect().topic(&topic.name)?)));
-            // Which life answered is clear only where there is one.
+            // The name of a topic that gets deleted does not identify a Raft group.
             let Some((spec, (_, groups))) = known.filter(|(spec, _)| spec.deletions == 0) else {
                 continue;
             };
@@ -109,14 +112,20 @@ impl World {
             for answer in good {
                 if let Some(group) = groups.get(answer.index as usize) {
                     let needed = spec.min_insync as usize;
-                    self.oracle.promised(self.now, NodeId(place + 1), *group, Offset(answer.base_offset), needed);
+                    self.oracle.promised(
+                        self.now,
+                        NodeId(broker_index + 1),
+                        *group,
+                        Offset(answer.base_offset),
+                        needed,
+                    );
                 }
             }
         }
     }
 }
 
-/// Which group a partition is, as a broker knows it. Which life a name means is clear only where there is one.
+/// Resolves partitions to Raft groups with a broker's metadata. Resolves names only for topics that are never deleted.
 fn partitions<'a>(broker: &'a Broker, topics: &'a [TopicSpec]) -> impl Fn(Topic<'_>, i32) -> Option<RaftGroupId> + 'a {
     let lasting = |name: &str| topics.iter().any(|spec| spec.name == name && spec.deletions == 0);
     move |topic, partition| match topic {
@@ -128,7 +137,7 @@ fn partitions<'a>(broker: &'a Broker, topics: &'a [TopicSpec]) -> impl Fn(Topic<
     }
 }
 
-/// A partition of which another replica is told first than that of its preferred leader, as tools take it.
+/// Describes a partition whose replica list does not start with its preferred leader. Kafka's tools rely on that order.
 fn misplaced(broker: &Broker, told: &MetadataResponse) -> Option<String> {
     let mut partitions = told.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     partitions.find_map(|(topic, partition)| {
@@ -143,7 +152,7 @@ fn misplaced(broker: &Broker, told: &MetadataResponse) -> Option<String> {
     })
 }
 
-/// The batches of a produce, each in the partition that this broker takes it for.
+/// Returns the batches of a Produce request, each with the Raft group that this broker resolves its partition to.
 fn offered(broker: &Broker, request: &Request) -> Vec<Option<Offer>> {
     let RequestBody::Produce(produce) = &request.body else {
         return Vec::new();
@@ -163,7 +172,7 @@ fn offered(broker: &Broker, request: &Request) -> Vec<Option<Offer>> {
 /// The timestamps that a topic allows now, and the value and timestamp of each record of a batch.
 type Bounded = (RangeInclusive<i64>, Vec<(u64, i64)>);
 
-/// The batches of a produce for topics that bound times: what their clock allows now, and the value and timestamp of each record.
+/// Returns the batches of a Produce request for topics that limit timestamps.
 fn bounded(specs: &[TopicSpec], now: Timestamp, request: &Request) -> Vec<Bounded> {
     let RequestBody::Produce(produce) = &request.body else {
         return Vec::new();
@@ -181,7 +190,6 @@ fn bounded(specs: &[TopicSpec], now: Timestamp, request: &Request) -> Vec<Bounde
     topics.zip(&request.batches).filter_map(of_batch).collect()
 }
 
-/// The acknowledgements a produce asks for.
 fn acks(request: &Request) -> Option<i16> {
     match &request.body {
         RequestBody::Produce(produce) => Some(produce.acks),

@@ -1,5 +1,5 @@
-//! Which brokers, groups and clients a failure is about: those that it names, and those that are known to be involved. And which
-//! broker or client was at work when a program panicked.
+//! Attributes a failure to brokers, Raft groups and clients, so that its report can show the relevant part of the
+//! timeline. Also identifies the broker or client that was running when a panic occurred.
 
 use tidelog_core::broker::Broker;
 use tidelog_core::effect::Input;
@@ -9,16 +9,16 @@ use super::World;
 use crate::report::finding::Finding;
 use crate::report::invariants;
 
-/// The broker or client that takes a step now.
+/// The broker or client that is taking a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Work {
-    /// A broker, because of this.
+pub(super) enum Actor {
+    /// A broker's index and the input that it handles.
     Broker(u32, Cause),
-    /// The Kafka client of a client, or its program.
+    /// A client's Kafka client or its program.
     Client(u32),
 }
 
-/// Why a broker takes a step.
+/// The input of a broker's step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
     Request(ConnId, RequestId),
@@ -41,34 +41,37 @@ impl From<&Input> for Cause {
 }
 
 impl World {
-    /// Which broker or client breaks an assertion that is broken now, and over what.
-    pub(super) fn at_work(&self) -> String {
-        let (place, cause) = match self.work {
+    /// Describes which broker or client panicked, and on which input. The text has no `: `, which separates it from the
+    /// panic message in a fingerprint.
+    pub(super) fn describe_panic(&self) -> String {
+        let (broker_index, cause) = match self.running {
             None => return "the program broke one of its own assertions".to_owned(),
-            Some(Work::Client(client)) => return format!("client {client} broke one of its own assertions"),
-            Some(Work::Broker(place, cause)) => (place, cause),
+            Some(Actor::Client(client)) => return format!("client {client} broke one of its own assertions"),
+            Some(Actor::Broker(broker_index, cause)) => (broker_index, cause),
         };
-        let of = |conn: ConnId| {
-            let wire = self.hosts[place as usize].process.as_ref().and_then(|process| process.connections.get(&conn));
+        let sender = |conn: ConnId| {
+            let wire =
+                self.hosts[broker_index as usize].process.as_ref().and_then(|process| process.connections.get(&conn));
             let client = wire.and_then(|wire| self.wires.get(wire)).map(|wire| wire.client);
             client.map_or_else(String::new, |client| format!(" of client {client}"))
         };
-        let over = match cause {
-            Cause::Request(conn, id) => format!(" over request {id} on connection {conn}{}", of(conn)),
-            Cause::Connection(conn) => format!(" over connection {conn}{}", of(conn)),
+        let handling = match cause {
+            Cause::Request(conn, id) => format!(" over request {id} on connection {conn}{}", sender(conn)),
+            Cause::Connection(conn) => format!(" over connection {conn}{}", sender(conn)),
             Cause::Peer(from) => format!(" over a message of broker {from}"),
             Cause::Disk(op) => format!(" over operation {} of its disk", op.0),
             Cause::Other => String::new(),
         };
-        format!("broker {} broke one of its own assertions{over}", place + 1)
+        format!("broker {} broke one of its own assertions{handling}", broker_index + 1)
     }
 
-    /// The words by which the moments are found that led to a failure: the brokers, groups and clients it names, the groups of the
-    /// partitions it names, and their leaders. A client that waits, and names none of that, waits for the controller.
-    pub(super) fn concerned(&self, finding: &Finding) -> Vec<String> {
+    /// Returns the search terms that select the timeline entries for a finding: the brokers, Raft groups and clients
+    /// that it names, the Raft groups of the partitions that it names, and the leaders of all those groups. A stuck
+    /// client that names none of these is assumed to wait for the controller.
+    pub(super) fn subjects_of(&self, finding: &Finding) -> Vec<String> {
         let mut about = finding.about.clone();
-        let told = finding.evidence.first().into_iter().chain([&finding.sentence]);
-        for text in told {
+        let texts = finding.evidence.first().into_iter().chain([&finding.sentence]);
+        for text in texts {
             about.extend(invariants::brokers_in(text));
             about.extend(invariants::groups_in(text));
             about.extend(invariants::clients_in(text));
@@ -78,7 +81,7 @@ impl World {
                 }
             }
         }
-        if finding.property == "stuck" && about.iter().all(|word| word.starts_with("client ")) {
+        if finding.property == "stuck" && about.iter().all(|subject| subject.starts_with("client ")) {
             about.push(invariants::group_name(RaftGroupId::CONTROLLER));
         }
         let named = self.oracle.groups().into_iter().filter(|group| about.contains(&invariants::group_name(*group)));
@@ -90,10 +93,11 @@ impl World {
         about
     }
 
-    /// The group of a partition, as far as any broker knows that is not in the middle of a step.
+    /// Looks up the Raft group of a partition. Skips a broker that panicked mid-step, as its state may be inconsistent.
     fn group_of(&self, topic: &str, partition: i32) -> Option<RaftGroupId> {
-        let at_work = |place: u32| matches!(self.work, Some(Work::Broker(other, _)) if other == place);
-        let idle = self.hosts.iter().filter(|host| !at_work(host.index));
+        let is_running =
+            |broker_index: u32| matches!(self.running, Some(Actor::Broker(other, _)) if other == broker_index);
+        let idle = self.hosts.iter().filter(|host| !is_running(host.index));
         let brokers = idle.filter_map(|host| host.process.as_ref()).map(|process| &process.broker);
         let group = |broker: &Broker| broker.inspect().topic(topic)?.1.get(usize::try_from(partition).ok()?).copied();
         brokers.filter_map(group).next()
@@ -110,16 +114,16 @@ mod tests {
     use crate::scenario::plan::Plan;
     use crate::scenario::{SECOND, Scenario};
 
-    /// A run without faults, up to the first read of the final reader.
-    fn reading() -> World {
+    /// Runs a scenario without faults until the final reader's first poll.
+    fn world_in_final_reads() -> World {
         let mut scenario = Scenario::draw(11);
         (scenario.chaos, scenario.late, scenario.ending) = (6 * SECOND, 0, Vec::new());
         let mut world = World::new(scenario, Plan::default(), Options::default());
         let is_final = |op: &Op| matches!(op, Op::Poll(Poll { is_final: true, .. }));
         while !world.record.history().records().iter().rev().take(20).any(|record| is_final(&record.op)) {
-            let (at, what) = world.queue.pop().expect("it goes on");
+            let (at, event) = world.queue.pop().expect("it goes on");
             world.now = at;
-            world.happen(what);
+            world.dispatch(event);
         }
         assert!(matches!(world.phase, Phase::Reading { .. }), "{:?}", world.phase);
         world
@@ -131,25 +135,26 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_hangs_is_stuck_and_says_what_it_was_told() {
-        let mut world = reading();
-        // The first fetch has come to a leader: that of a connection of its own, after it asked for versions.
+    fn stuck_reader_is_reported_with_its_last_errors() {
+        let mut world = world_in_final_reads();
+        // Run until the reader's first Fetch is pending on a leader. It is request 2 on its connection, after
+        // ApiVersions.
         let reader = world.clients.len() as u32 - 1;
         let fetches = |world: &World| {
             let of_reader = world.wires.values().filter(|wire| wire.client == reader);
-            let asked = of_reader.filter(|wire| wire.next_request == 3).count();
-            asked > 0
+            let fetching = of_reader.filter(|wire| wire.next_request == 3).count();
+            fetching > 0
                 && world.oracle.owed().iter().any(|(_, conn, id)| {
                     id.0 == 2 && world.wires.values().any(|wire| wire.client == reader && wire.conn == Some(*conn))
                 })
         };
         while !fetches(&world) {
-            let (at, what) = world.queue.pop().expect("it goes on");
+            let (at, event) = world.queue.pop().expect("it goes on");
             world.now = at;
-            world.happen(what);
+            world.dispatch(event);
         }
-        for place in 0..world.scenario.brokers {
-            world.end_process(place, true);
+        for broker_index in 0..world.scenario.brokers {
+            world.end_process(broker_index, true);
         }
         world.run();
         let outcome = world.outcome();
@@ -161,11 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_about_the_groups_of_its_partitions_and_who_leads_them() {
-        let world = reading();
+    fn subjects_include_the_raft_groups_and_leaders_of_named_partitions() {
+        let world = world_in_final_reads();
         let group = world.group_of("topic-0", 0).expect("it stands");
         let leader = world.oracle.leader(group).expect("it is led");
-        let about = world.concerned(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
+        let about = world.subjects_of(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
         let mut expected = vec![
             "client 4".to_owned(),
             format!("group {group}").replace("group g", "group "),
@@ -174,28 +179,29 @@ mod tests {
         expected.sort();
         assert_eq!(about, expected);
         let controller = world.oracle.leader(RaftGroupId::CONTROLLER).expect("it is led");
-        let about = world.concerned(&finding("stuck", "client 0 waits for the creation of a topic"));
+        let about = world.subjects_of(&finding("stuck", "client 0 waits for the creation of a topic"));
         assert_eq!(about, [format!("broker {controller}"), "client 0".to_owned(), "the controller".to_owned()]);
     }
 
     #[test]
-    fn who_panics_is_named_with_what_it_was_at() {
-        let mut world = reading();
-        let (place, conn, client) = world
+    fn panic_names_the_broker_and_its_input() {
+        let mut world = world_in_final_reads();
+        let (broker_index, conn, client) = world
             .wires
             .values()
             .find_map(|wire| Some((wire.broker, wire.conn?, wire.client)))
             .expect("somebody is connected");
-        world.work = Some(Work::Broker(place, Cause::Request(conn, RequestId(5))));
+        world.running = Some(Actor::Broker(broker_index, Cause::Request(conn, RequestId(5))));
         let outcome = world.panicked("a word");
         let sentence = &outcome.findings[0].sentence;
-        let who = format!("broker {} broke one of its own assertions over request 5 on connection ", place + 1);
+        let state =
+            format!("broker {} broke one of its own assertions over request 5 on connection ", broker_index + 1);
         assert!(
-            sentence.starts_with(&who) && sentence.ends_with(&format!(" of client {client}: a word")),
+            sentence.starts_with(&state) && sentence.ends_with(&format!(" of client {client}: a word")),
             "{sentence}"
         );
-        let named = format!("broker {}", place + 1);
-        assert!(world.concerned(&outcome.findings[0]).contains(&named));
+        let named = format!("broker {}", broker_index + 1);
+        assert!(world.subjects_of(&outcome.findings[0]).contains(&named));
         assert!(outcome.chain.iter().any(|moment| invariants::speaks_of(&moment.text, &named)), "{:?}", outcome.chain);
     }
 }

@@ -1,0 +1,244 @@
+//! Response deadlines: a broker must respond within the request's own timeout, or within the broker's bound for that
+//! API.
+//!
+//! No response is expected on a connection that has closed. A late response is excused if the broker was paused or had
+//! a slow disk at any time since it received the request.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use tidelog_core::id::{ConnId, NodeId, RequestId};
+use tidelog_core::kafka::{Request, RequestBody};
+
+/// Slack added to every deadline for disk and network latency, in microseconds.
+const GRACE: u64 = 1_500_000;
+/// The longest time for which a simulated group member delays a rebalance, in microseconds.
+const REBALANCE: u64 = 8_000_000;
+/// How long a group request may wait for a new coordinator to start serving, in microseconds.
+const COORDINATOR_WAIT: u64 = 2_000_000;
+/// The limit for altering configs, in microseconds. These requests carry no timeout.
+const ALTER_CONFIGS: u64 = 30_000_000;
+/// A broker's clock runs slow by less than `1 / DRIFT`.
+const DRIFT: u64 = 16;
+
+/// A request that awaits its response.
+#[derive(Clone, Copy, Debug)]
+struct Pending {
+    id: RequestId,
+    received: u64,
+    deadline: u64,
+    needs_disk_space: bool,
+}
+
+/// The pending requests of one connection.
+#[derive(Debug, Default)]
+struct Connection {
+    pending: VecDeque<Pending>,
+    /// The deadline for all requests received so far, including those without a response (`acks=0`).
+    done: u64,
+}
+
+/// The deadlines of the pending requests on all brokers.
+#[derive(Debug, Default)]
+pub(crate) struct Deadlines {
+    connections: BTreeMap<(NodeId, ConnId), Connection>,
+    full_until: BTreeMap<NodeId, u64>,
+}
+
+/// A response that was late or is overdue. `allowed` and `took` are microseconds since the request arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Late {
+    pub(crate) node: NodeId,
+    pub(crate) conn: ConnId,
+    pub(crate) id: RequestId,
+    pub(crate) allowed: u64,
+    pub(crate) took: u64,
+}
+
+/// Returns how long a request may take when no earlier request delays it, in microseconds. `request_timeout` is the
+/// broker's limit for work that needs other brokers.
+pub(crate) fn allowed(request: &Request, request_timeout: u64) -> u64 {
+    let millis = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
+    match &request.body {
+        RequestBody::Produce(produce) => millis(produce.timeout_ms),
+        // The leader confirms its leadership before it returns OFFSET_OUT_OF_RANGE.
+        RequestBody::Fetch(fetch) => millis(fetch.max_wait_ms).max(request_timeout),
+        RequestBody::CreateTopics(create) => millis(create.timeout_ms),
+        RequestBody::DeleteTopics(delete) => millis(delete.timeout_ms),
+        RequestBody::DeleteRecords(delete) => millis(delete.timeout_ms),
+        RequestBody::CreatePartitions(create) => millis(create.timeout_ms),
+        RequestBody::AlterConfigs(_) | RequestBody::IncrementalAlterConfigs(_) => ALTER_CONFIGS,
+        RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
+        RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
+        RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) | RequestBody::InitProducerId(_) => {
+            request_timeout
+        }
+        // These wait for the other members to join and for the group leader's assignment.
+        RequestBody::JoinGroup(join) => {
+            millis(join.rebalance_timeout_ms).max(REBALANCE) + request_timeout + COORDINATOR_WAIT
+        }
+        RequestBody::SyncGroup(_) => REBALANCE + request_timeout + COORDINATOR_WAIT,
+        RequestBody::FindCoordinator(_)
+        | RequestBody::Heartbeat(_)
+        | RequestBody::LeaveGroup(_)
+        | RequestBody::OffsetCommit(_)
+        | RequestBody::OffsetFetch(_)
+        | RequestBody::DescribeGroups(_)
+        | RequestBody::ListGroups(_)
+        | RequestBody::DeleteGroups(_)
+        | RequestBody::OffsetDelete(_) => request_timeout + COORDINATOR_WAIT,
+        RequestBody::Metadata(_)
+        | RequestBody::ApiVersions(_)
+        | RequestBody::ApiVersionsUnsupported
+        | RequestBody::DescribeConfigs(_)
+        | RequestBody::DescribeCluster(_)
+        | RequestBody::DescribeAcls(_)
+        | RequestBody::DescribeLogDirs(_)
+        | RequestBody::ListPartitionReassignments(_)
+        | RequestBody::DescribeClientQuotas(_)
+        | RequestBody::DescribeUserScramCredentials(_)
+        | RequestBody::DescribeProducers(_)
+        | RequestBody::DescribeQuorum(_) => 0,
+    }
+}
+
+/// Whether the request can wait for a write of its consumer group's state, which blocks while the disk is full (seed
+/// 0x8970f3).
+pub(crate) fn needs_disk_space(request: &Request) -> bool {
+    use RequestBody::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
+    matches!(&request.body, JoinGroup(_) | SyncGroup(_) | Heartbeat(_) | LeaveGroup(_))
+}
+
+pub(crate) fn expects_response(request: &Request) -> bool {
+    !matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0)
+}
+
+impl Deadlines {
+    /// Records a request that may take `allowed` microseconds. Responses are sent in order, so later requests on the
+    /// connection may also take until this deadline.
+    pub(crate) fn received(
+        &mut self,
+        now: u64,
+        key: (NodeId, ConnId),
+        id: RequestId,
+        allowed: u64,
+        needs_disk_space: bool,
+    ) {
+        let full_until = self.full_until.get(&key.0).filter(|_| needs_disk_space);
+        let deadline = self.reserve(now, key, allowed + full_until.map_or(0, |until| until.saturating_sub(now)));
+        self.connections.entry(key).or_default().pending.push_back(Pending {
+            id,
+            received: now,
+            deadline,
+            needs_disk_space,
+        });
+    }
+
+    /// Records that the disk of `node` is full until `until`. Extends the deadline of each request that [needs disk
+    /// space](needs_disk_space), and of the requests queued behind it.
+    pub(crate) fn disk_full(&mut self, now: u64, node: NodeId, until: u64) {
+        let before = self.full_until.insert(node, until).unwrap_or(0);
+        let more = until.saturating_sub(before.max(now));
+        for (_, connection) in self.connections.iter_mut().filter(|((of, _), _)| *of == node) {
+            for pending in connection.pending.iter_mut().skip_while(|pending| !pending.needs_disk_space) {
+                pending.deadline = pending.deadline.saturating_add(more);
+                connection.done = connection.done.max(pending.deadline);
+            }
+        }
+    }
+
+    /// Reserves `allowed` microseconds on a connection without expecting a response, and returns the deadline.
+    pub(crate) fn reserve(&mut self, now: u64, key: (NodeId, ConnId), allowed: u64) -> u64 {
+        let connection = self.connections.entry(key).or_default();
+        connection.done = connection.done.max(now + allowed + allowed / DRIFT + GRACE);
+        connection.done
+    }
+
+    /// Records a response and returns it if it was late. Requests received up to `excused` are never late.
+    pub(crate) fn responded(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, excused: u64) -> Option<Late> {
+        let connection = self.connections.get_mut(&key)?;
+        let at = connection.pending.iter().position(|pending| pending.id == id)?;
+        let pending = connection.pending.remove(at)?;
+        late(now, key, pending, excused)
+    }
+
+    pub(crate) fn closed(&mut self, node: NodeId, conn: ConnId) {
+        self.connections.remove(&(node, conn));
+    }
+
+    pub(crate) fn exited(&mut self, node: NodeId) {
+        self.connections.retain(|(of, _), _| *of != node);
+    }
+
+    /// Whether a pending request is still within its deadline.
+    pub(crate) fn has_time(&self, now: u64, key: (NodeId, ConnId), id: RequestId) -> bool {
+        let mut pending = self.connections.get(&key).into_iter().flat_map(|connection| &connection.pending);
+        pending.any(|pending| pending.id == id && now <= pending.deadline)
+    }
+
+    /// Returns the first overdue response that is not excused.
+    pub(crate) fn overdue(&self, now: u64, excused: impl Fn(NodeId) -> u64) -> Option<Late> {
+        let first = |(key, connection): (&(NodeId, ConnId), &Connection)| {
+            connection.pending.front().and_then(|pending| late(now, *key, *pending, excused(key.0)))
+        };
+        self.connections.iter().find_map(first)
+    }
+}
+
+fn late(now: u64, (node, conn): (NodeId, ConnId), pending: Pending, excused: u64) -> Option<Late> {
+    let Pending { id, received, deadline, .. } = pending;
+    let late = Late { node, conn, id, allowed: deadline - received, took: now - received };
+    (now > deadline && excused < received).then_some(late)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: (NodeId, ConnId) = (NodeId(1), ConnId(7));
+
+    #[test]
+    fn late_response_is_reported_unless_excused() {
+        let mut deadlines = Deadlines::default();
+        deadlines.received(1_000, KEY, RequestId(1), 0, false);
+        deadlines.received(1_000, KEY, RequestId(2), 2_000_000, false);
+        assert!(deadlines.overdue(GRACE, |_| 0).is_none());
+        let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first is late");
+        assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
+        assert!(deadlines.overdue(GRACE + 2_000, |_| 1_000).is_none(), "it stood still when it was asked");
+        assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(1), 0).is_some());
+        assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(2), 0).is_none(), "it has more time");
+        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none(), "nothing is owed any more");
+    }
+
+    #[test]
+    fn full_disk_extends_only_deadlines_of_requests_that_need_its_space() {
+        const FULL: u64 = 9_000_000;
+        for (node, waits, filled_first) in
+            [(1, true, true), (1, true, false), (1, false, true), (1, false, false), (2, true, false)]
+        {
+            let mut deadlines = Deadlines::default();
+            if filled_first {
+                deadlines.disk_full(0, NodeId(node), FULL);
+            }
+            deadlines.received(1, KEY, RequestId(1), 0, waits);
+            deadlines.disk_full(1, NodeId(node), FULL);
+            assert_eq!(deadlines.overdue(FULL + GRACE, |_| 0).is_none(), waits && node == 1);
+            assert!(deadlines.overdue(FULL + 2 * GRACE, |_| 0).is_some());
+        }
+    }
+
+    #[test]
+    fn deadlines_queue_per_connection_and_end_when_it_closes() {
+        let mut deadlines = Deadlines::default();
+        deadlines.received(0, KEY, RequestId(1), 20_000_000, false);
+        deadlines.received(0, KEY, RequestId(2), 0, false);
+        assert!(deadlines.responded(20_000_000, KEY, RequestId(1), 0).is_none());
+        assert!(deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(), "the one before it had so much time");
+        deadlines.reserve(20_000_000, KEY, 9_000_000);
+        deadlines.received(20_000_000, KEY, RequestId(3), 0, false);
+        assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "what is not answered is done before it");
+        assert!(deadlines.overdue(40_000_000, |_| 0).is_some());
+        deadlines.closed(KEY.0, KEY.1);
+        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none());
+    }
+}

@@ -1,0 +1,111 @@
+//! Checks that a broker reports ready only when it has every entry that was committed when it started.
+//!
+//! During a rolling restart the operator waits for each broker to be ready. If a broker reports ready too early, the
+//! next restart takes away a majority. A stale leader may tell a follower that it has caught up, so only replicas in
+//! the newest term are checked.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::broker::GroupStatus;
+use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+
+/// The commit index of each Raft group, now and at the start of each broker that is not ready yet.
+#[derive(Debug, Default)]
+pub(super) struct Readiness {
+    committed: BTreeMap<RaftGroupId, Index>,
+    newest: BTreeMap<RaftGroupId, Term>,
+    required: BTreeMap<NodeId, BTreeMap<RaftGroupId, Index>>,
+}
+
+impl Readiness {
+    pub(super) fn applied(&mut self, group: RaftGroupId, index: Index) {
+        let highest = self.committed.entry(group).or_default();
+        *highest = index.max(*highest);
+    }
+
+    pub(super) fn elected(&mut self, group: RaftGroupId, term: Term) {
+        let newest = self.newest.entry(group).or_default();
+        *newest = term.max(*newest);
+    }
+
+    pub(super) fn started(&mut self, node: NodeId) {
+        self.required.insert(node, self.committed.clone());
+    }
+
+    /// Exempts a broker that received a message sent before it started. TCP cannot deliver such a message, but the
+    /// simulated network can, and the broker may then take an old commit index for the current one.
+    pub(super) fn exempt(&mut self, node: NodeId) {
+        self.required.remove(&node);
+    }
+
+    /// Checks the first ready report of an incarnation. Describes a replica that is behind, if there is one.
+    pub(super) fn check(&mut self, node: NodeId, groups: &[GroupStatus]) -> Option<String> {
+        let required = self.required.remove(&node)?;
+        let behind =
+            groups.iter().filter(|group| group.votes && group.leader != ReplicaId::default()).find(|group| {
+                let newest = self.newest.get(&group.group);
+                newest == Some(&group.term)
+                    && required.get(&group.group).is_some_and(|committed| group.last < *committed)
+            })?;
+        Some(format!(
+            "Broker {node} says that it is ready, and its replica of group {} ends at entry {}: {} was committed when it started.",
+            behind.group, behind.last, required[&behind.group]
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROUP: RaftGroupId = RaftGroupId(3);
+    const NODE: NodeId = NodeId(2);
+
+    fn replica_at(last: u64) -> GroupStatus {
+        let (zero, term) = (Index(0), Term(4));
+        GroupStatus {
+            group: GROUP,
+            replica: ReplicaId(1),
+            serving: false,
+            leading: false,
+            votes: true,
+            leader: ReplicaId(2),
+            term,
+            commit: zero,
+            applied: zero,
+            persisted: zero,
+            first: zero,
+            last: Index(last),
+            checkpoint: zero,
+            log_start: tidelog_core::id::Offset(0),
+            next_offset: tidelog_core::id::Offset(0),
+            digest: 0,
+        }
+    }
+
+    fn started() -> Readiness {
+        let mut ready = Readiness::default();
+        ready.elected(GROUP, Term(4));
+        ready.applied(GROUP, Index(9));
+        ready.started(NODE);
+        ready.applied(GROUP, Index(12));
+        ready
+    }
+
+    #[test]
+    fn broker_needs_only_entries_committed_before_its_start() {
+        assert_eq!(started().check(NODE, &[replica_at(9)]), None);
+        let message = started().check(NODE, &[replica_at(8)]).expect("it lacks an entry");
+        assert!(message.contains("ends at entry 8: 9 was committed"), "{message}");
+    }
+
+    #[test]
+    fn checks_once_per_incarnation_and_only_in_the_newest_term() {
+        let mut ready = started();
+        ready.elected(GROUP, Term(5));
+        assert_eq!(ready.check(NODE, &[replica_at(8)]), None);
+        let mut ready = started();
+        assert_eq!(ready.check(NODE, &[replica_at(9)]), None);
+        assert_eq!(ready.check(NODE, &[replica_at(8)]), None);
+    }
+}

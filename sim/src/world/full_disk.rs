@@ -1,0 +1,102 @@
+//! Restarts brokers on full disks, and checks that a broker that has run on the disk before recovers without free
+//! space.
+
+use tidelog_core::id::{NodeId, RaftGroupId};
+
+use super::{Phase, SimEvent, World};
+use crate::report::invariants;
+
+/// Election timeouts that the broker has to resume the work that needs no disk space.
+const ELECTIONS: u64 = 12;
+/// Time with free space after which a broker has reserved the files that it needs to start on a full disk, in
+/// microseconds.
+const PREPARED_AFTER: u64 = 1_500_000;
+
+impl World {
+    /// Makes a broker's disk full until `until`, or until all faults end.
+    pub(super) fn set_full_until(&mut self, broker_index: u32, until: u64) {
+        self.hosts[broker_index as usize].full_until = until;
+        self.oracle.filled(self.now, NodeId(broker_index + 1), until.min(self.scenario.chaos));
+    }
+
+    /// Makes a broker's disk full for `lasts` microseconds, and kills the broker `times` times in that period, starting
+    /// now.
+    pub(super) fn fill_and_restart(&mut self, broker_index: u32, down: u64, lasts: u64, times: u32) {
+        let now = self.now;
+        let host = &mut self.hosts[broker_index as usize];
+        let ran =
+            host.recovered_incarnation == host.incarnation && host.is_healthy_since(now.saturating_sub(PREPARED_AFTER));
+        host.prepared |= ran && host.full_until <= host.booted_at && now >= PREPARED_AFTER;
+        let until = host.full_until.max(now.saturating_add(lasts));
+        self.set_full_until(broker_index, until);
+        for nth in 0..u64::from(times) {
+            let at = now.saturating_add(lasts / u64::from(times.max(1)) * nth);
+            self.queue.push(at, SimEvent::FullKill { broker_index, down });
+        }
+    }
+
+    pub(super) fn kill_on_full_disk(&mut self, broker_index: u32, down: u64) {
+        let host = &self.hosts[broker_index as usize];
+        if self.phase != Phase::Faults || host.process.is_none() || host.full_until <= self.now {
+            return;
+        }
+        self.tally.fault("full_kill");
+        self.add_to_timeline(
+            Some(broker_index),
+            format!("fault: broker {} is killed while its disk is full", broker_index + 1),
+        );
+        let incarnation = self.end_process(broker_index, false);
+        self.queue.push(self.now.saturating_add(down), SimEvent::Restart { broker_index, incarnation });
+    }
+
+    fn full_start_timeout(&self) -> u64 {
+        ELECTIONS * u64::from(self.scenario.settings().election_ticks_max) * self.scenario.sizes.tick
+    }
+
+    /// Schedules a check for a starting broker whose disk will still be full at the deadline.
+    pub(super) fn schedule_full_start_check(&mut self, broker_index: u32, incarnation: u64) {
+        let host = &self.hosts[broker_index as usize];
+        let at = self.now.saturating_add(self.full_start_timeout());
+        if host.prepared && host.full_until > at {
+            self.queue.push(at, SimEvent::FullCheck { broker_index, incarnation });
+        }
+    }
+
+    /// Checks that a broker started on a full disk has recovered and, if no other fault interfered, has found its
+    /// leaders.
+    pub(super) fn check_full_start(&mut self, broker_index: u32, incarnation: u64) {
+        let host = &self.hosts[broker_index as usize];
+        let since = host.booted_at;
+        let any_disk_damaged = self.hosts.iter().any(|host| host.corrupted || host.wiped > 0);
+        if host.incarnation != incarnation
+            || self.phase != Phase::Faults
+            || !host.is_healthy_since(since)
+            || any_disk_damaged
+        {
+            return;
+        }
+        let Some(process) = &host.process else { return };
+        self.tally.fault("full_start_judged");
+        let millis = self.full_start_timeout() / 1_000;
+        let status = process.broker.status();
+        if host.recovered_incarnation != incarnation {
+            let problem = format!("it still waits for {}", status.waiting_for);
+            return self.oracle.waits_for_room(broker_index + 1, &problem, millis);
+        }
+        let all_healthy = self.hosts.iter().all(|host| host.is_healthy_since(since));
+        if !all_healthy || self.network_faults_until > since {
+            return;
+        }
+        let leaderless =
+            status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);
+        if leaderless.is_some() {
+            return self.oracle.waits_for_room(broker_index + 1, "it knows no leader of the controller", millis);
+        }
+        // A single broker needs no peer to serve its partitions.
+        let not_serving = status.groups.iter().find(|group| !group.serving && self.scenario.brokers == 1);
+        if let Some(group) = not_serving {
+            let problem = format!("{} has no leader that serves", invariants::group_name(group.group));
+            self.oracle.waits_for_room(broker_index + 1, &problem, millis);
+        }
+    }
+}

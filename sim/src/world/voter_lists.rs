@@ -1,0 +1,58 @@
+//! Simulates an operator's typo: one broker starts with a voter list that omits another broker, and is later restarted
+//! with the correct list.
+//!
+//! Until then the broker must not join a cluster, no cluster may be bootstrapped with it as a voter, and its status
+//! must name the mismatch.
+
+use tidelog_core::id::NodeId;
+
+use super::{SimEvent, World};
+use crate::scenario::SECOND;
+
+impl World {
+    /// Gives a broker that has not started yet a wrong voter list until `until`, if the scenario asks for it. Returns
+    /// whether it did.
+    pub(super) fn set_wrong_voters(&mut self, broker_index: u32, until: u64) -> bool {
+        // The wrong list must keep two voters, because a single voter may bootstrap a cluster alone.
+        if !self.scenario.wrong_list || self.scenario.voters < 3 {
+            return false;
+        }
+        let voters = &mut self.hosts[broker_index as usize].config.voters;
+        let others: Vec<NodeId> = voters.iter().copied().filter(|node| node.0 != broker_index + 1).collect();
+        let missing = others[(self.scenario.seed % others.len() as u64) as usize];
+        voters.retain(|node| *node != missing);
+        self.wrong_voters = Some(broker_index);
+        self.tally.mark("lists_differ");
+        self.add_to_timeline(
+            Some(broker_index),
+            format!("fault: broker {missing} is missing in the list of broker {}", broker_index + 1),
+        );
+        self.queue.push(until, SimEvent::CorrectVoters { broker_index });
+        true
+    }
+
+    /// Restarts the broker with the correct voter list.
+    pub(super) fn correct_voters(&mut self, broker_index: u32) {
+        let host = &self.hosts[broker_index as usize];
+        if let Some(process) = &host.process {
+            let waits = process.broker.status().waiting_for;
+            let must_have_noticed = self.tally.faults.is_empty() && self.now > self.scenario.spread + SECOND;
+            if must_have_noticed && !waits.contains("the same list") {
+                self.oracle.list_ignored(broker_index + 1, &format!("it says that it waits for {waits}"));
+            }
+            self.end_process(broker_index, false);
+        }
+        self.wrong_voters = None;
+        let host = &mut self.hosts[broker_index as usize];
+        host.config.voters = (1..=self.scenario.voters).map(NodeId).collect();
+        let incarnation = host.incarnation;
+        self.boot(broker_index, incarnation);
+    }
+
+    /// Checks a broker that has just stored a bootstrap record: a wrong voter list should have prevented that.
+    pub(super) fn check_voter_lists(&mut self, broker_index: u32) {
+        if let Some(wrong) = self.wrong_voters.filter(|wrong| *wrong == broker_index || *wrong < self.scenario.voters) {
+            self.oracle.list_ignored(wrong + 1, &format!("broker {} takes a charter", broker_index + 1));
+        }
+    }
+}
