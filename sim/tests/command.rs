@@ -249,8 +249,7 @@ mod planted {
         let json: Value = serde_json::from_str(&stdout).expect("one object");
         let sentence = json["violations"][0]["sentence"].as_str().expect("a sentence");
         assert_eq!(code, 5, "{sentence}");
-        let (subject, rest) =
-            sentence.split_once(" broke one of its own assertions over ").expect("a subject and a cause");
+        let (subject, rest) = sentence.split_once(" panicked while handling ").expect("a subject and a cause");
         assert!(subject.starts_with("broker ") && rest.contains(": "), "{sentence}");
         let chain: Vec<&str> = json["chain"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         assert!(chain.iter().any(|moment| moment.contains(subject)), "{chain:?}");

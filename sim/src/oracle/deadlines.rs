@@ -202,12 +202,18 @@ mod tests {
         deadlines.received(1_000, KEY, RequestId(1), 0, false);
         deadlines.received(1_000, KEY, RequestId(2), 2_000_000, false);
         assert!(deadlines.overdue(GRACE, |_| 0).is_none());
-        let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first is late");
+        let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first response is overdue");
         assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
-        assert!(deadlines.overdue(GRACE + 2_000, |_| 1_000).is_none(), "it stood still when it was asked");
+        assert!(
+            deadlines.overdue(GRACE + 2_000, |_| 1_000).is_none(),
+            "the broker was paused when the request arrived"
+        );
         assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(1), 0).is_some());
-        assert!(deadlines.responded(GRACE + 2_000, KEY, RequestId(2), 0).is_none(), "it has more time");
-        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none(), "nothing is owed any more");
+        assert!(
+            deadlines.responded(GRACE + 2_000, KEY, RequestId(2), 0).is_none(),
+            "the second request has a later deadline"
+        );
+        assert!(deadlines.overdue(u64::MAX, |_| 0).is_none(), "no request is pending");
     }
 
     #[test]
@@ -233,10 +239,13 @@ mod tests {
         deadlines.received(0, KEY, RequestId(1), 20_000_000, false);
         deadlines.received(0, KEY, RequestId(2), 0, false);
         assert!(deadlines.responded(20_000_000, KEY, RequestId(1), 0).is_none());
-        assert!(deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(), "the one before it had so much time");
+        assert!(
+            deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(),
+            "it inherits the deadline of the first request"
+        );
         deadlines.reserve(20_000_000, KEY, 9_000_000);
         deadlines.received(20_000_000, KEY, RequestId(3), 0, false);
-        assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "what is not answered is done before it");
+        assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "it is queued behind a request without a response");
         assert!(deadlines.overdue(40_000_000, |_| 0).is_some());
         deadlines.closed(KEY.0, KEY.1);
         assert!(deadlines.overdue(u64::MAX, |_| 0).is_none());

@@ -47,7 +47,7 @@ pub(crate) fn check_idle_logs(lengths: &Lengths, reported: &DiskUsage, settings:
     reported.written.iter().find_map(|(file, written, grows)| {
         let len = lengths.get(file)?;
         let limit = if *grows { preallocated_max(*written, settings) } else { *written };
-        (*len > limit).then(|| format!("{file} holds {written} bytes, and takes {len}"))
+        (*len > limit).then(|| format!("{file} is {len} bytes long but holds only {written} bytes of data"))
     })
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn check_idle_logs(lengths: &Lengths, reported: &DiskUsage, settings:
 pub(crate) fn check_busy_logs(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<String> {
     reported.written.iter().find_map(|(file, written, _)| {
         let len = lengths.get(file).filter(|len| **len > preallocated_max(*written, settings))?;
-        Some(format!("{file} holds {written} bytes, and takes {len}"))
+        Some(format!("{file} is {len} bytes long but holds only {written} bytes of data"))
     })
 }
 
@@ -67,29 +67,29 @@ pub(crate) fn check_idle_journal(lengths: &Lengths, reported: &DiskUsage, settin
     });
     if count > reported.journal_files + SPARES + 1 {
         return Some(format!(
-            "its journal needs {} files, {SPARES} spares and one to turn to, and has {count}",
+            "its journal has {count} files but needs only {}, plus {SPARES} spares and the next file",
             reported.journal_files
         ));
     }
     // The next file comes on top of the idle size. A large block makes a file large, and a large base record makes the
     // spares large.
     let limit = settings.journal_rest_bytes.max((SPARES + 1) * longest) + settings.journal_file_bytes;
-    (bytes > limit).then(|| format!("its journal rests, and takes {bytes} bytes of at most {limit}"))
+    (bytes > limit).then(|| format!("its idle journal takes {bytes} bytes; the limit is {limit}"))
 }
 
 /// Checks the journal of a busy broker that has needed at most `needed` files at a time on this disk.
 pub(crate) fn check_busy_journal(lengths: &Lengths, needed: u64) -> Option<String> {
     let count = of_kind(lengths, FileKind::Journal).count() as u64;
     let limit = needed + EXTRA_JOURNAL_FILES;
-    (count > limit).then(|| format!("its journal never needed more than {needed} files, and has {count}"))
+    (count > limit).then(|| format!("its journal has {count} files but never needed more than {needed}"))
 }
 
 /// Checks the formation files while none is being written.
 pub(crate) fn check_formation_files(lengths: &Lengths) -> Option<String> {
     let files: Vec<(FileId, u64)> = of_kind(lengths, FileKind::Formation).collect();
     if files.len() > FORMATION_FILES {
-        return Some(format!("what it is in its cluster stands in {} files", files.len()));
+        return Some(format!("it has {} formation files", files.len()));
     }
     let (file, len) = files.into_iter().find(|(_, len)| *len > FORMATION_BYTES_MAX)?;
-    Some(format!("{file} takes {len} bytes"))
+    Some(format!("{file} is {len} bytes long"))
 }

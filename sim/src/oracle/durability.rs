@@ -61,7 +61,8 @@ impl Writes {
                 });
                 early.then(|| {
                     format!(
-                        "broker {node} calls entry {index} of group {group} durable, and no write issued since the entry came is done"
+                        "broker {node} reported entry {index} of Raft group {group} as durable before any \
+                             journal write issued after the append had completed"
                     )
                 })
             }

@@ -180,7 +180,7 @@ impl Oracle {
 
     /// A broker tells the replicas of a partition in another order than it should.
     pub(crate) fn misplaced(&mut self, node: NodeId, what: &str) {
-        let sentence = format!("Broker {node} answered wrongly: {what}.");
+        let sentence = format!("broker {node} sent a wrong Metadata response: {what}");
         self.findings.push((Verdict::Invariant, Finding::of_broker("wrong-field", node, sentence)));
     }
 
@@ -297,7 +297,7 @@ impl Oracle {
     pub(crate) fn served(&mut self, node: u32, fetch: &FetchResponse) {
         let records = fetch.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| it.records.as_ref());
         if let Some(damage) = records.flat_map(|it| views(it.to_bytes(), Check::Crc)).find_map(Result::err) {
-            let sentence = format!("broker {node} serves a damaged batch: {damage}");
+            let sentence = format!("broker {node} returned a corrupt batch in a Fetch response: {damage}");
             self.findings.push((Verdict::Invariant, Finding::of_broker("damage-served", node, sentence)));
         }
     }
@@ -382,7 +382,8 @@ impl Oracle {
         let finding = Finding {
             property: "group-skip".to_owned(),
             sentence: format!(
-                "no member of group-{group} was ever given the record in {place}, and the group stands behind it"
+                "consumer group group-{group} committed an offset past the record in {place}, but no member \
+                     received that record"
             ),
             evidence: Vec::new(),
             about: vec![place.to_owned()],
@@ -393,14 +394,13 @@ impl Oracle {
 
     /// A broker refuses to run although nothing broke its disk.
     pub(crate) fn refused(&mut self, node: u32, why: &str) {
-        let sentence = format!("broker {node} gave up although nothing but crashes happened to it: {why}");
+        let sentence = format!("broker {node} halted, although no fault other than crashes was injected: {why}");
         self.findings.push((Verdict::Invariant, Finding::of_broker("restart", node, sentence)));
     }
 
     /// A broker writes to its journal long after any client asked it to.
     pub(crate) fn restless(&mut self, node: u32) {
-        let sentence =
-            format!("broker {node} writes the same to its journal again and again, although nobody asks for anything");
+        let sentence = format!("broker {node} keeps writing to its journal, although no client request requires it");
         self.findings.push((Verdict::Liveness, Finding::of_broker("journal-restless", node, sentence)));
     }
 
@@ -408,8 +408,11 @@ impl Oracle {
     pub(crate) fn small_segments(&mut self, node: u32, group: &GroupAudit) {
         let finding = Finding {
             property: "segments-small".to_owned(),
-            sentence: format!("broker {node} holds group {} in files that are far from full", group.group),
-            evidence: vec![format!("ends and bytes: {:?}", group.segments)],
+            sentence: format!(
+                "broker {node} stores Raft group {} in many segments that are far below the segment size",
+                group.group
+            ),
+            evidence: vec![format!("end offset and size in bytes of each segment: {:?}", group.segments)],
             about: vec![format!("broker {node}")],
             around: None,
         };
@@ -418,30 +421,35 @@ impl Oracle {
 
     /// A segment was full long before its last batch came.
     pub(crate) fn large_segment(&mut self, node: u32, file: FileId, bytes: u64, limit: u64) {
-        let sentence =
-            format!("broker {node} holds {bytes} bytes before the last batch of {file}, and segments end at {limit}");
+        let sentence = format!(
+            "broker {node} did not roll {file} at the segment size of {limit} bytes: it has {bytes} bytes \
+                 before its last batch"
+        );
         self.findings.push((Verdict::Invariant, Finding::of_broker("segments-large", node, sentence)));
     }
 
     /// A broker has another list of voters than the others, and that is not heeded.
     pub(crate) fn list_ignored(&mut self, node: u32, what: &str) {
-        let sentence = format!("broker {node} was started for other voters than the rest, and {what}");
+        let sentence =
+            format!("broker {node} was started with a different voter list than the other brokers, but {what}");
         self.findings.push((Verdict::Invariant, Finding::of_broker("list-ignored", node, sentence)));
     }
 
     /// A broker finds files damaged although no fault harmed its disk.
     pub(crate) fn harmed(&mut self, node: u32) {
         let sentence = format!(
-            "broker {node} finds files damaged although nothing but crashes happened to it: it believed in something that was \
-                 not safely on its disk, and heals only where another replica has it"
+            "broker {node} found corrupt files, although no fault other than crashes was injected: it relied \
+                 on data that was not durable, and can repair the files only from another replica"
         );
         self.findings.push((Verdict::Invariant, Finding::of_broker("damage-made", node, sentence)));
     }
 
     /// A broker has not read its files though it had the time.
     pub(crate) fn unread(&mut self, node: u32) {
-        let sentence =
-            format!("broker {node} has not read all its files once since it was started: damage goes unnoticed");
+        let sentence = format!(
+            "broker {node} has not finished a scrub of its files since it started, so corruption would go \
+                 unnoticed"
+        );
         self.findings.push((Verdict::Liveness, Finding::of_broker("scrub-overdue", node, sentence)));
     }
 
@@ -450,7 +458,8 @@ impl Oracle {
         let finding = Finding {
             property: "founded-on-nothing".to_owned(),
             sentence: format!(
-                "broker {founder} founded a cluster on the word of a disk of broker {member} that was gone before it asked"
+                "broker {founder} bootstrapped a cluster with the vote of a disk of broker {member} that was \
+                     replaced before broker {founder} started"
             ),
             evidence: Vec::new(),
             about: vec![format!("broker {founder}"), format!("broker {member}")],
@@ -461,8 +470,10 @@ impl Oracle {
 
     /// A broker was told that a file it needs could not be written, and lives.
     pub(crate) fn went_on(&mut self, node: u32, file: FileId) {
-        let sentence =
-            format!("broker {node} went on after a write of {file} failed: nobody knows what is on its disk");
+        let sentence = format!(
+            "broker {node} kept running after a write to {file} failed, although the contents of the file are \
+                 now unknown"
+        );
         self.findings.push((Verdict::Invariant, Finding::of_broker("went-on", node, sentence)));
     }
 
@@ -497,7 +508,10 @@ impl Oracle {
 
     fn answered_late(&mut self, late: &deadlines::Late) {
         let deadlines::Late { node, conn, id, allowed, took } = *late;
-        let what = format!("broker {node} did not answer request {id} on connection {conn} for {} ms", took / 1_000);
+        let what = format!(
+            "broker {node} had not responded to request {id} on connection {conn} (pending for {} ms)",
+            took / 1_000
+        );
         self.late("answered-late", &what, allowed, &[node]);
     }
 
@@ -516,7 +530,8 @@ impl Oracle {
     /// A broker goes on waiting for a leader after it was told that its connections have closed.
     pub(crate) fn awaits_lost(&mut self, node: u32, lost: NodeId, group: RaftGroupId) {
         let sentence = format!(
-            "broker {node} takes broker {lost} for the leader of {}, although it knows that it is down",
+            "broker {node} still follows broker {lost} as the leader of {} after it was notified that broker \
+                 {lost} is down",
             invariants::group_name(group)
         );
         self.findings.push((Verdict::Liveness, Finding::of_broker("lost-leader-awaited", node, sentence)));
@@ -531,8 +546,8 @@ impl Oracle {
             Missed::Join if *named => "static-missed",
             Missed::Join | Missed::Session | Missed::Assignment => return,
         };
-        let when = if paused { ", in the first step after a pause" } else { "" };
-        let sentence = format!("broker {node} removes member {member} of group {group}{when}: {missed}");
+        let when = if paused { " in its first step after a pause" } else { "" };
+        let sentence = format!("broker {node} removed member {member} from consumer group {group}{when}: {missed}");
         self.findings.push((Verdict::Invariant, Finding::of_broker(property, node, sentence)));
     }
 
@@ -540,7 +555,10 @@ impl Oracle {
     pub(crate) fn thin(&mut self, partition: RaftGroupId, replicas: usize) {
         let finding = Finding {
             property: "offsets-thin".to_owned(),
-            sentence: format!("{} has only {replicas} replicas", invariants::group_name(partition)),
+            sentence: format!(
+                "{} stores committed offsets but has only {replicas} replicas",
+                invariants::group_name(partition)
+            ),
             evidence: Vec::new(),
             about: Vec::new(),
             around: None,
@@ -550,7 +568,7 @@ impl Oracle {
 
     /// A broker takes more of its disk than what stands there needs.
     pub(crate) fn wasteful(&mut self, node: u32, what: &str) {
-        let sentence = format!("broker {node} takes more of its disk than it needs: {what}");
+        let sentence = format!("broker {node} uses more disk space than it needs: {what}");
         self.findings.push((Verdict::Invariant, Finding::of_broker("space-kept", node, sentence)));
     }
 
@@ -558,7 +576,7 @@ impl Oracle {
     pub(crate) fn stuck(&mut self, what: &str, seconds: u64) {
         let finding = Finding {
             property: "stuck".to_owned(),
-            sentence: format!("{seconds} s after every fault was healed, {what}"),
+            sentence: format!("{seconds} s after all faults ended, {what}"),
             evidence: Vec::new(),
             about: Vec::new(),
             around: None,
@@ -571,8 +589,8 @@ impl Oracle {
         let finding = Finding {
             property: "full-start".to_owned(),
             sentence: format!(
-                "broker {node} was started on a full disk, on which it had run before, and after {millis} ms {what}: nobody reads \
-                 from it, and nobody can delete a topic to make room"
+                "broker {node} was restarted on a full disk, and after {millis} ms {what}: clients cannot \
+                     read from it, or delete a topic to free space"
             ),
             evidence: Vec::new(),
             about: vec![format!("broker {node} ")],

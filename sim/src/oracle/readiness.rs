@@ -48,7 +48,8 @@ impl Readiness {
                     && required.get(&group.group).is_some_and(|committed| group.last < *committed)
             })?;
         Some(format!(
-            "Broker {node} says that it is ready, and its replica of group {} ends at entry {}: {} was committed when it started.",
+            "broker {node} reported ready, but its replica of Raft group {} ends at entry {} and entry {} was \
+                 committed before it started",
             behind.group, behind.last, required[&behind.group]
         ))
     }
@@ -95,8 +96,8 @@ mod tests {
     #[test]
     fn broker_needs_only_entries_committed_before_its_start() {
         assert_eq!(started().check(NODE, &[replica_at(9)]), None);
-        let message = started().check(NODE, &[replica_at(8)]).expect("it lacks an entry");
-        assert!(message.contains("ends at entry 8: 9 was committed"), "{message}");
+        let message = started().check(NODE, &[replica_at(8)]).expect("entry 9 is missing");
+        assert!(message.contains("ends at entry 8 and entry 9 was committed"), "{message}");
     }
 
     #[test]

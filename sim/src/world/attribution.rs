@@ -45,24 +45,24 @@ impl World {
     /// panic message in a fingerprint.
     pub(super) fn describe_panic(&self) -> String {
         let (broker_index, cause) = match self.running {
-            None => return "the program broke one of its own assertions".to_owned(),
-            Some(Actor::Client(client)) => return format!("client {client} broke one of its own assertions"),
+            None => return "the simulator panicked".to_owned(),
+            Some(Actor::Client(client)) => return format!("client {client} panicked"),
             Some(Actor::Broker(broker_index, cause)) => (broker_index, cause),
         };
         let sender = |conn: ConnId| {
             let wire =
                 self.hosts[broker_index as usize].process.as_ref().and_then(|process| process.connections.get(&conn));
             let client = wire.and_then(|wire| self.wires.get(wire)).map(|wire| wire.client);
-            client.map_or_else(String::new, |client| format!(" of client {client}"))
+            client.map_or_else(String::new, |client| format!(" from client {client}"))
         };
         let handling = match cause {
-            Cause::Request(conn, id) => format!(" over request {id} on connection {conn}{}", sender(conn)),
-            Cause::Connection(conn) => format!(" over connection {conn}{}", sender(conn)),
-            Cause::Peer(from) => format!(" over a message of broker {from}"),
-            Cause::Disk(op) => format!(" over operation {} of its disk", op.0),
+            Cause::Request(conn, id) => format!(" while handling request {id} on connection {conn}{}", sender(conn)),
+            Cause::Connection(conn) => format!(" while handling connection {conn}{}", sender(conn)),
+            Cause::Peer(from) => format!(" while handling a message from broker {from}"),
+            Cause::Disk(op) => format!(" while handling the result of disk operation {}", op.0),
             Cause::Other => String::new(),
         };
-        format!("broker {} broke one of its own assertions{handling}", broker_index + 1)
+        format!("broker {} panicked{handling}", broker_index + 1)
     }
 
     /// Returns the search terms that select the timeline entries for a finding: the brokers, Raft groups and clients
@@ -121,7 +121,7 @@ mod tests {
         let mut world = World::new(scenario, Plan::default(), Options::default());
         let is_final = |op: &Op| matches!(op, Op::Poll(Poll { is_final: true, .. }));
         while !world.record.history().records().iter().rev().take(20).any(|record| is_final(&record.op)) {
-            let (at, event) = world.queue.pop().expect("it goes on");
+            let (at, event) = world.queue.pop().expect("the run has not ended");
             world.now = at;
             world.dispatch(event);
         }
@@ -149,7 +149,7 @@ mod tests {
                 })
         };
         while !fetches(&world) {
-            let (at, event) = world.queue.pop().expect("it goes on");
+            let (at, event) = world.queue.pop().expect("the run has not ended");
             world.now = at;
             world.dispatch(event);
         }
@@ -158,18 +158,18 @@ mod tests {
         }
         world.run();
         let outcome = world.outcome();
-        let first = outcome.findings.first().expect("it hangs");
+        let first = outcome.findings.first().expect("the stuck reader is reported");
         assert_eq!((outcome.verdict, first.property.as_str()), (Verdict::Liveness, "stuck"), "{:?}", outcome.findings);
         let sentence = &first.sentence;
         assert!(sentence.contains("final reader; no call has failed"), "{sentence}");
-        assert!(sentence.contains("last it was told: NETWORK_EXCEPTION for topic-"), "{sentence}");
+        assert!(sentence.contains("last errors: NETWORK_EXCEPTION for topic-"), "{sentence}");
     }
 
     #[test]
     fn subjects_include_the_raft_groups_and_leaders_of_named_partitions() {
         let world = world_in_final_reads();
-        let group = world.group_of("topic-0", 0).expect("it stands");
-        let leader = world.oracle.leader(group).expect("it is led");
+        let group = world.group_of("topic-0", 0).expect("the partition exists");
+        let leader = world.oracle.leader(group).expect("the partition has a leader");
         let about = world.subjects_of(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
         let mut expected = vec![
             "client 4".to_owned(),
@@ -178,7 +178,7 @@ mod tests {
         ];
         expected.sort();
         assert_eq!(about, expected);
-        let controller = world.oracle.leader(RaftGroupId::CONTROLLER).expect("it is led");
+        let controller = world.oracle.leader(RaftGroupId::CONTROLLER).expect("the metadata log has a leader");
         let about = world.subjects_of(&finding("stuck", "client 0 waits for the creation of a topic"));
         assert_eq!(about, [format!("broker {controller}"), "client 0".to_owned(), "the controller".to_owned()]);
     }
@@ -190,14 +190,13 @@ mod tests {
             .wires
             .values()
             .find_map(|wire| Some((wire.broker, wire.conn?, wire.client)))
-            .expect("somebody is connected");
+            .expect("a client is connected");
         world.running = Some(Actor::Broker(broker_index, Cause::Request(conn, RequestId(5))));
-        let outcome = world.panicked("a word");
+        let outcome = world.panicked("test message");
         let sentence = &outcome.findings[0].sentence;
-        let state =
-            format!("broker {} broke one of its own assertions over request 5 on connection ", broker_index + 1);
+        let state = format!("broker {} panicked while handling request 5 on connection ", broker_index + 1);
         assert!(
-            sentence.starts_with(&state) && sentence.ends_with(&format!(" of client {client}: a word")),
+            sentence.starts_with(&state) && sentence.ends_with(&format!(" from client {client}: test message")),
             "{sentence}"
         );
         let named = format!("broker {}", broker_index + 1);

@@ -122,7 +122,9 @@ impl World {
             self.queue.push(paused, SimEvent::Step { broker_index, incarnation, at: paused });
             return;
         }
-        let Some(input) = process.inbox.pop_front() else { unreachable!("a turn is planned only for an input") };
+        let Some(input) = process.inbox.pop_front() else {
+            unreachable!("a step is scheduled only when the inbox has an input")
+        };
         let fatal = match &input {
             Input::DiskDone { op, .. } => process.fatal.take_if(|(failed, _)| failed == op).map(|(_, files)| files),
             _ => None,
@@ -235,7 +237,11 @@ impl World {
                 self.liveness_on_deposed(broker_index, *group);
                 self.add_to_timeline(
                     Some(broker_index),
-                    format!("broker {node} no longer leads {} (term {})", invariants::group_name(*group), term.0),
+                    format!(
+                        "broker {node} steps down as leader of {} in term {}",
+                        invariants::group_name(*group),
+                        term.0
+                    ),
                 );
             }
             Event::Chartered { cluster, replica, members, level, .. } => {
@@ -246,7 +252,7 @@ impl World {
                 // Otherwise the identity checks would pass vacuously.
                 assert!(
                     self.hosts[broker_index as usize].member,
-                    "who takes part has said of which cluster it is a member"
+                    "a broker reports its cluster membership before it starts"
                 );
                 self.hosts[broker_index as usize].started_at = Some(self.now);
                 self.hosts[broker_index as usize].recovered_incarnation = self.hosts[broker_index as usize].incarnation;
@@ -255,7 +261,7 @@ impl World {
             Event::Sometimes(point) => self.on_coverage_point(broker_index, point),
             Event::LevelRaised { level } => {
                 self.level = self.level.max(*level);
-                self.add_to_timeline(Some(broker_index), format!("broker {node} is at feature level {level}"));
+                self.add_to_timeline(Some(broker_index), format!("broker {node} moves to feature level {level}"));
             }
             Event::Note(text) | Event::Progress(text) => {
                 self.story.tell(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
@@ -279,14 +285,14 @@ impl World {
             Event::MemberRemoved { group, member, missed, .. } => {
                 self.add_to_timeline(
                     Some(broker_index),
-                    format!("broker {node} removes member {member} of group {group}: {missed}"),
+                    format!("broker {node} removes member {member} from consumer group {group}: {missed}"),
                 );
             }
             Event::NoRoom { needed, starting } => {
-                let text = if *starting { "to start" } else { "to write on" };
+                let text = if *starting { "to start" } else { "to continue writing" };
                 self.add_to_timeline(
                     Some(broker_index),
-                    format!("broker {node} finds its disk full: it needs {needed} bytes {text}"),
+                    format!("broker {node} is out of disk space: it needs {needed} bytes {text}"),
                 );
             }
             // Crash while the new state is being written, or just after it took effect.
@@ -499,7 +505,7 @@ impl World {
             false => full.or_else(|| host.disk.finish(op)),
         };
         let Some(result) = result else {
-            unreachable!("an operation of a living process is in flight until it is done")
+            unreachable!("a running broker's disk operation stays in flight until it completes")
         };
         if result.is_ok() {
             self.oracle.disk_done(NodeId(broker_index + 1), op);
@@ -545,7 +551,7 @@ impl World {
             }
             (Halt::Stopped, _) => {
                 self.end_process(broker_index, false);
-                self.oracle.refused(node, "it stopped, and nobody asked it to");
+                self.oracle.refused(node, "it stopped without a shutdown request");
             }
         }
     }
@@ -562,15 +568,17 @@ impl World {
         if host.crash_rng.per_mille(500) && !self.scenario.older && !unknown {
             host.lost = true;
             self.tally.fault("broker_lost");
-            return self
-                .add_to_timeline(Some(broker_index), format!("broker {node} is lost for good: its disk is damaged"));
+            return self.add_to_timeline(
+                Some(broker_index),
+                format!("broker {node} is retired permanently because its disk is corrupt"),
+            );
         }
         let after = host.crash_rng.between(SECOND / 2, 8 * SECOND);
         self.empty_disk(broker_index);
         self.tally.fault("disk_replaced");
         self.add_to_timeline(
             Some(broker_index),
-            format!("the damaged disk of broker {node} is replaced by an empty one"),
+            format!("the corrupt disk of broker {node} is replaced with an empty one"),
         );
         self.queue.push(self.now + after, SimEvent::Restart { broker_index, incarnation });
     }
@@ -614,7 +622,7 @@ impl World {
         self.record.incarnations().on_broker_exit(broker_index);
         if power {
             let text = format!(
-                "the disk of broker {} loses {} of {} unsynced sectors ({} writes were under way)",
+                "the disk of broker {} loses {} of {} unsynced sectors ({} writes were in flight)",
                 broker_index + 1,
                 damage.lost,
                 damage.unsynced,

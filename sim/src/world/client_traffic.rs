@@ -147,7 +147,10 @@ fn misplaced(broker: &Broker, told: &MetadataResponse) -> Option<String> {
         let first = partition.replica_nodes.first().copied();
         (first != Some(preferred)).then(|| {
             let replicas = &partition.replica_nodes;
-            format!("{name}-{index} is held by {replicas:?}, and broker {preferred} should lead it, which comes first")
+            format!(
+                "the replicas of {name}-{index} are listed as {replicas:?}, but the preferred leader, broker \
+                 {preferred}, must be first"
+            )
         })
     })
 }

@@ -89,7 +89,7 @@ impl World {
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
                 client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
-                    unreachable!("a program wakes by its desk, and completes nothing")
+                    unreachable!("a program sets timers through its context and does not complete calls")
                 }
             }
         }
@@ -168,7 +168,7 @@ impl World {
         let Some(broker_index) =
             broker_index.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1)
         else {
-            panic!("a client was told to connect to `{host}`, which nobody is");
+            panic!("a client tried to connect to `{host}`, which is not a broker of this run");
         };
         let latency = distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
         let cut = self.net.is_cut(CLIENTS + client, broker_index) || self.net.is_cut(broker_index, CLIENTS + client);
@@ -346,7 +346,7 @@ impl World {
             let frame = match wire.frames.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(error) => panic!("a broker cannot read what a client wrote: {error}"),
+                Err(error) => panic!("cannot read the frame of a client's request: {error}"),
             };
             let Some(conn) = wire.conn else {
                 return;
@@ -370,7 +370,7 @@ impl World {
                     }
                     self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
-                Err(error) => panic!("a broker cannot read what a client wrote: {error:?}"),
+                Err(error) => panic!("cannot decode a client's request: {error:?}"),
             }
         }
     }
@@ -520,7 +520,7 @@ impl World {
 
 fn show(input: &client::Input) -> String {
     match input {
-        client::Input::Received { conn, bytes } => format!("gets {} bytes on {conn}", bytes.len()),
+        client::Input::Received { conn, bytes } => format!("receives {} bytes on connection {conn}", bytes.len()),
         client::Input::Call { call, operation } => format!("{call:?} {}", clipped(format!("{operation:?}"), 300)),
         client::Input::Calls(calls) => clipped(format!("{calls:?}"), 300),
         other => format!("{other:?}"),

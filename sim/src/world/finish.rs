@@ -67,7 +67,7 @@ impl World {
                 self.start_liveness_checks();
             }
             (Phase::Reading { .. }, None) => {
-                self.add_to_timeline(None, "everything has been read".to_owned());
+                self.add_to_timeline(None, "the final consumers have read every partition".to_owned());
                 self.owed = self.oracle.owed();
                 self.hosts.iter_mut().for_each(|host| host.journal_writes_at_final_read = host.journal_writes);
                 self.phase = Phase::Closing { until: self.now + CLOSING_TIME };
@@ -144,7 +144,8 @@ impl World {
     fn check_unmuted(&mut self) {
         let muted = self.wires.values().find(|wire| wire.muted && wire.broker_open && wire.client_open);
         if let Some((broker_index, client)) = muted.map(|wire| (wire.broker, wire.client)) {
-            let problem = format!("broker {} still does not read what client {client} sends", broker_index + 1);
+            let problem =
+                format!("broker {} has not resumed reading from the connection of client {client}", broker_index + 1);
             self.oracle.late("muted", &problem, CLOSING_TIME, &[NodeId(broker_index + 1)]);
         }
     }
@@ -158,11 +159,11 @@ impl World {
                 continue;
             }
             let Some(process) = &host.process else {
-                return Some(format!("broker {node} does not run"));
+                return Some(format!("broker {node} is not running"));
             };
             let status = process.broker.status();
             if !status.ready {
-                return Some(format!("broker {node} is not ready: it waits for {}", status.waiting_for));
+                return Some(format!("broker {node} is not ready: it is waiting for {}", status.waiting_for));
             }
             for group in status.groups {
                 *led.entry(group.group).or_insert(false) |= group.serving;
@@ -178,21 +179,21 @@ impl World {
         if let (Some(least), Some(most)) = (known.iter().min(), known.iter().max())
             && least.0 != most.0
         {
-            return Some(format!("broker {} knows less of the topics than broker {}", least.1, most.1));
+            return Some(format!("the metadata of broker {} is behind that of broker {}", least.1, most.1));
         }
         let leaderless = led.into_iter().find(|(_, served)| !served)?;
-        Some(format!("{} has no leader that serves", invariants::group_name(leaderless.0)))
+        Some(format!("{} has no active leader", invariants::group_name(leaderless.0)))
     }
 
     fn stuck_clients(&self, quiet_from: u64) -> Option<String> {
         if self.now < quiet_from {
-            return Some("clients still begin new work".to_owned());
+            return Some("clients are still starting new operations".to_owned());
         }
         let (at, client) = self.clients.iter().enumerate().find(|(_, client)| !client.program.idle())?;
         let errors: Vec<String> = client.client.troubles().iter().take(3).map(ToString::to_string).collect();
         let last_errors =
-            if errors.is_empty() { String::new() } else { format!("; last it was told: {}", errors.join(", ")) };
-        Some(format!("client {at} waits for {}{last_errors}", client.program.waiting_for()))
+            if errors.is_empty() { String::new() } else { format!("; last errors: {}", errors.join(", ")) };
+        Some(format!("client {at} is waiting for {}{last_errors}", client.program.waiting_for()))
     }
 
     /// Runs the final checks and returns the outcome. Call it after [`World::run`].
@@ -282,7 +283,7 @@ impl World {
                 });
             let missed = read.filter(|(poll, _)| keeps_all(&poll.topic)).find_map(|(poll, records)| {
                 let missed = records.iter().find(|seen| seen.value.is_some_and(|value| !done.contains(&value)))?;
-                Some(format!("{}/{} at offset {}", poll.topic, poll.partition, missed.offset))
+                Some(format!("{}-{} at offset {}", poll.topic, poll.partition, missed.offset))
             });
             skipped.extend(missed.map(|record| (group, record)));
         }

@@ -80,7 +80,7 @@ impl World {
         let millis = self.full_start_timeout() / 1_000;
         let status = process.broker.status();
         if host.recovered_incarnation != incarnation {
-            let problem = format!("it still waits for {}", status.waiting_for);
+            let problem = format!("it is still waiting for {}", status.waiting_for);
             return self.oracle.waits_for_room(broker_index + 1, &problem, millis);
         }
         let all_healthy = self.hosts.iter().all(|host| host.is_healthy_since(since));
@@ -90,12 +90,12 @@ impl World {
         let leaderless =
             status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);
         if leaderless.is_some() {
-            return self.oracle.waits_for_room(broker_index + 1, "it knows no leader of the controller", millis);
+            return self.oracle.waits_for_room(broker_index + 1, "it has not found the controller", millis);
         }
         // A single broker needs no peer to serve its partitions.
         let not_serving = status.groups.iter().find(|group| !group.serving && self.scenario.brokers == 1);
         if let Some(group) = not_serving {
-            let problem = format!("{} has no leader that serves", invariants::group_name(group.group));
+            let problem = format!("{} has no active leader", invariants::group_name(group.group));
             self.oracle.waits_for_room(broker_index + 1, &problem, millis);
         }
     }

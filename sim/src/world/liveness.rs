@@ -145,7 +145,10 @@ impl World {
         let outside = voters.filter(|host| !host.member).map(|host| host.index).next();
         if let Some(broker_index) = outside.filter(|_| !disturbed) {
             let limit = self.election_timeouts(BOOTSTRAP_ELECTIONS);
-            let problem = format!("broker {} has no cluster, although all listed brokers are there", broker_index + 1);
+            let problem = format!(
+                "broker {} has not joined a cluster, although all initial voters are running",
+                broker_index + 1
+            );
             self.report_late("born-late", &problem, limit, &[broker_index]);
         }
     }
@@ -195,7 +198,7 @@ impl World {
             STEP_TIMEOUT
         };
         if limit_applies && self.phase == Phase::Liveness && self.now > since + within {
-            self.oracle.stuck("an act does not come to its end", (self.now - self.scenario.chaos) / SECOND);
+            self.oracle.stuck("a liveness check has not finished", (self.now - self.scenario.chaos) / SECOND);
         }
     }
 
@@ -204,7 +207,7 @@ impl World {
         match self.why_not_idle() {
             Some(problem) if self.now > self.liveness.since + self.election_timeouts(PREFERRED_LEADER_ELECTIONS) => {
                 let limit = self.election_timeouts(PREFERRED_LEADER_ELECTIONS);
-                self.report_late("not-at-rest", &format!("the cluster is not at rest: {problem}"), limit, &[]);
+                self.report_late("not-at-rest", &format!("the cluster is not idle: {problem}"), limit, &[]);
             }
             Some(_) => self.liveness.idle_since = None,
             None => {
@@ -225,7 +228,12 @@ impl World {
         let listens = self.clients[listener as usize].program.ready();
         if !listens && now > since + self.election_timeouts(LISTEN_ELECTIONS) {
             let limit = self.election_timeouts(LISTEN_ELECTIONS);
-            self.report_late("listens-late", "a consumer was not given the ends of all partitions", limit, &[]);
+            self.report_late(
+                "listens-late",
+                "a consumer has not received the end offsets of all partitions",
+                limit,
+                &[],
+            );
             return false;
         }
         if listens && now >= since + PRODUCE_DELAY {
@@ -236,7 +244,7 @@ impl World {
                     self.liveness.step = Step::Listening { listener, moves };
                     return true;
                 }
-                let problem = "no broker lets a consumer wait for records that are not there";
+                let problem = "no broker holds the consumer's Fetch request open, although there are no new records";
                 self.report_late("does-not-wait", problem, now - since, &[]);
                 return false;
             }
@@ -269,8 +277,8 @@ impl World {
         let (first, all) = self.shared.overdue(limit, self.now);
         if let Some(((topic, partition, offset), at)) = first {
             let problem = format!(
-                "a consumer that waits for records of {topic}-{partition} was not given offset {offset}, which was \
-                 acknowledged at {}.{:06} s",
+                "a waiting consumer has not received offset {offset} of {topic}-{partition}, which was \
+                     acknowledged at {}.{:06} s",
                 at / SECOND,
                 at % SECOND
             );
@@ -298,7 +306,7 @@ impl World {
             return false;
         }
         if self.now > self.liveness.since + limit {
-            let problem = format!("a client still waits for {}", program.waiting_for());
+            let problem = format!("a client is still waiting for {}", program.waiting_for());
             self.report_late("managed-late", &problem, limit, &[]);
             return false;
         }
@@ -310,13 +318,18 @@ impl World {
     fn poll_stopping(&mut self, broker_index: u32, failovers: BTreeMap<RaftGroupId, Failover>) -> bool {
         let stops = self.hosts[broker_index as usize].stop_requested.is_some();
         if stops && self.now > self.liveness.since + SHUTDOWN_TIMEOUT + SLACK {
-            let problem = format!("broker {} was asked to stop and did not", broker_index + 1);
+            let problem = format!("broker {} has not finished its controlled shutdown", broker_index + 1);
             self.report_late("stopped-late", &problem, SHUTDOWN_TIMEOUT, &[]);
             return false;
         }
         if self.hosts[broker_index as usize].process.is_none() || stops {
             self.liveness.step = Step::Stopping { broker_index, failovers };
-        } else if !self.report_slow_failover(&failovers, self.shortest_election(), "was asked to stop", broker_index) {
+        } else if !self.report_slow_failover(
+            &failovers,
+            self.shortest_election(),
+            "began its controlled shutdown",
+            broker_index,
+        ) {
             self.enter_step(Step::Restarting { broker_index, booted: None });
         }
         true
@@ -337,7 +350,7 @@ impl World {
         let idle = self.clients[prober].program.idle();
         // The extra second covers the new producer's retry backoff.
         if majority && !idle && self.now > self.liveness.since + limit + SECOND {
-            let problem = format!("a producer waits for {}", self.clients[prober].program.waiting_for());
+            let problem = format!("a producer is still waiting for {}", self.clients[prober].program.waiting_for());
             self.report_late("producers-stand", &problem, limit + SECOND, &[broker_index]);
             return false;
         }
@@ -356,7 +369,7 @@ impl World {
         match self.stuck_brokers() {
             None if booted.is_some() => self.finish_check(),
             Some(problem) if booted.is_some_and(|booted| self.now > booted + limit) => {
-                let problem = format!("broker {} was started again, and {problem}", broker_index + 1);
+                let problem = format!("broker {} has restarted, but {problem}", broker_index + 1);
                 self.report_late("ready-late", &problem, limit, &[broker_index]);
             }
             Some(_) | None => self.liveness.step = Step::Restarting { broker_index, booted },
@@ -366,7 +379,7 @@ impl World {
 
     fn start_check(&mut self, act: &LivenessCheck) {
         let nth = self.liveness.done;
-        self.add_to_timeline(None, format!("act: {act:?}"));
+        self.add_to_timeline(None, format!("liveness check: {act:?}"));
         match act {
             LivenessCheck::Listen { wait, moves } => {
                 let listener = self.clients.len() as u32;
@@ -505,7 +518,7 @@ impl World {
         let slow = failovers.iter().find(|(_, failover)| gap(failover).is_some_and(|gap| gap > limit));
         let Some((group, _)) = slow else { return false };
         let problem = format!(
-            "{} has no leader that serves after broker {} {why}",
+            "{} has had no active leader since broker {} {why}",
             invariants::group_name(*group),
             broker_index + 1
         );
@@ -530,7 +543,10 @@ impl World {
                 group.votes && committed.get(&group.group).is_some_and(|commit| group.persisted < *commit)
             };
             if let Some(group) = status.groups.iter().find(|group| lacks(group)) {
-                return Some(format!("broker {node} lacks entries of {}", invariants::group_name(group.group)));
+                return Some(format!(
+                    "broker {node} lacks committed entries of {}",
+                    invariants::group_name(group.group)
+                ));
             }
         }
         None
@@ -547,7 +563,7 @@ impl World {
                 if let Some(preferred) = available {
                     let name = invariants::group_name(group.group);
                     return Some(format!(
-                        "{name} is led by broker {node}, and its first replica is on broker {preferred}"
+                        "{name} is led by broker {node} instead of its preferred leader, broker {preferred}"
                     ));
                 }
             }
@@ -588,16 +604,16 @@ impl World {
             let (steps, writes) = (after.steps - before.steps, after.writes - before.writes);
             let around = (after.leaders.len() + self.hosts.len()) as u64;
             let finding = if before.leaders != after.leaders {
-                Some(("elected-idle", format!("leaders changed on broker {node}")))
+                Some(("elected-idle", format!("broker {node} saw a leader change in an idle cluster")))
             } else if steps < ticks / 2 {
                 Some((
                     "slept",
-                    format!("broker {node} took {steps} steps in {ticks} ticks: it does not wake by itself"),
+                    format!("idle broker {node} took only {steps} steps in {ticks} ticks: its timer does not fire"),
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
-                Some(("busy-idle", format!("broker {node} took {steps} steps in {ticks} ticks")))
+                Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
             } else if writes > SILENT_WRITES_MAX && !before.compacts {
-                Some(("busy-idle", format!("broker {node} wrote {writes} times to its journal")))
+                Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
             } else {
                 None
             };
@@ -613,7 +629,7 @@ impl World {
         };
         if let Some(node) = self.statuses().into_iter().find_map(waiting) {
             let problem =
-                format!("broker {node} has connections, or requests that wait, although there are no clients");
+                format!("broker {node} has open connections or pending requests, although no client is running");
             return self.report_late("nobody-there", &problem, lasts, &[node - 1]);
         }
         self.audit_idle();
@@ -668,7 +684,7 @@ impl World {
         let kept = self.led_groups(at).find(|group| failovers.contains_key(group));
         if let Some(group) = kept {
             let problem = format!(
-                "broker {} ended while it led {}, although others could have taken over",
+                "broker {} shut down as the leader of {}, although another broker could have taken over",
                 at + 1,
                 invariants::group_name(group)
             );
@@ -678,7 +694,10 @@ impl World {
         let led =
             failovers.values().filter_map(|failover| failover.leaderless_since).max().unwrap_or(self.liveness.since);
         if self.led_groups(at).next().is_none() && self.now > led + SLACK {
-            let problem = format!("broker {} was asked to stop, and went on although it led nothing any more", at + 1);
+            let problem = format!(
+                "broker {} had transferred all its leadership but had not finished its controlled shutdown",
+                at + 1
+            );
             self.report_late("stopped-late", &problem, self.now - led, &[at]);
         }
     }

@@ -339,9 +339,9 @@ impl World {
     pub fn run(&mut self) {
         while self.phase != Phase::Done {
             let Some((at, event)) = self.queue.pop() else {
-                unreachable!("before the end there is always a check to come")
+                unreachable!("a progress check is always scheduled until the run ends")
             };
-            debug_assert!(at >= self.now, "time does not go back");
+            debug_assert!(at >= self.now, "virtual time went backwards");
             self.now = at;
             // Filtering out the findings of disabled rules is slow, so it is not done after every event.
             let check_now = self.oracle.judges_all() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
@@ -414,7 +414,9 @@ impl World {
         if let Some(course) = &mut self.trace_prefix
             && self.steps + 1 == crate::saved::failure::course_step(course.len())
         {
-            course.push(char::from_digit(self.digest.value() as u32 & 0xf, 16).expect("less than 16"));
+            course.push(
+                char::from_digit(self.digest.value() as u32 & 0xf, 16).expect("four bits are one hexadecimal digit"),
+            );
         }
     }
 

@@ -35,7 +35,7 @@ impl World {
             Some(ModelCheckResult::Passed) => self.tally.mark("exam_passed"),
             Some(ModelCheckResult::Aborted(why)) => {
                 self.tally.mark("exam_cut_short");
-                self.add_to_timeline(None, format!("the exam is cut short: {why}"));
+                self.add_to_timeline(None, format!("the model check ends early: {why}"));
             }
             Some(ModelCheckResult::Failed(violation)) => self.oracle.violated(violation),
         }

@@ -342,7 +342,7 @@ impl World {
             if keeps_running || rng.per_mille(500) {
                 disk.flip_bit(kind, rng).map(|(file, at)| format!("a bit flips in byte {at} of {file}"))
             } else {
-                disk.truncate_or_remove(kind, rng).map(|(file, len)| format!("{file} is cut to {len} bytes"))
+                disk.truncate_or_remove(kind, rng).map(|(file, len)| format!("{file} is truncated to {len} bytes"))
             }
         };
         let corruption = match what {
@@ -352,7 +352,7 @@ impl World {
             }
             CorruptionTarget::Vanished => {
                 let files = disk.remove_all(FileKind::Journal);
-                (files > 0).then(|| format!("{files} files of the journal are removed"))
+                (files > 0).then(|| format!("{files} journal files are deleted"))
             }
             CorruptionTarget::State => corrupt(FileKind::State),
             CorruptionTarget::Segment => corrupt(FileKind::Segment),
@@ -470,7 +470,7 @@ impl World {
         let until = self.now + self.crash_rng.between(100_000, 900_000);
         self.hosts.iter_mut().for_each(|host| host.stalled_until = host.stalled_until.max(until));
         self.tally.fault("slow_start");
-        self.add_to_timeline(None, "fault: all disks are slow for a moment".to_owned());
+        self.add_to_timeline(None, "fault: all disks are slow after an election".to_owned());
     }
 
     /// May slow down all disks after a broker is admitted, so that the membership changes overlap with other work.
@@ -484,7 +484,7 @@ impl World {
         let until = self.now + self.formation_rng.between(300_000, 3_000_000);
         self.hosts.iter_mut().for_each(|host| host.stalled_until = host.stalled_until.max(until));
         self.tally.fault("slow_change");
-        self.add_to_timeline(None, "fault: all disks are slow for a while".to_owned());
+        self.add_to_timeline(None, "fault: all disks are slow during a membership change".to_owned());
     }
 
     /// May slow down all disks when a topic is deleted, so that reads of the topic are in flight during the deletion.
@@ -507,7 +507,7 @@ impl World {
         self.tally.fault("targeted-crash");
         self.add_to_timeline(
             Some(broker_index),
-            format!("fault: broker {} loses power in a bad moment", broker_index + 1),
+            format!("fault: broker {} loses power at a critical moment", broker_index + 1),
         );
         let incarnation = self.end_process(broker_index, true);
         let back = self.now + self.crash_rng.between(20_000, 1_500_000);
@@ -520,7 +520,7 @@ impl World {
 
     /// Ends all faults: heals the network, restores the disks, and starts every broker that is down.
     pub(super) fn heal(&mut self) {
-        self.add_to_timeline(None, "everything is healed".to_owned());
+        self.add_to_timeline(None, "all faults end".to_owned());
         self.net.heal();
         for broker_index in 0..self.scenario.brokers {
             let now = self.now;

@@ -28,7 +28,7 @@ impl World {
     pub(super) fn send_envelope(&mut self, broker_index: u32, at: u64, to: NodeId, envelope: Envelope) {
         let from = NodeId(broker_index + 1);
         let another = (1..=self.scenario.brokers).contains(&to.0) && to != from;
-        assert!(another, "broker {from} sends to broker {to}, which is not another broker");
+        assert!(another, "broker {from} sent an envelope to broker {to}, which is not one of its peers");
         match is_routine(&envelope) {
             true => trace::routine(&mut self.digest, &envelope),
             false => {
@@ -90,7 +90,7 @@ impl World {
                 // A broker that was downgraded below the cluster's feature level cannot exchange messages with the
                 // others.
                 Err(BadEnvelope::Version(_)) if host.supported_level < self.level => return,
-                Err(error) => panic!("broker {} cannot read what broker {} wrote: {error}", to + 1, from + 1),
+                Err(error) => panic!("broker {} cannot decode an envelope from broker {}: {error}", to + 1, from + 1),
             };
         }
         let incarnation = host.incarnation;
@@ -112,7 +112,7 @@ impl World {
                 let group = invariants::group_name(copy.group);
                 self.add_to_timeline(
                     Some(to),
-                    format!("fault: a bit flips in a piece of {group} on its way to broker {}", to + 1),
+                    format!("fault: a bit flips in a snapshot chunk of {group} sent to broker {}", to + 1),
                 );
             }
         }
@@ -134,10 +134,10 @@ fn is_routine(envelope: &Envelope) -> bool {
 fn round_trip(envelope: &Envelope, newest: FeatureLevel) -> Result<Envelope, BadEnvelope> {
     let mut frame = joined(envelope.encode());
     let length = frame.split_to(4);
-    assert_eq!(length[..], (frame.len() as u32).to_be_bytes(), "the length before an envelope is right");
-    assert!(frame.len() <= limits::ENVELOPE_BYTES_MAX as usize, "an envelope is bounded");
+    assert_eq!(length[..], (frame.len() as u32).to_be_bytes(), "an envelope has a wrong length prefix");
+    assert!(frame.len() <= limits::ENVELOPE_BYTES_MAX as usize, "an envelope exceeds the size limit");
     // Several feature levels share one format, so decoding does not recover the level.
     let read = Envelope { level: envelope.level, ..Envelope::decode(frame, newest)? };
-    assert!(read == *envelope, "an envelope is read as it was written");
+    assert!(read == *envelope, "an envelope changed when it was encoded and decoded");
     Ok(read)
 }

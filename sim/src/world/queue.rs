@@ -27,7 +27,7 @@ impl<T> Queue<T> {
     #[inline]
     pub(crate) fn push(&mut self, at: u64, event: T) {
         let slot = self.free.pop().unwrap_or_else(|| {
-            assert!(self.slots.len() < 1 << SLOT_BITS, "what is to come is bounded");
+            assert!(self.slots.len() < 1 << SLOT_BITS, "too many events are scheduled");
             self.slots.push(None);
             self.slots.len() - 1
         });
@@ -46,7 +46,7 @@ impl<T> Queue<T> {
         let key = self.first.take().or_else(|| Some(self.keys.pop()?.0))?;
         let slot = key as usize % (1 << SLOT_BITS);
         self.free.push(slot);
-        Some(((key >> 64) as u64, self.slots[slot].take().expect("a key has its slot")))
+        Some(((key >> 64) as u64, self.slots[slot].take().expect("every key refers to a filled slot")))
     }
 }
 

@@ -57,7 +57,7 @@ impl World {
         self.tally.fault("trial");
         self.add_to_timeline(
             Some(broker_index),
-            format!("fault: broker {}, which has healed, is started again", broker_index + 1),
+            format!("fault: broker {} is restarted after repairing its disk", broker_index + 1),
         );
         let incarnation = self.end_process(broker_index, power);
         self.queue.push(self.now + down, SimEvent::Restart { broker_index, incarnation });

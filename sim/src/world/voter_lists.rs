@@ -25,7 +25,7 @@ impl World {
         self.tally.mark("lists_differ");
         self.add_to_timeline(
             Some(broker_index),
-            format!("fault: broker {missing} is missing in the list of broker {}", broker_index + 1),
+            format!("fault: broker {missing} is missing from the voter list of broker {}", broker_index + 1),
         );
         self.queue.push(until, SimEvent::CorrectVoters { broker_index });
         true
@@ -38,7 +38,10 @@ impl World {
             let waits = process.broker.status().waiting_for;
             let must_have_noticed = self.tally.faults.is_empty() && self.now > self.scenario.spread + SECOND;
             if must_have_noticed && !waits.contains("the same list") {
-                self.oracle.list_ignored(broker_index + 1, &format!("it says that it waits for {waits}"));
+                self.oracle.list_ignored(
+                    broker_index + 1,
+                    &format!("its status does not name the mismatch: it is waiting for {waits}"),
+                );
             }
             self.end_process(broker_index, false);
         }
@@ -52,7 +55,7 @@ impl World {
     /// Checks a broker that has just stored a bootstrap record: a wrong voter list should have prevented that.
     pub(super) fn check_voter_lists(&mut self, broker_index: u32) {
         if let Some(wrong) = self.wrong_voters.filter(|wrong| *wrong == broker_index || *wrong < self.scenario.voters) {
-            self.oracle.list_ignored(wrong + 1, &format!("broker {} takes a charter", broker_index + 1));
+            self.oracle.list_ignored(wrong + 1, &format!("broker {} joined a cluster", broker_index + 1));
         }
     }
 }
