@@ -1,4 +1,4 @@
-//! Liveness checks ([`Act`]): timed experiments that run one after another once all faults have ended.
+//! Liveness checks ([`LivenessCheck`]): timed experiments that run one after another once all faults have ended.
 //!
 //! Most limits are multiples of the run's longest election timeout, plus slack for disk and network latency. Each check
 //! starts when the cluster is idle: every broker is ready, every voter has caught up, and every partition is led by its
@@ -174,12 +174,12 @@ impl World {
     /// Advances the current liveness check. Called at every progress check.
     pub(super) fn poll_liveness_check(&mut self) {
         let since = self.liveness.since;
-        let Some(act) = self.scenario.ending.get(self.liveness.done).cloned() else { return };
+        let Some(check) = self.scenario.ending.get(self.liveness.done).cloned() else { return };
         // Each step returns whether the overall time limit still applies.
         let limit_applies = match std::mem::take(&mut self.liveness.step) {
-            Step::AwaitingIdle => self.start_when_idle(&act),
+            Step::AwaitingIdle => self.start_when_idle(&check),
             Step::Listening { listener, moves } => self.poll_listening(listener, moves),
-            Step::Writing { listener, prober, moved } => self.poll_writing(&act, listener, prober, moved),
+            Step::Writing { listener, prober, moved } => self.poll_writing(&check, listener, prober, moved),
             Step::ClientTask { client, limit } => self.poll_client_task(client, limit),
             Step::Stopping { broker_index, failovers } => self.poll_stopping(broker_index, failovers),
             Step::Killed { broker_index, failovers, prober, majority } => {
@@ -203,7 +203,7 @@ impl World {
     }
 
     /// Starts the check once the cluster is idle.
-    fn start_when_idle(&mut self, act: &LivenessCheck) -> bool {
+    fn start_when_idle(&mut self, check: &LivenessCheck) -> bool {
         match self.why_not_idle() {
             Some(problem) if self.now > self.liveness.since + self.election_timeouts(PREFERRED_LEADER_ELECTIONS) => {
                 let limit = self.election_timeouts(PREFERRED_LEADER_ELECTIONS);
@@ -213,9 +213,9 @@ impl World {
             None => {
                 let idle_for = self.now - *self.liveness.idle_since.get_or_insert(self.now);
                 // A power loss must be detected even in quiescent Raft groups, so wait until they are quiescent.
-                if idle_for >= QUIESCENCE_DELAY || !matches!(act, LivenessCheck::Kill { power: true, .. }) {
+                if idle_for >= QUIESCENCE_DELAY || !matches!(check, LivenessCheck::Kill { power: true, .. }) {
                     self.liveness.idle_since = None;
-                    self.start_check(act);
+                    self.start_check(check);
                 }
             }
         }
@@ -266,9 +266,9 @@ impl World {
     }
 
     /// Checks that the consumer receives each acknowledged record in time, even if the leader changed.
-    fn poll_writing(&mut self, act: &LivenessCheck, listener: u32, prober: usize, moved: Option<u32>) -> bool {
+    fn poll_writing(&mut self, check: &LivenessCheck, listener: u32, prober: usize, moved: Option<u32>) -> bool {
         // After a leader change the consumer must find the new leader and wait for its pending Fetch there.
-        let limit = match (act, moved) {
+        let limit = match (check, moved) {
             (LivenessCheck::Listen { wait, .. }, Some(_)) => {
                 DELIVERY_TIMEOUT + wait + self.election_timeouts(FAIL_OVER_ELECTIONS)
             }
@@ -377,10 +377,10 @@ impl World {
         true
     }
 
-    fn start_check(&mut self, act: &LivenessCheck) {
+    fn start_check(&mut self, check: &LivenessCheck) {
         let nth = self.liveness.done;
-        self.add_to_timeline(None, format!("liveness check: {act:?}"));
-        match act {
+        self.add_to_timeline(None, format!("liveness check: {check:?}"));
+        match check {
             LivenessCheck::Listen { wait, moves } => {
                 let listener = self.clients.len() as u32;
                 self.shared.start_long_poll();
@@ -389,7 +389,7 @@ impl World {
             }
             LivenessCheck::Manage | LivenessCheck::Mistakes | LivenessCheck::Join => {
                 let client = self.clients.len() as u32;
-                let (program, limit) = match act {
+                let (program, limit) = match check {
                     LivenessCheck::Manage => {
                         (workload::topic_round_trip(&self.scenario, nth), 3 * self.election_timeouts(MANAGE_ELECTIONS))
                     }

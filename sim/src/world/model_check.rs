@@ -1,5 +1,5 @@
-//! Supports the model check ([`crate::Act::Exam`]): gives its client a view of the cluster whenever the cluster is
-//! idle, and reports the client's result.
+//! Supports the model check ([`crate::LivenessCheck::Exam`]): gives its client a view of the cluster whenever the
+//! cluster is idle, and reports the client's result.
 
 use std::collections::BTreeMap;
 
