@@ -36,6 +36,7 @@ mod world;
 
 pub use machine::disk;
 pub use network::NetworkFaults;
+pub use oracle::ablation::Without;
 pub use report::digest::Digest;
 pub use report::finding::Finding;
 pub use report::story::{Moment, Story};
@@ -43,7 +44,6 @@ pub use report::tally::Tally;
 pub use report::trace::{Line, Sink};
 pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
-pub use scenario::ablation::Without;
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::{
     ChangeSpec, ClientTimeouts, ClientTurn, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, Rates,

@@ -39,24 +39,24 @@ struct Connection {
 
 /// The deadlines of the pending requests on all brokers.
 #[derive(Debug, Default)]
-pub(crate) struct Deadlines {
+pub(super) struct Deadlines {
     connections: BTreeMap<(NodeId, ConnId), Connection>,
     full_until: BTreeMap<NodeId, u64>,
 }
 
 /// A response that was late or is overdue. `allowed` and `took` are microseconds since the request arrived.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Late {
-    pub(crate) node: NodeId,
-    pub(crate) conn: ConnId,
-    pub(crate) id: RequestId,
-    pub(crate) allowed: u64,
-    pub(crate) took: u64,
+pub(super) struct Late {
+    pub(super) node: NodeId,
+    pub(super) conn: ConnId,
+    pub(super) id: RequestId,
+    pub(super) allowed: u64,
+    pub(super) took: u64,
 }
 
 /// Returns how long a request may take when no earlier request delays it, in microseconds. `request_timeout` is the
 /// broker's limit for work that needs other brokers.
-pub(crate) fn allowed(request: &Request, request_timeout: u64) -> u64 {
+pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
     let millis = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
     match &request.body {
         RequestBody::Produce(produce) => millis(produce.timeout_ms),
@@ -103,19 +103,19 @@ pub(crate) fn allowed(request: &Request, request_timeout: u64) -> u64 {
 
 /// Whether the request can wait for a write of its consumer group's state, which blocks while the disk is full (seed
 /// 0x8970f3).
-pub(crate) fn needs_disk_space(request: &Request) -> bool {
+pub(super) fn needs_disk_space(request: &Request) -> bool {
     use RequestBody::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
     matches!(&request.body, JoinGroup(_) | SyncGroup(_) | Heartbeat(_) | LeaveGroup(_))
 }
 
-pub(crate) fn expects_response(request: &Request) -> bool {
+pub(super) fn expects_response(request: &Request) -> bool {
     !matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0)
 }
 
 impl Deadlines {
     /// Records a request that may take `allowed` microseconds. Responses are sent in order, so later requests on the
     /// connection may also take until this deadline.
-    pub(crate) fn received(
+    pub(super) fn received(
         &mut self,
         now: u64,
         key: (NodeId, ConnId),
@@ -135,7 +135,7 @@ impl Deadlines {
 
     /// Records that the disk of `node` is full until `until`. Extends the deadline of each request that [needs disk
     /// space](needs_disk_space), and of the requests queued behind it.
-    pub(crate) fn disk_full(&mut self, now: u64, node: NodeId, until: u64) {
+    pub(super) fn disk_full(&mut self, now: u64, node: NodeId, until: u64) {
         let before = self.full_until.insert(node, until).unwrap_or(0);
         let more = until.saturating_sub(before.max(now));
         for (_, connection) in self.connections.iter_mut().filter(|((of, _), _)| *of == node) {
@@ -147,36 +147,36 @@ impl Deadlines {
     }
 
     /// Reserves `allowed` microseconds on a connection without expecting a response, and returns the deadline.
-    pub(crate) fn reserve(&mut self, now: u64, key: (NodeId, ConnId), allowed: u64) -> u64 {
+    pub(super) fn reserve(&mut self, now: u64, key: (NodeId, ConnId), allowed: u64) -> u64 {
         let connection = self.connections.entry(key).or_default();
         connection.done = connection.done.max(now + allowed + allowed / DRIFT + GRACE);
         connection.done
     }
 
     /// Records a response and returns it if it was late. Requests received up to `excused` are never late.
-    pub(crate) fn responded(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, excused: u64) -> Option<Late> {
+    pub(super) fn responded(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, excused: u64) -> Option<Late> {
         let connection = self.connections.get_mut(&key)?;
         let at = connection.pending.iter().position(|pending| pending.id == id)?;
         let pending = connection.pending.remove(at)?;
         late(now, key, pending, excused)
     }
 
-    pub(crate) fn closed(&mut self, node: NodeId, conn: ConnId) {
+    pub(super) fn closed(&mut self, node: NodeId, conn: ConnId) {
         self.connections.remove(&(node, conn));
     }
 
-    pub(crate) fn exited(&mut self, node: NodeId) {
+    pub(super) fn exited(&mut self, node: NodeId) {
         self.connections.retain(|(of, _), _| *of != node);
     }
 
     /// Whether a pending request is still within its deadline.
-    pub(crate) fn has_time(&self, now: u64, key: (NodeId, ConnId), id: RequestId) -> bool {
+    pub(super) fn has_time(&self, now: u64, key: (NodeId, ConnId), id: RequestId) -> bool {
         let mut pending = self.connections.get(&key).into_iter().flat_map(|connection| &connection.pending);
         pending.any(|pending| pending.id == id && now <= pending.deadline)
     }
 
     /// Returns the first overdue response that is not excused.
-    pub(crate) fn overdue(&self, now: u64, excused: impl Fn(NodeId) -> u64) -> Option<Late> {
+    pub(super) fn overdue(&self, now: u64, excused: impl Fn(NodeId) -> u64) -> Option<Late> {
         let first = |(key, connection): (&(NodeId, ConnId), &Connection)| {
             connection.pending.front().and_then(|pending| late(now, *key, *pending, excused(key.0)))
         };

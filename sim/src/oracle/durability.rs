@@ -18,31 +18,31 @@ struct Incarnation {
 
 /// The journal writes of all running brokers.
 #[derive(Debug, Default)]
-pub(crate) struct Writes {
+pub(super) struct Writes {
     incarnations: BTreeMap<NodeId, Incarnation>,
 }
 
 impl Writes {
     /// Records that a journal write was issued.
-    pub(crate) fn issued(&mut self, node: NodeId, op: OpId) {
+    pub(super) fn issued(&mut self, node: NodeId, op: OpId) {
         let incarnation = self.incarnations.entry(node).or_default();
         incarnation.clock += 1;
         incarnation.issued.insert(op, incarnation.clock);
     }
 
     /// Records a successful disk operation. Ignores operations other than journal writes.
-    pub(crate) fn done(&mut self, node: NodeId, op: OpId) {
+    pub(super) fn done(&mut self, node: NodeId, op: OpId) {
         let incarnation = self.incarnations.entry(node).or_default();
         let issued = incarnation.issued.remove(&op).unwrap_or_default();
         incarnation.done = incarnation.done.max(issued);
     }
 
-    pub(crate) fn exited(&mut self, node: NodeId) {
+    pub(super) fn exited(&mut self, node: NodeId) {
         self.incarnations.remove(&node);
     }
 
     /// Tracks appends, and describes an entry that is reported as durable too early.
-    pub(crate) fn event(&mut self, node: NodeId, event: &Event) -> Option<String> {
+    pub(super) fn event(&mut self, node: NodeId, event: &Event) -> Option<String> {
         match event {
             Event::Appended { group, index, term, .. } => {
                 let incarnation = self.incarnations.entry(node).or_default();

@@ -7,7 +7,11 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::broker::GroupStatus;
+use tidelog_core::event::Event;
 use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+
+use super::hooks::{Context, Emitted, Oracle};
+use crate::scenario::Scenario;
 
 /// The commit index of each Raft group, now and at the start of each broker that is not ready yet.
 #[derive(Debug, Default)]
@@ -17,29 +21,57 @@ pub(super) struct Readiness {
     required: BTreeMap<NodeId, BTreeMap<RaftGroupId, Index>>,
 }
 
+impl Oracle for Readiness {
+    fn rules() -> &'static str {
+        "ready-early"
+    }
+
+    fn new(_: &Scenario) -> Self {
+        Self::default()
+    }
+
+    fn on_start(&mut self, cx: &mut Context<'_>) {
+        self.started(cx.node);
+    }
+
+    fn on_ready(&mut self, cx: &mut Context<'_>, replicas: &[GroupStatus]) {
+        if let Some(message) = self.check(cx.node, replicas) {
+            cx.findings.invariant("ready-early", cx.node, message);
+        }
+    }
+
+    fn on_event(&mut self, _: &mut Context<'_>, emitted: &Emitted<'_>) {
+        match emitted.event {
+            Event::Elected { group, term } => self.elected(*group, *term),
+            Event::Applied { group, index, .. } => self.applied(*group, *index),
+            _ => {}
+        }
+    }
+
+    /// Exempts the broker. TCP cannot deliver a message from before its start, but the simulated network can, and the
+    /// broker may then take an old commit index for the current one.
+    fn on_stale_envelope(&mut self, cx: &mut Context<'_>) {
+        self.required.remove(&cx.node);
+    }
+}
+
 impl Readiness {
-    pub(super) fn applied(&mut self, group: RaftGroupId, index: Index) {
+    fn applied(&mut self, group: RaftGroupId, index: Index) {
         let highest = self.committed.entry(group).or_default();
         *highest = index.max(*highest);
     }
 
-    pub(super) fn elected(&mut self, group: RaftGroupId, term: Term) {
+    fn elected(&mut self, group: RaftGroupId, term: Term) {
         let newest = self.newest.entry(group).or_default();
         *newest = term.max(*newest);
     }
 
-    pub(super) fn started(&mut self, node: NodeId) {
+    fn started(&mut self, node: NodeId) {
         self.required.insert(node, self.committed.clone());
     }
 
-    /// Exempts a broker that received a message sent before it started. TCP cannot deliver such a message, but the
-    /// simulated network can, and the broker may then take an old commit index for the current one.
-    pub(super) fn exempt(&mut self, node: NodeId) {
-        self.required.remove(&node);
-    }
-
     /// Checks the first ready report of an incarnation. Describes a replica that is behind, if there is one.
-    pub(super) fn check(&mut self, node: NodeId, groups: &[GroupStatus]) -> Option<String> {
+    fn check(&mut self, node: NodeId, groups: &[GroupStatus]) -> Option<String> {
         let required = self.required.remove(&node)?;
         let behind =
             groups.iter().filter(|group| group.votes && group.leader != ReplicaId::default()).find(|group| {

@@ -2,7 +2,6 @@
 //!
 //! Swarm testing: each seed leaves some faults and features out, so that rare combinations are not always drowned.
 
-pub(crate) mod ablation;
 mod changes;
 mod connect;
 mod groups;

@@ -84,9 +84,8 @@ impl World {
         if finding.property == "stuck" && about.iter().all(|subject| subject.starts_with("client ")) {
             about.push(invariants::group_name(RaftGroupId::CONTROLLER));
         }
-        let named = self.oracle.groups().into_iter().filter(|group| about.contains(&invariants::group_name(*group)));
-        let leaders: Vec<String> =
-            named.filter_map(|group| self.oracle.leader(group)).map(|node| format!("broker {node}")).collect();
+        let named = self.leaders.iter().filter(|(group, _)| about.contains(&invariants::group_name(**group)));
+        let leaders: Vec<String> = named.map(|(_, node)| format!("broker {node}")).collect();
         about.extend(leaders);
         about.sort();
         about.dedup();
@@ -144,7 +143,7 @@ mod tests {
             let of_reader = world.wires.values().filter(|wire| wire.client == reader);
             let fetching = of_reader.filter(|wire| wire.next_request == 3).count();
             fetching > 0
-                && world.oracle.owed().iter().any(|(_, conn, id)| {
+                && world.oracles.pending_requests().iter().any(|(_, conn, id)| {
                     id.0 == 2 && world.wires.values().any(|wire| wire.client == reader && wire.conn == Some(*conn))
                 })
         };
@@ -169,7 +168,7 @@ mod tests {
     fn subjects_include_the_raft_groups_and_leaders_of_named_partitions() {
         let world = world_in_final_reads();
         let group = world.group_of("topic-0", 0).expect("the partition exists");
-        let leader = world.oracle.leader(group).expect("the partition has a leader");
+        let leader = world.leaders.get(&group).expect("the partition has a leader");
         let about = world.subjects_of(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
         let mut expected = vec![
             "client 4".to_owned(),
@@ -178,7 +177,7 @@ mod tests {
         ];
         expected.sort();
         assert_eq!(about, expected);
-        let controller = world.oracle.leader(RaftGroupId::CONTROLLER).expect("the metadata log has a leader");
+        let controller = world.leaders.get(&RaftGroupId::CONTROLLER).expect("the metadata log has a leader");
         let about = world.subjects_of(&finding("stuck", "client 0 waits for the creation of a topic"));
         assert_eq!(about, [format!("broker {controller}"), "client 0".to_owned(), "the controller".to_owned()]);
     }

@@ -13,10 +13,10 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::{Now, Timestamp};
 
 use super::attribution::{Actor, Cause};
-use super::client_traffic::Asked;
+use super::audit::report_restless_journal;
 use super::delayed_messages::Kind;
 use super::{CHECK_EVERY, SimEvent, World};
-use crate::oracle::disk_usage;
+use crate::oracle::Emitted;
 use crate::random::distribution;
 use crate::report::invariants;
 use crate::report::trace;
@@ -51,7 +51,7 @@ impl World {
         }
         host.boot(self.now);
         let incarnation = host.incarnation;
-        self.oracle.starts(self.now, NodeId(broker_index + 1));
+        self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_start(cx));
         self.schedule_full_start_check(broker_index, incarnation);
         self.add_to_timeline(
             Some(broker_index),
@@ -170,19 +170,41 @@ impl World {
         effects.clear();
         if let Some(process) = self.hosts[broker_index as usize].alive(incarnation) {
             process.effects = effects;
-            if !was_ready && process.broker.has_caught_up() {
-                self.oracle.ready(NodeId(broker_index + 1), &process.broker.status().groups);
-            }
-            let needed = fatal.into_iter().flatten().find(|file| process.broker.inspect().needs(*file));
-            if let Some(file) = needed {
-                self.oracle.went_on(broker_index + 1, file);
-            }
-            let awaited = lost.and_then(|lost| Some((lost, process.broker.inspect().follows(lost)?)));
-            if let Some((lost, group)) = awaited {
-                self.oracle.awaits_lost(broker_index + 1, lost, group);
-            }
+            self.check_after_step(broker_index, was_ready, fatal, lost);
         }
         self.running = None;
+    }
+
+    /// Checks a broker that survived a step. The step reported a failed write of `failed_files`, or the loss of peer
+    /// `lost`, if these are set.
+    fn check_after_step(
+        &mut self,
+        broker_index: u32,
+        was_ready: bool,
+        failed_files: Option<Vec<FileId>>,
+        lost: Option<NodeId>,
+    ) {
+        let Some(process) = &self.hosts[broker_index as usize].process else { return };
+        let (node, broker) = (NodeId(broker_index + 1), &process.broker);
+        if !was_ready && broker.has_caught_up() {
+            let replicas = broker.status().groups;
+            self.oracles.notify(self.now, node, |oracle, cx| oracle.on_ready(cx, &replicas));
+        }
+        if let Some(file) = failed_files.into_iter().flatten().find(|file| broker.inspect().needs(*file)) {
+            let message = format!(
+                "broker {node} kept running after a write to {file} failed, although the contents of the file are \
+                 now unknown"
+            );
+            self.oracles.findings.invariant("went-on", node, message);
+        }
+        if let Some((lost, group)) = lost.and_then(|lost| Some((lost, broker.inspect().follows(lost)?))) {
+            let message = format!(
+                "broker {node} still follows broker {lost} as the leader of {} after it was notified that broker \
+                 {lost} is down",
+                invariants::group_name(group)
+            );
+            self.oracles.findings.liveness("lost-leader-awaited", node, message);
+        }
     }
 
     /// Passes an input to the oracles before the broker handles it. Returns false for a request on a connection that
@@ -197,12 +219,11 @@ impl World {
                 if process.closing.contains(conn) {
                     return false;
                 }
-                let asked = Asked { now: self.now, wall, broker_index, line: (node, *conn), id: *id, request };
-                asked.shown(&process.broker, &self.scenario, &mut self.oracle, &mut self.record);
+                self.observe_request(broker_index, wall, *conn, *id, request);
             }
             Input::Closed { conn } => {
                 process.closing.remove(conn);
-                self.oracle.closed(node, *conn);
+                self.oracles.notify(self.now, node, |oracle, cx| oracle.on_close(cx, *conn));
             }
             Input::Wake
             | Input::Opened { .. }
@@ -223,8 +244,10 @@ impl World {
                 self.trace_line(Some(broker_index), || format!("  event {event:?}"));
             }
             self.react_to_event(broker_index, &event);
-            self.oracle.event(self.now, NodeId(broker_index + 1), &event);
-            self.oracle.member_removed(broker_index + 1, &event, paused);
+            if let Some(process) = &self.hosts[broker_index as usize].process {
+                let emitted = Emitted { event: &event, broker: &process.broker, after_pause: paused };
+                self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_event(cx, &emitted));
+            }
         }
     }
 
@@ -266,12 +289,7 @@ impl World {
             Event::Note(text) | Event::Progress(text) => {
                 self.story.tell(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Appended { .. } | Event::Persisted { .. } => {}
-            Event::Judged { group, index, judged } => {
-                let process = self.hosts[broker_index as usize].process.as_ref();
-                let partition = process.and_then(|process| process.broker.inspect().partition(*group));
-                self.oracle.judged(*group, *index, judged, partition);
-            }
+            Event::Recovered { .. } | Event::Appended { .. } | Event::Persisted { .. } | Event::Judged { .. } => {}
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
             // The replica may be campaigning: deliver a vote from an earlier election.
@@ -311,7 +329,7 @@ impl World {
 
     fn on_elected(&mut self, broker_index: u32, group: RaftGroupId, term: Term) {
         let node = broker_index + 1;
-        if self.oracle.led_before(group) {
+        if self.leaders.insert(group, NodeId(node)).is_some() {
             self.tally.leader_changes += 1;
         }
         self.maybe_crash_after(broker_index, 10);
@@ -351,7 +369,11 @@ impl World {
         self.tally.mark(point);
         let damaged = point == coverage::DAMAGE_FOUND || point == coverage::SUSPENDED;
         if damaged && (!self.hosts[broker_index as usize].corrupted || self.hosts[broker_index as usize].repaired) {
-            self.oracle.harmed(node);
+            let message = format!(
+                "broker {node} found corrupt files, although no fault other than crashes was injected: it relied on \
+                 data that was not durable, and can repair the files only from another replica"
+            );
+            self.oracles.findings.invariant("damage-made", node, message);
         }
         if point == coverage::SUSPENDED {
             self.maybe_delete_topic_now();
@@ -359,7 +381,7 @@ impl World {
         if point == coverage::ENTRIES_CARRIED {
             self.hosts[broker_index as usize].relocations += 1;
             if self.hosts[broker_index as usize].relocations == RELOCATIONS_MAX {
-                self.oracle.restless(node);
+                report_restless_journal(&mut self.oracles.findings, NodeId(node));
             }
         }
         if point == coverage::ADMITTED {
@@ -390,16 +412,13 @@ impl World {
                             trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", response.body), 400)
                         });
                     }
-                    self.oracle.answered(NodeId(broker_index + 1), conn, id);
-                    let excused = self.hosts[broker_index as usize].excused_until;
-                    self.oracle.in_time(self.now, (NodeId(broker_index + 1), conn), id, excused);
                     self.observe_response(broker_index, conn, id, &response);
                     self.respond(broker_index, incarnation, at, conn, bytes);
                 }
                 Effect::Close { conn, reason } => {
                     self.digest.word(conn.0);
                     self.trace_line(Some(broker_index), || format!("  close {conn:?}: {reason}"));
-                    self.oracle.closed(NodeId(broker_index + 1), conn);
+                    self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_close(cx, conn));
                     self.broker_closes(broker_index, incarnation, at, conn);
                 }
                 Effect::Flush { conn } => self.flush(broker_index, incarnation, at, conn),
@@ -466,7 +485,7 @@ impl World {
             host.journal_writes += 1;
             let needed = host.process.as_ref().map_or(0, |process| process.broker.inspect().journal_files());
             host.journal_needed = host.journal_needed.max(needed);
-            self.oracle.journal_write(NodeId(broker_index + 1), op);
+            self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_journal_write(cx, op));
         }
         self.queue.push(at + latency, SimEvent::DiskDone { broker_index, incarnation, op });
     }
@@ -508,7 +527,7 @@ impl World {
             unreachable!("a running broker's disk operation stays in flight until it completes")
         };
         if result.is_ok() {
-            self.oracle.disk_done(NodeId(broker_index + 1), op);
+            self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_disk_done(cx, op));
         }
         self.deliver(broker_index, incarnation, Input::DiskDone { op, result });
     }
@@ -546,14 +565,17 @@ impl World {
                 self.queue.push(self.now + SECOND, SimEvent::Restart { broker_index, incarnation });
             }
             (Halt::DiskFailed(why) | Halt::Corrupt(why) | Halt::Foreign(why) | Halt::Newer(why), _) => {
-                self.end_process(broker_index, false);
-                self.oracle.refused(node, why);
+                self.on_unexpected_halt(broker_index, why);
             }
-            (Halt::Stopped, _) => {
-                self.end_process(broker_index, false);
-                self.oracle.refused(node, "it stopped without a shutdown request");
-            }
+            (Halt::Stopped, _) => self.on_unexpected_halt(broker_index, "it stopped without a shutdown request"),
         }
+    }
+
+    fn on_unexpected_halt(&mut self, broker_index: u32, why: &str) {
+        self.end_process(broker_index, false);
+        let node = broker_index + 1;
+        let message = format!("broker {node} halted, although no fault other than crashes was injected: {why}");
+        self.oracles.findings.invariant("restart", node, message);
     }
 
     /// Handles a broker with a corrupt disk as an operator would: retires it, or restarts it on an empty disk so that
@@ -618,7 +640,7 @@ impl World {
                 self.queue.push(self.now + delay, SimEvent::Lost { from: broker_index, to: other });
             }
         }
-        self.oracle.died(NodeId(broker_index + 1));
+        self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_exit(cx));
         self.record.incarnations().on_broker_exit(broker_index);
         if power {
             let text = format!(
@@ -631,23 +653,5 @@ impl World {
             self.add_to_timeline(Some(broker_index), text);
         }
         incarnation
-    }
-}
-
-impl World {
-    /// Checks the disk usage of a broker that is about to end against the bounds for a busy broker.
-    fn check_space(&mut self, broker_index: u32) {
-        let host = &self.hosts[broker_index as usize];
-        let Some(process) = host.process.as_ref().filter(|_| !host.corrupted) else {
-            return;
-        };
-        let lengths = host.disk.lengths();
-        let settled = host.started_at.is_some_and(|at| self.now.saturating_sub(at) > disk_usage::SETTLED);
-        let disk_healthy = self.now.saturating_sub(host.stalled_until.max(host.full_until)) > disk_usage::SETTLED;
-        let journal = disk_usage::check_busy_journal(&lengths, host.journal_needed);
-        let logs = || disk_usage::check_busy_logs(&lengths, &process.broker.inspect().space(), &host.config.settings);
-        if let Some(excess) = journal.or_else(|| if settled && disk_healthy { logs() } else { None }) {
-            self.oracle.wasteful(broker_index + 1, &excess);
-        }
     }
 }

@@ -17,6 +17,7 @@ use super::{Phase, SimEvent, World};
 use crate::network::Delivery;
 use crate::random::distribution;
 use crate::random::streams;
+use crate::report::verdict::Verdict;
 use crate::scenario::SECOND;
 
 /// The kind of a kept message.
@@ -257,7 +258,13 @@ impl World {
             (*when < process.booted_at).then_some(*node)
         });
         if let Some(member) = replaced {
-            self.oracle.founded_on_nothing(broker_index + 1, member.0);
+            let node = broker_index + 1;
+            let message = format!(
+                "broker {node} bootstrapped a cluster with the vote of a disk of broker {member} that was replaced \
+                 before broker {node} started"
+            );
+            let subjects = vec![format!("broker {node}"), format!("broker {member}")];
+            self.oracles.findings.report(Verdict::Invariant, "founded-on-nothing", subjects, message);
         }
     }
 }

@@ -16,7 +16,8 @@ impl World {
     /// Makes a broker's disk full until `until`, or until all faults end.
     pub(super) fn set_full_until(&mut self, broker_index: u32, until: u64) {
         self.hosts[broker_index as usize].full_until = until;
-        self.oracle.filled(self.now, NodeId(broker_index + 1), until.min(self.scenario.chaos));
+        let until = until.min(self.scenario.chaos);
+        self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_disk_full(cx, until));
     }
 
     /// Makes a broker's disk full for `lasts` microseconds, and kills the broker `times` times in that period, starting
@@ -77,11 +78,10 @@ impl World {
         }
         let Some(process) = &host.process else { return };
         self.tally.fault("full_start_judged");
-        let millis = self.full_start_timeout() / 1_000;
         let status = process.broker.status();
         if host.recovered_incarnation != incarnation {
             let problem = format!("it is still waiting for {}", status.waiting_for);
-            return self.oracle.waits_for_room(broker_index + 1, &problem, millis);
+            return self.report_full_start(broker_index, &problem);
         }
         let all_healthy = self.hosts.iter().all(|host| host.is_healthy_since(since));
         if !all_healthy || self.network_faults_until > since {
@@ -90,13 +90,22 @@ impl World {
         let leaderless =
             status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER && group.leader.0 == 0);
         if leaderless.is_some() {
-            return self.oracle.waits_for_room(broker_index + 1, "it has not found the controller", millis);
+            return self.report_full_start(broker_index, "it has not found the controller");
         }
         // A single broker needs no peer to serve its partitions.
         let not_serving = status.groups.iter().find(|group| !group.serving && self.scenario.brokers == 1);
         if let Some(group) = not_serving {
             let problem = format!("{} has no active leader", invariants::group_name(group.group));
-            self.oracle.waits_for_room(broker_index + 1, &problem, millis);
+            self.report_full_start(broker_index, &problem);
         }
+    }
+
+    fn report_full_start(&mut self, broker_index: u32, problem: &str) {
+        let (node, millis) = (broker_index + 1, self.full_start_timeout() / 1_000);
+        let message = format!(
+            "broker {node} was restarted on a full disk, and after {millis} ms {problem}: clients cannot read from \
+             it, or delete a topic to free space"
+        );
+        self.oracles.findings.liveness("full-start", node, message);
     }
 }

@@ -198,7 +198,7 @@ impl World {
             STEP_TIMEOUT
         };
         if limit_applies && self.phase == Phase::Liveness && self.now > since + within {
-            self.oracle.stuck("a liveness check has not finished", (self.now - self.scenario.chaos) / SECOND);
+            self.report_stuck("a liveness check has not finished");
         }
     }
 
@@ -582,7 +582,7 @@ impl World {
     fn poll_silence(&mut self, lasts: u64, mut baseline: Option<(u64, Vec<IdleSnapshot>)>) {
         let since = self.liveness.since;
         // Evaluate at the last progress check before the clients restart.
-        if self.now + super::finish::POLL_INTERVAL < since + lasts {
+        if self.now + super::progress::POLL_INTERVAL < since + lasts {
             // Postpone the baseline while leadership still has to move or logs are being compacted.
             let compacts = self.idle_snapshots().iter().any(|snapshot| snapshot.compacts);
             let moving = (self.misplaced_leader().is_some() || compacts) && self.now < since + lasts / 2;
@@ -648,7 +648,7 @@ impl World {
 
     fn report_late(&mut self, property: &str, problem: &str, limit: u64, broker_indexes: &[u32]) {
         let about = broker_indexes.iter().map(|broker_index| NodeId(broker_index + 1)).collect::<Vec<_>>();
-        self.oracle.late(property, problem, limit, &about);
+        self.oracles.findings.late(property, problem, limit, &about);
     }
 
     /// Records that a new leader serves a Raft group whose failover is being timed.

@@ -7,16 +7,18 @@
 //! says otherwise.
 
 mod attribution;
+mod audit;
 mod brokers;
 mod client_traffic;
 mod clients;
 mod delayed_messages;
-mod finish;
 mod full_disk;
 mod liveness;
 mod model_check;
 mod nemesis;
+mod outcome;
 mod peers;
+mod progress;
 pub(crate) mod queue;
 mod repair_restarts;
 mod robustness_tests;
@@ -28,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::broker::Status;
 use tidelog_core::client;
 use tidelog_core::compute::Output;
-use tidelog_core::id::{ClusterId, ConnId, DirectoryId, JobId, OpId, RaftGroupId, RequestId};
+use tidelog_core::id::{ClusterId, ConnId, DirectoryId, JobId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::peer::Envelope;
@@ -38,14 +40,14 @@ use crate::machine::clock::{Alarm, Clock};
 use crate::machine::host::Host;
 use crate::network::connection::{ClientConnection, Direction};
 use crate::network::{Delivery, Net};
-use crate::oracle::{Oracle, Owed};
+use crate::oracle::Oracles;
+use crate::oracle::ablation::Without;
 use crate::random::streams;
 use crate::report::digest::Digest;
 use crate::report::story::Story;
 use crate::report::tally::Tally;
 use crate::report::trace::Sink;
 use crate::robustness::formats::Samples;
-use crate::scenario::ablation::Without;
 use crate::scenario::plan::Plan;
 use crate::scenario::{ClientTurn, Scenario};
 use crate::workload;
@@ -184,7 +186,9 @@ pub struct World {
     digest: Digest,
     story: Story,
     tally: Tally,
-    oracle: Oracle,
+    oracles: Oracles,
+    /// The broker that was last elected in each Raft group.
+    leaders: BTreeMap<RaftGroupId, NodeId>,
     record: Recorder,
     trace: Option<Sink>,
     trace_prefix: Option<String>,
@@ -195,7 +199,6 @@ pub struct World {
     step_checks: step_checks::StepChecks,
     /// The number of records polled when reads last made progress, and the time of that.
     read_progress: (u64, u64),
-    owed: Owed,
     delayed: delayed_messages::DelayedMessages,
     /// The replicas that are in a joint configuration, by broker index and Raft group.
     joint_replicas: BTreeSet<(u32, RaftGroupId)>,
@@ -253,7 +256,8 @@ impl World {
             digest: Digest::default(),
             story: Story::default(),
             tally: Tally::default(),
-            oracle: Oracle::new(&scenario, options.without),
+            oracles: Oracles::new(&scenario, options.without),
+            leaders: BTreeMap::new(),
             record: Recorder::default(),
             trace: options.trace,
             trace_prefix: options.course.then(String::new),
@@ -263,7 +267,6 @@ impl World {
             since_check: 0,
             step_checks: step_checks::StepChecks::default(),
             read_progress: (0, 0),
-            owed: Owed::new(),
             delayed: delayed_messages::DelayedMessages::new(seed, scenario.held),
             joint_replicas: BTreeSet::new(),
             replaced_disks: Vec::new(),
@@ -344,9 +347,10 @@ impl World {
             debug_assert!(at >= self.now, "virtual time went backwards");
             self.now = at;
             // Filtering out the findings of disabled rules is slow, so it is not done after every event.
-            let check_now = self.oracle.judges_all() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
+            let check_now =
+                self.oracles.all_enabled() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
             self.dispatch(event);
-            if (check_now && self.oracle.broken()) || self.was_cut_short() {
+            if (check_now && self.oracles.has_findings()) || self.was_cut_short() {
                 self.phase = Phase::Done;
             }
         }

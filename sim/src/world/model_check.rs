@@ -37,7 +37,7 @@ impl World {
                 self.tally.mark("exam_cut_short");
                 self.add_to_timeline(None, format!("the model check ends early: {why}"));
             }
-            Some(ModelCheckResult::Failed(violation)) => self.oracle.violated(violation),
+            Some(ModelCheckResult::Failed(violation)) => self.oracles.findings.violation(violation),
         }
     }
 

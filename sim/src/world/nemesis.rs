@@ -2,7 +2,7 @@
 
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{FileKind, NodeId, OpId, RaftGroupId};
+use tidelog_core::id::{FileKind, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
 
 use super::{Phase, SimEvent, World};
@@ -238,7 +238,7 @@ impl World {
     pub(super) fn empty_disk(&mut self, broker_index: u32) {
         self.replaced_disks.push((self.hosts[broker_index as usize].config.directory, self.now));
         self.hosts[broker_index as usize].wipe();
-        self.oracle.wiped(NodeId(broker_index + 1));
+        self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_wipe(cx));
         self.redeliver_from_old_disk(broker_index);
     }
 
@@ -274,12 +274,8 @@ impl World {
         match target {
             Target::Node(node) => node.saturating_sub(1) % brokers,
             Target::Leader(nth) => {
-                let groups: Vec<RaftGroupId> = self.oracle.groups();
-                let group = match groups.len() {
-                    0 => RaftGroupId::CONTROLLER,
-                    count => groups[nth as usize % count],
-                };
-                let leader = self.oracle.leader(group).filter(|node| (1..=brokers).contains(&node.0));
+                let leader = self.leaders.values().nth(nth as usize % self.leaders.len().max(1));
+                let leader = leader.filter(|node| (1..=brokers).contains(&node.0));
                 leader.map_or(nth % brokers, |node| node.0 - 1)
             }
         }

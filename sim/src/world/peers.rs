@@ -38,12 +38,7 @@ impl World {
             }
         }
         for message in &envelope.messages {
-            if message.raft.kind == MessageKind::TimeoutNow {
-                self.oracle.hands_over(message.group, message.raft.term);
-            }
-            if !matches!(message.raft.kind, MessageKind::PreVote | MessageKind::PreVoteResponse) {
-                self.oracle.spoke(self.now, from, message.group, message.raft.term);
-            }
+            self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
         let fate = self.net.deliveries(broker_index, target);
@@ -73,7 +68,7 @@ impl World {
         let host = &self.hosts[to as usize];
         let Some(process) = host.process.as_ref().filter(|_| !self.net.is_cut(from, to)) else { return };
         if sent < process.booted_at {
-            self.oracle.misled(NodeId(to + 1));
+            self.oracles.notify(self.now, NodeId(to + 1), |oracle, cx| oracle.on_stale_envelope(cx));
         }
         // After a stale list of quiescent groups, the followers wait in vain for the next list. They may campaign twice
         // before their leader wakes up (seed 0x89746e).

@@ -38,8 +38,8 @@ impl World {
             let waits = process.broker.status().waiting_for;
             let must_have_noticed = self.tally.faults.is_empty() && self.now > self.scenario.spread + SECOND;
             if must_have_noticed && !waits.contains("the same list") {
-                self.oracle.list_ignored(
-                    broker_index + 1,
+                self.report_ignored_list(
+                    broker_index,
                     &format!("its status does not name the mismatch: it is waiting for {waits}"),
                 );
             }
@@ -55,7 +55,14 @@ impl World {
     /// Checks a broker that has just stored a bootstrap record: a wrong voter list should have prevented that.
     pub(super) fn check_voter_lists(&mut self, broker_index: u32) {
         if let Some(wrong) = self.wrong_voters.filter(|wrong| *wrong == broker_index || *wrong < self.scenario.voters) {
-            self.oracle.list_ignored(wrong + 1, &format!("broker {} joined a cluster", broker_index + 1));
+            self.report_ignored_list(wrong, &format!("broker {} joined a cluster", broker_index + 1));
         }
+    }
+
+    fn report_ignored_list(&mut self, broker_index: u32, problem: &str) {
+        let node = broker_index + 1;
+        let message =
+            format!("broker {node} was started with a different voter list than the other brokers, but {problem}");
+        self.oracles.findings.invariant("list-ignored", node, message);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::rule_sets;
 use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan};
 
@@ -9,54 +10,6 @@ use crate::scenario::plan::{Fault, Plan};
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial";
-
-/// The oracles, each with its rules.
-const ORACLES: &[(&str, &str)] = &[
-    (
-        "consensus",
-        "applied-other-entry applied-out-of-order commit-without-quorum divergence offset-went-back snapshot-regress \
-         configuration-forgotten configuration-jump configuration-split elected-without-votes leader-incomplete \
-         term-went-back two-leaders vote-twice checkpoint-ahead checkpoint-lost committed-dropped durable-lost \
-         log-gap log-mismatch needless-truncation persisted-unknown served-early spoke-early too-few-copies \
-         unexplained command-ignored command-twice",
-    ),
-    ("identity", "charters-overlap identity-reused founded-on-nothing list-ignored"),
-    ("audit", "epochs-wrong files-damaged segments-differ state-differs segments-small segments-large offsets-thin"),
-    (
-        "housekeeping",
-        "file-orphaned journal-kept journal-unsealed lease-overdue journal-restless scrub-overdue space-kept",
-    ),
-    ("disks", "damage-made damage-served durable-early restart went-on full-start"),
-    (
-        "history",
-        "lost-write unseen failed-write-visible sequence-broken inconsistent-offsets duplicate wrong-bytes \
-         nonmonotonic-send order real-time-order nonmonotonic-poll poll-skip latest-goes-back false-out-of-range \
-         retention deletion-forgotten time-lookup",
-    ),
-    ("responses", "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"),
-    ("forgeries", "forgery-believed"),
-    ("drills", "misrecovered"),
-    ("formats", "misread"),
-    ("model", "unlike-model"),
-    ("fields", "wrong-field"),
-    ("producers", "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"),
-    ("sequences", "called-out-of-order"),
-    ("timestamps", "misdated"),
-    ("readiness", "ready-early"),
-    (
-        "groups",
-        "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
-         group-skip pause-blamed static-missed",
-    ),
-    ("tables", "deleted-record lost-key table-disorder undeleted-key"),
-    ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
-    ("progress", "stuck lost-leader-awaited"),
-    (
-        "acts",
-        "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
-         not-at-rest not-handed-over producers-stand ready-late slept stopped-late",
-    ),
-];
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -71,8 +24,8 @@ impl Without {
     pub fn new(names: &[impl AsRef<str>]) -> Result<Self, String> {
         let mut without = BTreeSet::new();
         for name in names.iter().map(AsRef::as_ref) {
-            let mut single = FAULTS.split(' ').chain(ORACLES.iter().flat_map(|(_, rules)| rules.split(' ')));
-            let rules = ORACLES.iter().find(|(oracle, _)| *oracle == name).map(|(_, rules)| *rules);
+            let mut single = FAULTS.split(' ').chain(rule_sets().flat_map(|(_, rules)| rules.split(' ')));
+            let rules = rule_sets().find(|(oracle, _)| *oracle == name).map(|(_, rules)| rules);
             let Some(expanded) = rules.or_else(|| single.find(|known| *known == name)) else {
                 let known = Self::names().collect::<Vec<_>>().join(", ");
                 return Err(format!(
@@ -87,7 +40,7 @@ impl Without {
 
     /// The names of all oracles and all kinds of faults.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        ORACLES.iter().map(|(oracle, _)| *oracle).chain(FAULTS.split(' '))
+        rule_sets().map(|(oracle, _)| oracle).chain(FAULTS.split(' '))
     }
 
     /// Whether the rule `property` is enabled.
@@ -145,6 +98,14 @@ impl Without {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn oracle_names_and_rules_are_unique() {
+        let rules: Vec<&str> = rule_sets().flat_map(|(_, rules)| rules.split(' ')).collect();
+        for names in [Without::names().collect(), rules] {
+            assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");
+        }
+    }
 
     #[test]
     fn only_the_named_faults_and_rules_are_disabled() {

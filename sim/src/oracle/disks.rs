@@ -1,0 +1,52 @@
+//! Checks that a broker does not trust its disk too much: it reports no entry as durable before the write has
+//! completed, and serves no corrupt batch.
+
+use tidelog_core::id::OpId;
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::batch::{Check, views};
+
+use super::durability::Writes;
+use super::hooks::{Context, Emitted, Oracle, Responded};
+use crate::scenario::Scenario;
+
+pub(super) struct DisksOracle {
+    writes: Writes,
+}
+
+impl Oracle for DisksOracle {
+    fn rules() -> &'static str {
+        "damage-made damage-served durable-early restart went-on full-start"
+    }
+
+    fn new(_: &Scenario) -> Self {
+        Self { writes: Writes::default() }
+    }
+
+    fn on_exit(&mut self, cx: &mut Context<'_>) {
+        self.writes.exited(cx.node);
+    }
+
+    fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let Some(message) = self.writes.event(cx.node, emitted.event) {
+            cx.findings.invariant("durable-early", cx.node, message);
+        }
+    }
+
+    /// The client history would not show a corrupt batch, because the simulator's clients just fetch it again.
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        let ResponseBody::Fetch(fetch) = &sent.response.body else { return };
+        let records = fetch.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| it.records.as_ref());
+        if let Some(damage) = records.flat_map(|it| views(it.to_bytes(), Check::Crc)).find_map(Result::err) {
+            let message = format!("broker {} returned a corrupt batch in a Fetch response: {damage}", cx.node);
+            cx.findings.invariant("damage-served", cx.node, message);
+        }
+    }
+
+    fn on_journal_write(&mut self, cx: &mut Context<'_>, op: OpId) {
+        self.writes.issued(cx.node, op);
+    }
+
+    fn on_disk_done(&mut self, cx: &mut Context<'_>, op: OpId) {
+        self.writes.done(cx.node, op);
+    }
+}

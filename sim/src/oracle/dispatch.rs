@@ -1,0 +1,109 @@
+//! Calls the hooks of all registered oracles, and merges their findings.
+
+use tidelog_core::id::NodeId;
+
+use super::Registered;
+use super::ablation::Without;
+use super::findings::Findings;
+use super::hooks::{Context, Oracle, Run};
+use crate::report::finding::Finding;
+use crate::report::verdict::Verdict;
+use crate::scenario::Scenario;
+
+/// Defines `Registered`, a struct with one field for each oracle.
+///
+/// Some hooks run several times per broker step. With concrete field types the compiler removes the calls of the
+/// default hooks, which it cannot do for a list of boxed oracles.
+macro_rules! register {
+    ($($name:ident: $oracle:ty,)*) => {
+        struct Registered {
+            $($name: $oracle,)*
+        }
+
+        impl Registered {
+            fn new(scenario: &crate::scenario::Scenario) -> Self {
+                Self { $($name: Oracle::new(scenario),)* }
+            }
+
+            /// Returns the name and the rules of each oracle.
+            fn rule_sets() -> Vec<(&'static str, &'static str)> {
+                vec![$((stringify!($name), <$oracle>::rules()),)*]
+            }
+
+            #[inline(always)]
+            fn for_each(&mut self, mut hook: impl FnMut(&mut dyn Oracle)) {
+                $(hook(&mut self.$name);)*
+            }
+
+            #[inline]
+            fn is_clean(&self) -> bool {
+                $(self.$name.is_clean())&&*
+            }
+
+            fn violations(&self) -> Vec<tidelog_properties::Violation> {
+                [$(self.$name.violations(),)*].into_iter().flatten().collect()
+            }
+        }
+    };
+}
+pub(super) use register;
+
+/// The oracles of one run, and their findings.
+pub(crate) struct Oracles {
+    registered: Registered,
+    /// The world reports the results of its own checks here too.
+    pub(crate) findings: Findings,
+    without: Without,
+}
+
+impl Oracles {
+    pub(crate) fn new(scenario: &Scenario, without: Without) -> Self {
+        Self { registered: Registered::new(scenario), findings: Findings::default(), without }
+    }
+
+    /// Calls a hook about broker `node` on every oracle.
+    #[inline(always)]
+    pub(crate) fn notify(&mut self, now: u64, node: NodeId, hook: impl Fn(&mut dyn Oracle, &mut Context<'_>)) {
+        let mut cx = Context { now, node, findings: &mut self.findings };
+        self.registered.for_each(|oracle| hook(oracle, &mut cx));
+    }
+
+    /// Calls a hook about the whole run on every oracle.
+    pub(crate) fn notify_run(&mut self, run: &Run<'_>, hook: impl Fn(&mut dyn Oracle, &Run<'_>, &mut Findings)) {
+        self.registered.for_each(|oracle| hook(oracle, run, &mut self.findings));
+    }
+
+    /// Whether no rule and no fault is disabled.
+    pub(crate) fn all_enabled(&self) -> bool {
+        self.without.is_nothing()
+    }
+
+    /// Whether an enabled rule has been violated.
+    pub(crate) fn has_findings(&self) -> bool {
+        let any = !self.findings.as_slice().is_empty() || !self.registered.is_clean();
+        any && (self.all_enabled() || self.enabled_findings().next().is_some())
+    }
+
+    /// Whether an enabled rule other than a liveness rule has been violated.
+    pub(crate) fn has_safety_findings(&self) -> bool {
+        self.has_findings() && self.enabled_findings().any(|(verdict, _)| verdict != Verdict::Liveness)
+    }
+
+    /// Returns the findings of enabled rules: first the violations that the oracles collected, then the reported ones.
+    pub(crate) fn enabled_findings(&self) -> impl Iterator<Item = (Verdict, Finding)> {
+        let collected = self.registered.violations().into_iter().map(|it| (Verdict::Invariant, Finding::from(it)));
+        let all = collected.chain(self.findings.as_slice().iter().cloned());
+        all.filter(|(_, finding)| self.without.judges(&finding.property))
+    }
+
+    /// Removes the findings of disabled rules.
+    pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, Finding)>) {
+        findings.retain(|(_, finding)| self.without.judges(&finding.property));
+    }
+
+    /// Returns the oldest request without a response on each connection.
+    #[cfg(test)]
+    pub(crate) fn pending_requests(&self) -> Vec<super::hooks::RequestKey> {
+        self.registered.responses.pending()
+    }
+}

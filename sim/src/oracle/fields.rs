@@ -1,0 +1,113 @@
+//! Checks the fields of every response, such as offsets, epochs and leaders, against the brokers' events.
+
+use tidelog_core::broker::Broker;
+use tidelog_core::event::Event;
+use tidelog_core::id::{ConnId, RaftGroupId, Term};
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::MetadataResponse;
+use tidelog_core::peer::{GroupMessage, MessageKind};
+use tidelog_properties::Violation;
+use tidelog_properties::fields::Fields;
+
+use super::hooks::{Context, Emitted, Oracle, Received, Responded};
+use crate::scenario::Scenario;
+
+pub(super) struct FieldsOracle {
+    checker: Fields,
+}
+
+impl Oracle for FieldsOracle {
+    fn rules() -> &'static str {
+        "wrong-field"
+    }
+
+    fn new(_: &Scenario) -> Self {
+        Self { checker: Fields::new() }
+    }
+
+    fn on_start(&mut self, cx: &mut Context<'_>) {
+        self.checker.started(cx.now, cx.node);
+    }
+
+    fn on_exit(&mut self, cx: &mut Context<'_>) {
+        self.checker.crashed(cx.node);
+    }
+
+    fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        match emitted.event {
+            Event::Elected { group, term } => self.checker.elected(cx.now, *group, cx.node, leader_epoch(*term)),
+            // Recovery counts too, because the broker may have lost power before it reported an append.
+            Event::Appended { group: RaftGroupId::CONTROLLER, index, .. }
+            | Event::Installed { group: RaftGroupId::CONTROLLER, index, .. }
+            | Event::Recovered { group: RaftGroupId::CONTROLLER, last: index, .. } => {
+                self.checker.held(cx.node, *index)
+            }
+            Event::Applied { group, term, next_offset, log_start, .. } => {
+                self.checker.applied(*group, leader_epoch(*term), next_offset.0, log_start.0);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        if received.is_model_check() {
+            self.checker.overheard(received.request);
+        } else {
+            self.checker.asked(cx.node, received.conn, received.id, received.request);
+        }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        let node = cx.node;
+        self.checker.answered((node, sent.conn), sent.id, sent.response, sent.leaders_known_until, sent.raft_groups);
+        if let ResponseBody::Metadata(metadata) = &sent.response.body
+            && let Some(problem) = misordered_replicas(sent.broker, metadata)
+        {
+            let message = format!("broker {node} sent a wrong Metadata response: {problem}");
+            cx.findings.invariant("wrong-field", node, message);
+        }
+    }
+
+    fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        self.checker.closed(cx.node, conn);
+    }
+
+    fn on_raft_message(&mut self, _: &mut Context<'_>, message: &GroupMessage) {
+        let term = match message.raft.kind {
+            MessageKind::PreVote | MessageKind::PreVoteResponse => return,
+            // A leadership transfer starts the next election, so the partition may be leaderless from now on.
+            MessageKind::TimeoutNow => Term(message.raft.term.0 + 1),
+            _ => message.raft.term,
+        };
+        self.checker.spoke(message.group, leader_epoch(term));
+    }
+
+    fn is_clean(&self) -> bool {
+        self.checker.is_clean()
+    }
+
+    fn violations(&self) -> Vec<Violation> {
+        self.checker.violations()
+    }
+}
+
+fn leader_epoch(term: Term) -> i32 {
+    i32::try_from(term.0).unwrap_or(i32::MAX)
+}
+
+/// Describes a partition whose replica list does not start with its preferred leader. Kafka's tools rely on that order.
+fn misordered_replicas(broker: &Broker, metadata: &MetadataResponse) -> Option<String> {
+    let mut partitions = metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    partitions.find_map(|(topic, partition)| {
+        let group = broker.inspect().partition_group(topic.topic_id, partition.partition_index)?;
+        let preferred = i32::try_from(broker.inspect().preferred_leader(group)?.0).ok()?;
+        let (name, index) = (topic.name.as_deref().unwrap_or(""), partition.partition_index);
+        let replicas = &partition.replica_nodes;
+        (replicas.first() != Some(&preferred)).then(|| {
+            format!(
+                "the replicas of {name}-{index} are listed as {replicas:?}, but the preferred leader, broker \
+                 {preferred}, must be first"
+            )
+        })
+    })
+}

@@ -1,0 +1,176 @@
+//! The trait that every oracle implements, and the arguments of its hooks.
+
+use tidelog_core::broker::{Audit, Broker, GroupStatus};
+use tidelog_core::event::Event;
+use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
+use tidelog_core::kafka::{Request, Response};
+use tidelog_core::peer::GroupMessage;
+use tidelog_core::time::Timestamp;
+use tidelog_properties::Violation;
+use tidelog_properties::fields::Groups;
+use tidelog_properties::history::History;
+use tidelog_properties::producers::Offer;
+
+use super::findings::Findings;
+use crate::machine::host::Host;
+use crate::scenario::{Scenario, TopicSpec};
+use crate::workload::shared_state::MODEL_CHECK_CLIENT_ID;
+
+/// Observes a run and reports violations of its rules. Every hook does nothing by default.
+///
+/// An oracle reports through the [`Findings`] that each hook receives. One that wraps a checker of `tidelog_properties`
+/// may leave the violations in the checker, and implement [`Oracle::is_clean`] and [`Oracle::violations`] instead.
+#[expect(unused_variables, reason = "the default hooks ignore their arguments")]
+pub(crate) trait Oracle {
+    /// The rules that `--without NAME` disables, separated by spaces. Includes related rules that the world checks.
+    fn rules() -> &'static str
+    where
+        Self: Sized;
+
+    /// Creates the oracle for a run of `scenario`.
+    fn new(scenario: &Scenario) -> Self
+    where
+        Self: Sized;
+
+    /// A broker's process started.
+    fn on_start(&mut self, cx: &mut Context<'_>) {}
+
+    /// A broker reported ready for the first time since it started.
+    fn on_ready(&mut self, cx: &mut Context<'_>, replicas: &[GroupStatus]) {}
+
+    /// A broker's process ended, and all its connections with it. Also called when a stopped machine loses power.
+    fn on_exit(&mut self, cx: &mut Context<'_>) {}
+
+    /// A broker emitted an event.
+    fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {}
+
+    /// A broker is about to handle a client's request.
+    fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {}
+
+    /// A broker sent a response to a client.
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {}
+
+    /// A client connection closed. Called twice if the broker closed it: then, and when the broker is notified.
+    fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {}
+
+    /// A broker sent a Raft message to a peer.
+    fn on_raft_message(&mut self, cx: &mut Context<'_>, message: &GroupMessage) {}
+
+    /// An envelope reached a broker that had not started yet when the envelope was sent.
+    fn on_stale_envelope(&mut self, cx: &mut Context<'_>) {}
+
+    /// A broker issued a durable write to its journal.
+    fn on_journal_write(&mut self, cx: &mut Context<'_>, op: OpId) {}
+
+    /// A disk operation of any kind succeeded.
+    fn on_disk_done(&mut self, cx: &mut Context<'_>, op: OpId) {}
+
+    /// A broker's disk became full, and stays full until `until`.
+    fn on_disk_full(&mut self, cx: &mut Context<'_>, until: u64) {}
+
+    /// A stopped broker's disk was replaced with an empty one.
+    fn on_wipe(&mut self, cx: &mut Context<'_>) {}
+
+    /// A broker's state and files were audited at the end of the run.
+    fn on_audit(&mut self, cx: &mut Context<'_>, audit: &Audit) {}
+
+    /// A broker was audited after a period without client requests.
+    fn on_idle_audit(&mut self, cx: &mut Context<'_>, idle: &IdleAudit<'_>) {}
+
+    /// Called periodically once all faults have ended.
+    fn on_progress_check(&mut self, run: &Run<'_>, findings: &mut Findings) {}
+
+    /// The final consumers have read every partition.
+    fn on_reads_done(&mut self, run: &Run<'_>, findings: &mut Findings) {}
+
+    /// The time that brokers get after the final reads to respond to pending requests is over.
+    fn on_drained(&mut self, run: &Run<'_>, findings: &mut Findings) {}
+
+    /// The run has ended. Not called if it was cut short or has already violated a safety rule.
+    fn on_finish(&mut self, run: &Run<'_>, findings: &mut Findings) {}
+
+    /// Whether [`Oracle::violations`] is empty. Called after every event of the run, so it must be cheap.
+    fn is_clean(&self) -> bool {
+        true
+    }
+
+    /// The invariant violations that the oracle has collected itself.
+    fn violations(&self) -> Vec<Violation> {
+        Vec::new()
+    }
+}
+
+/// Identifies a request among all running brokers.
+pub(crate) type RequestKey = (NodeId, ConnId, RequestId);
+
+/// The first argument of the hooks that are about one broker.
+pub(crate) struct Context<'a> {
+    /// The virtual time, in microseconds.
+    pub(crate) now: u64,
+    pub(crate) node: NodeId,
+    pub(crate) findings: &'a mut Findings,
+}
+
+/// The first argument of the hooks that are about the whole run.
+pub(crate) struct Run<'a> {
+    /// The virtual time, in microseconds.
+    pub(crate) now: u64,
+    pub(crate) scenario: &'a Scenario,
+    pub(crate) hosts: &'a [Host],
+    pub(crate) history: &'a History,
+}
+
+/// An event of a broker.
+pub(crate) struct Emitted<'a> {
+    pub(crate) event: &'a Event,
+    /// The broker, after the step that emitted the event.
+    pub(crate) broker: &'a Broker,
+    /// Whether that step was the broker's first after a pause or a clock leap.
+    pub(crate) after_pause: bool,
+}
+
+/// A request that a broker is about to handle.
+pub(crate) struct Received<'a> {
+    pub(crate) conn: ConnId,
+    pub(crate) id: RequestId,
+    pub(crate) request: &'a Request,
+    /// The broker's own wall clock.
+    pub(crate) wall: Timestamp,
+    pub(crate) topics: &'a [TopicSpec],
+    /// Resolves a partition to its Raft group with the broker's metadata.
+    pub(crate) raft_groups: Groups<'a>,
+    /// The batches of a Produce request that gets a response. A batch is `None` if it is invalid or if the broker does
+    /// not know its partition.
+    pub(crate) batches: Option<&'a [Option<Offer>]>,
+}
+
+impl Received<'_> {
+    /// Whether the request belongs to the model check, which verifies every field of the response itself.
+    pub(crate) fn is_model_check(&self) -> bool {
+        self.request.header.client_id.as_deref() == Some(MODEL_CHECK_CLIENT_ID)
+    }
+}
+
+/// A response that a broker sent.
+pub(crate) struct Responded<'a> {
+    pub(crate) conn: ConnId,
+    pub(crate) id: RequestId,
+    pub(crate) response: &'a Response,
+    pub(crate) broker: &'a Broker,
+    pub(crate) topics: &'a [TopicSpec],
+    /// Resolves a partition to its Raft group with the broker's metadata.
+    pub(crate) raft_groups: Groups<'a>,
+    /// The last time at which the broker was paused or had a slow disk.
+    pub(crate) excused_until: u64,
+    /// The broker must know of every leader that was elected before this time.
+    pub(crate) leaders_known_until: u64,
+}
+
+/// The audit of a broker that has had time to clean up.
+pub(crate) struct IdleAudit<'a> {
+    pub(crate) audit: &'a Audit,
+    /// Whether the broker has also stopped writing to its journal.
+    pub(crate) journal_is_idle: bool,
+    /// A file on the disk that belongs to none of the broker's replicas.
+    pub(crate) orphan: Option<FileId>,
+}

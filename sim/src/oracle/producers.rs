@@ -1,0 +1,134 @@
+//! Checks idempotent producers: the decision on each batch, the responses, the producer ids, and the sequence numbers
+//! of the stored batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::broker::Broker;
+use tidelog_core::controller::PRODUCER_IDS_PER_BLOCK;
+use tidelog_core::event::Event;
+use tidelog_core::id::{ConnId, Index, ProducerId, TopicId};
+use tidelog_core::kafka::batch::{Check, views};
+use tidelog_core::kafka::messages::FetchResponse;
+use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
+use tidelog_properties::Violation;
+use tidelog_properties::gaps::{Gaps, Stands};
+use tidelog_properties::producers::Producers;
+
+use super::findings::Findings;
+use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
+use crate::scenario::Scenario;
+
+pub(super) struct ProducersOracle {
+    checker: Producers,
+    gaps: Gaps,
+    /// The pending InitProducerId requests, each with the producer's current id or -1.
+    id_requests: BTreeMap<RequestKey, i64>,
+}
+
+impl ProducersOracle {
+    fn on_fetched(&mut self, fetch: &FetchResponse) {
+        for topic in fetch.responses.iter().filter(|topic| topic.topic_id != TopicId::ZERO) {
+            for partition in &topic.partitions {
+                let bytes = partition.records.as_ref().map(Records::to_bytes).unwrap_or_default();
+                for view in views(bytes, Check::Header).flatten() {
+                    let header = view.header();
+                    let id = ProducerId(header.producer_id);
+                    let sequence = (id.0 >= 0).then_some((id, header.producer_epoch, header.base_sequence));
+                    let batch = Stands { base: header.base_offset, count: header.record_count, sequence };
+                    self.gaps.seen(topic.topic_id, partition.partition_index, batch);
+                    self.checker.shown(topic.topic_id, partition.partition_index, batch);
+                }
+            }
+        }
+    }
+}
+
+impl Oracle for ProducersOracle {
+    fn rules() -> &'static str {
+        "answer-untrue batch-unanswered producer-id-twice producer-misjudged shown-otherwise sequence-gap"
+    }
+
+    fn new(scenario: &Scenario) -> Self {
+        let checker = Producers::new(scenario.sizes.producers as usize, scenario.sizes.producer_silence / 1_000);
+        Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new() }
+    }
+
+    fn on_exit(&mut self, cx: &mut Context<'_>) {
+        self.checker.crashed(cx.node);
+        self.id_requests.retain(|(node, ..), _| *node != cx.node);
+    }
+
+    fn on_event(&mut self, _: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let Event::Judged { group, index, judged } = emitted.event {
+            self.checker.judged(*group, *index, judged, emitted.broker.inspect().partition(*group));
+        }
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        if let Some(batches) = received.batches {
+            self.checker.sent(cx.node, received.conn, received.id, batches.to_vec());
+        }
+        if let RequestBody::InitProducerId(init) = &received.request.body {
+            self.id_requests.insert((cx.node, received.conn, received.id), init.producer_id);
+        }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        match &sent.response.body {
+            ResponseBody::Fetch(fetch) => self.on_fetched(fetch),
+            ResponseBody::InitProducerId(init) if init.error_code == ErrorCode::None.code() => {
+                let previous = self.id_requests.remove(&(cx.node, sent.conn, sent.id)).unwrap_or(-1);
+                self.checker.given(cx.node, previous, init.producer_id, init.producer_epoch);
+            }
+            ResponseBody::Produce(produce) => {
+                let partitions = produce.responses.iter().flat_map(|topic| &topic.partition_responses);
+                let results = partitions.map(|partition| (partition.error_code, partition.base_offset));
+                self.checker.answered(cx.node, sent.conn, sent.id, results);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        self.checker.closed(cx.node, conn);
+    }
+
+    /// Checks the fetched batches for sequence gaps.
+    fn on_finish(&mut self, run: &Run<'_>, findings: &mut Findings) {
+        let brokers: Vec<&Broker> = run.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker)).collect();
+        let mut deletions: BTreeMap<&str, BTreeSet<Index>> = BTreeMap::new();
+        let mut names: BTreeMap<TopicId, &str> = BTreeMap::new();
+        for (index, tombstone) in brokers.iter().flat_map(|broker| broker.inspect().tombstones()) {
+            deletions.entry(&tombstone.name).or_default().insert(index);
+            names.insert(tombstone.id, &tombstone.name);
+        }
+        for spec in &run.scenario.topics {
+            let ids = brokers.iter().filter_map(|broker| broker.inspect().topic(&spec.name)).map(|(id, _)| id);
+            names.extend(ids.map(|id| (id, spec.name.as_str())));
+        }
+        // In a recreated topic, a producer whose id predates the deletion may start in the middle of its sequence.
+        let first_new_producer = |topic: TopicId| {
+            let earlier = deletions.get(names.get(&topic)?).and_then(|all| all.range(..created_at(topic)).next_back());
+            let first = earlier.map_or(0, |index| index.0 * u64::from(PRODUCER_IDS_PER_BLOCK));
+            Some(ProducerId(i64::try_from(first).ok()?))
+        };
+        let state_had_expired = |topic, partition, base| self.checker.began_anew(topic, partition, base);
+        for violation in self.gaps.violations(first_new_producer, state_had_expired) {
+            findings.violation(violation);
+        }
+    }
+
+    fn is_clean(&self) -> bool {
+        self.checker.is_clean()
+    }
+
+    fn violations(&self) -> Vec<Violation> {
+        self.checker.violations()
+    }
+}
+
+/// Returns the metadata log index at which a topic was created. It is stored in the low bits of the topic id.
+fn created_at(topic: TopicId) -> Index {
+    let low = u64::from_be_bytes(std::array::from_fn(|at| topic.0[8 + at]));
+    Index(low & (u64::MAX >> 2))
+}

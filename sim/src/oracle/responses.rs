@@ -1,0 +1,109 @@
+//! Checks that every request gets exactly one response, in order and in time.
+
+use tidelog_core::id::{ConnId, NodeId};
+use tidelog_properties::Violation;
+use tidelog_properties::responses::Responses;
+
+use super::deadlines::{self, Deadlines, Late};
+use super::findings::Findings;
+use super::hooks::{Context, Oracle, Received, RequestKey, Responded, Run};
+use crate::scenario::Scenario;
+
+pub(super) struct ResponsesOracle {
+    checker: Responses,
+    deadlines: Deadlines,
+    /// The brokers' limit for work that needs other brokers, in microseconds.
+    request_timeout: u64,
+    /// The requests that were pending when the final reads finished.
+    pending_after_reads: Vec<RequestKey>,
+}
+
+impl ResponsesOracle {
+    /// Returns the oldest request without a response on each connection.
+    pub(super) fn pending(&self) -> Vec<RequestKey> {
+        self.checker.owed()
+    }
+}
+
+impl Oracle for ResponsesOracle {
+    fn rules() -> &'static str {
+        "answered-after-close answered-out-of-order answered-twice never-answered answered-late muted"
+    }
+
+    fn new(scenario: &Scenario) -> Self {
+        Self {
+            checker: Responses::new(),
+            deadlines: Deadlines::default(),
+            request_timeout: scenario.settings().request_timeout.0,
+            pending_after_reads: Vec::new(),
+        }
+    }
+
+    fn on_exit(&mut self, cx: &mut Context<'_>) {
+        self.checker.crashed(cx.node);
+        self.deadlines.exited(cx.node);
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        let Received { conn, id, request, .. } = *received;
+        let expects_response = deadlines::expects_response(request);
+        self.checker.request(cx.node, conn, id, expects_response);
+        let allowed = deadlines::allowed(request, self.request_timeout);
+        if expects_response {
+            self.deadlines.received(cx.now, (cx.node, conn), id, allowed, deadlines::needs_disk_space(request));
+        } else {
+            self.deadlines.reserve(cx.now, (cx.node, conn), allowed);
+        }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.response(cx.node, sent.conn, sent.id);
+        if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, sent.excused_until) {
+            report_late(&late, cx.findings);
+        }
+    }
+
+    fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        self.checker.closed(cx.node, conn);
+        self.deadlines.closed(cx.node, conn);
+    }
+
+    fn on_disk_full(&mut self, cx: &mut Context<'_>, until: u64) {
+        self.deadlines.disk_full(cx.now, cx.node, until);
+    }
+
+    fn on_progress_check(&mut self, run: &Run<'_>, findings: &mut Findings) {
+        let excused = |node: NodeId| run.hosts.get(node.0 as usize - 1).map_or(0, |host| host.excused_until);
+        if let Some(late) = self.deadlines.overdue(run.now, excused) {
+            report_late(&late, findings);
+        }
+    }
+
+    fn on_reads_done(&mut self, _: &Run<'_>, _: &mut Findings) {
+        self.pending_after_reads = self.pending();
+    }
+
+    /// A request that is still pending will never get a response, unless it has a long deadline, as JoinGroup does.
+    fn on_drained(&mut self, run: &Run<'_>, _: &mut Findings) {
+        let mut pending = std::mem::take(&mut self.pending_after_reads);
+        pending.retain(|(node, conn, id)| !self.deadlines.has_time(run.now, (*node, *conn), *id));
+        self.checker.finish_those(&pending);
+    }
+
+    fn is_clean(&self) -> bool {
+        self.checker.is_clean()
+    }
+
+    fn violations(&self) -> Vec<Violation> {
+        self.checker.violations()
+    }
+}
+
+fn report_late(late: &Late, findings: &mut Findings) {
+    let Late { node, conn, id, allowed, took } = *late;
+    let problem = format!(
+        "broker {node} had not responded to request {id} on connection {conn} (pending for {} ms)",
+        took / 1_000
+    );
+    findings.late("answered-late", &problem, allowed, &[node]);
+}

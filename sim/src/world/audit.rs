@@ -1,0 +1,189 @@
+//! Inspects the brokers' state and disks for defects that no client can see.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::broker::{Broker, GroupAudit};
+use tidelog_core::id::{FileId, FileKind, NodeId, RaftGroupId};
+use tidelog_core::kafka::batch::{Check, views};
+
+use super::World;
+use crate::machine::host::{Host, Process};
+use crate::oracle::{Findings, IdleAudit, disk_usage};
+use crate::report::finding::Finding;
+use crate::report::invariants;
+use crate::report::verdict::Verdict;
+use crate::scenario::SECOND;
+
+/// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
+const CLOSING_WRITES_MAX: u64 = 200;
+/// A broker counts as idle after this many microseconds without a journal write.
+const IDLE_AFTER: u64 = SECOND;
+/// Time after its start within which a broker must have scrubbed all its files, in microseconds. Runs write little
+/// data.
+const SCRUB_TIMEOUT: u64 = 5 * SECOND;
+
+impl World {
+    /// Audits every broker's state and files for defects that would show only after a leader change or a restart.
+    pub(super) fn audit(&mut self, stuck: bool) {
+        // Segment boundaries may differ between replicas after corruption, which closes a segment early, and up to
+        // feature level 1, where each replica rolls on its own. Time-based rolling creates many small segments.
+        let same_boundaries = !self.scenario.older && self.hosts.iter().all(|host| !host.corrupted);
+        let timed = self.scenario.changes.is_some() || self.scenario.table.is_some();
+        let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
+        for host in &self.hosts {
+            let Some(process) = &host.process else { continue };
+            let node = NodeId(host.index + 1);
+            let mut audit = process.broker.inspect().audit(|file| host.disk.content(file));
+            // Injected corruption cannot be repaired if too few other brokers hold the data.
+            if host.corrupted && (self.scenario.trials == 0 || self.shared.has_few_replicas() || audit.scrubs) {
+                audit.groups.iter_mut().for_each(|group| group.damage = None);
+            }
+            if !same_boundaries {
+                audit.groups.iter_mut().for_each(|group| group.segments.clear());
+            }
+            if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
+                let message = format!(
+                    "broker {node} stores Raft group {} in many segments that are far below the segment size",
+                    group.group
+                );
+                let evidence = vec![format!("end offset and size in bytes of each segment: {:?}", group.segments)];
+                let finding = Finding { evidence, ..Finding::of_broker("segments-small", node, message) };
+                self.oracles.findings.push(Verdict::Invariant, finding);
+            }
+            let largest = crate::machine::host::segment_bytes(&self.scenario, 0);
+            if let Some((file, bytes)) = oversized_segment(host, process, largest) {
+                let message = format!(
+                    "broker {node} did not roll {file} at the segment size of {largest} bytes: it has {bytes} bytes \
+                     before its last batch"
+                );
+                self.oracles.findings.invariant("segments-large", node, message);
+            }
+            if audit.scrubs && self.now > process.booted_at + SCRUB_TIMEOUT {
+                let message = format!(
+                    "broker {node} has not finished a scrub of its files since it started, so corruption would go \
+                     unnoticed"
+                );
+                self.oracles.findings.liveness("scrub-overdue", node, message);
+            }
+            self.oracles.notify(self.now, node, |oracle, cx| oracle.on_audit(cx, &audit));
+            if stuck {
+                continue;
+            }
+            if host.journal_writes - host.journal_writes_at_final_read > CLOSING_WRITES_MAX {
+                report_restless_journal(&mut self.oracles.findings, node);
+            }
+        }
+        if !stuck {
+            self.audit_idle();
+        }
+    }
+
+    /// Checks that the brokers have finished their cleanup. Call it some time after the last client request.
+    pub(super) fn audit_idle(&mut self) {
+        for host in &self.hosts {
+            let Some(process) = &host.process else { continue };
+            let node = NodeId(host.index + 1);
+            let mut audit = process.broker.inspect().audit(|file| host.disk.content(file));
+            if host.corrupted {
+                audit.groups.iter_mut().for_each(|group| group.damage = None);
+            }
+            if let Some(problem) = self.excess_disk_usage(host, process) {
+                report_disk_usage(&mut self.oracles.findings, node, &problem);
+            }
+            let known = |file: &FileId| match file.kind() {
+                FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
+                FileKind::Journal | FileKind::Formation => true,
+            };
+            let orphan =
+                if process.broker.inspect().has_file_io() { None } else { host.disk.files().find(|file| !known(file)) };
+            let journal_is_idle = self.now.saturating_sub(host.last_journal_write) > IDLE_AFTER;
+            let idle = IdleAudit { audit: &audit, journal_is_idle, orphan };
+            self.oracles.notify(self.now, node, |oracle, cx| oracle.on_idle_audit(cx, &idle));
+        }
+    }
+
+    /// Describes excess disk usage. Checks only the kinds of files that the broker is not working on.
+    fn excess_disk_usage(&self, host: &Host, process: &Process) -> Option<String> {
+        let (lengths, reported) = (host.disk.lengths(), process.broker.inspect().space());
+        let settings = &host.config.settings;
+        let logs = || match process.broker.inspect().has_file_io() || host.corrupted {
+            true => None,
+            false => disk_usage::check_idle_logs(&lengths, &reported, settings),
+        };
+        if self.now.saturating_sub(host.last_journal_write) <= disk_usage::IDLE_AFTER {
+            return logs();
+        }
+        disk_usage::check_idle_journal(&lengths, &reported, settings)
+            .or_else(|| disk_usage::check_formation_files(&lengths))
+            .or_else(logs)
+    }
+
+    /// Checks the disk usage of a broker that is about to end against the bounds for a busy broker.
+    pub(super) fn check_space(&mut self, broker_index: u32) {
+        let host = &self.hosts[broker_index as usize];
+        let Some(process) = host.process.as_ref().filter(|_| !host.corrupted) else {
+            return;
+        };
+        let lengths = host.disk.lengths();
+        let settled = host.started_at.is_some_and(|at| self.now.saturating_sub(at) > disk_usage::SETTLED);
+        let disk_healthy = self.now.saturating_sub(host.stalled_until.max(host.full_until)) > disk_usage::SETTLED;
+        let journal = disk_usage::check_busy_journal(&lengths, host.journal_needed);
+        let logs = || disk_usage::check_busy_logs(&lengths, &process.broker.inspect().space(), &host.config.settings);
+        if let Some(excess) = journal.or_else(|| if settled && disk_healthy { logs() } else { None }) {
+            report_disk_usage(&mut self.oracles.findings, NodeId(broker_index + 1), &excess);
+        }
+    }
+
+    /// Checks that `__consumer_offsets` has three replicas (or one per initial voter, if there are fewer), however many
+    /// brokers were up when the topic was created.
+    pub(super) fn check_offsets_replicas(&mut self) {
+        if self.hosts.iter().any(|host| host.lost || host.process.is_none()) {
+            return;
+        }
+        let brokers: Vec<&Broker> = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker)).collect();
+        let mut replicas: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
+        for broker in &brokers {
+            let coordinates =
+                broker.inspect().topic("__consumer_offsets").map(|(_, groups)| groups).unwrap_or_default();
+            for group in broker.status().groups.into_iter().filter(|group| coordinates.contains(&group.group)) {
+                *replicas.entry(group.group).or_default() += 1;
+            }
+        }
+        let least = (self.scenario.voters as usize).clamp(1, 3);
+        if let Some((partition, replicas)) = replicas.into_iter().find(|(_, replicas)| *replicas < least) {
+            let name = invariants::group_name(partition);
+            let message = format!("{name} stores committed offsets but has only {replicas} replicas");
+            self.oracles.findings.report(Verdict::Invariant, "offsets-thin", Vec::new(), message);
+        }
+    }
+}
+
+pub(super) fn report_restless_journal(findings: &mut Findings, node: NodeId) {
+    let message = format!("broker {node} keeps writing to its journal, although no client request requires it");
+    findings.liveness("journal-restless", node, message);
+}
+
+fn report_disk_usage(findings: &mut Findings, node: NodeId, excess: &str) {
+    findings.invariant("space-kept", node, format!("broker {node} uses more disk space than it needs: {excess}"));
+}
+
+/// Whether more than three, and more than a fifth, of the pairs of adjacent segments would fit into one segment.
+fn has_small_segments(group: &GroupAudit, segment_bytes: u64) -> bool {
+    let pairs = group.segments.windows(2);
+    let small = pairs.clone().filter(|pair| pair[0].1 + pair[1].1 <= segment_bytes).count();
+    small > 3 && 5 * small > pairs.count()
+}
+
+/// Finds a segment that exceeded twice the segment size before its last batch, and returns its size at that point. The
+/// factor allows for coordinator entries, which append several batches, and for recompression during compaction.
+fn oversized_segment(host: &Host, process: &Process, segment_bytes: u64) -> Option<(FileId, u64)> {
+    let limit = segment_bytes.saturating_mul(2);
+    let files = process.broker.inspect().space().written.into_iter();
+    files.filter(|(file, len, _)| file.kind() == FileKind::Segment && *len > limit && !host.corrupted).find_map(
+        |(file, len, _)| {
+            let content = host.disk.content(file).filter(|content| content.len() as u64 >= len)?;
+            let last = views(content.slice(..len as usize), Check::Header).flatten().last()?;
+            Some((file, len - last.to_stored().len())).filter(|(_, before)| *before > limit)
+        },
+    )
+}

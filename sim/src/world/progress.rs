@@ -1,0 +1,163 @@
+//! Moves a run through the phases that follow the faults: settling, liveness checks, final reads and closing.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::formation::Membership;
+use tidelog_core::id::{NodeId, RaftGroupId};
+
+use super::{Phase, SimEvent, World};
+use crate::oracle::{Findings, Oracle, Run};
+use crate::report::invariants;
+use crate::report::verdict::Verdict;
+use crate::scenario::SECOND;
+use crate::workload;
+
+/// Interval between progress checks, in microseconds.
+pub(super) const POLL_INTERVAL: u64 = 250_000;
+/// Time allowed for the final consumers to read every partition, in microseconds.
+const READ_TIMEOUT: u64 = 30 * SECOND;
+/// Time allowed after the final reads for brokers to respond to pending requests, in microseconds.
+const CLOSING_TIME: u64 = 4 * SECOND;
+
+impl World {
+    pub(super) fn check_progress(&mut self) {
+        let waiting = match self.phase {
+            Phase::Faults | Phase::Done => return,
+            Phase::Settling { quiet_from, .. } => {
+                if self.now >= quiet_from {
+                    self.clients.iter_mut().for_each(|client| client.program.drain());
+                }
+                self.stuck_brokers().or_else(|| self.stuck_clients(quiet_from))
+            }
+            Phase::Liveness => None,
+            Phase::Reading { .. } => self.stuck_clients(0),
+            Phase::Closing { until } => {
+                if self.now >= until {
+                    self.notify_run(|oracle, run, findings| oracle.on_drained(run, findings));
+                    self.check_unmuted();
+                    self.check_offsets_replicas();
+                    self.phase = Phase::Done;
+                    return;
+                }
+                None
+            }
+        };
+        self.notify_run(|oracle, run, findings| oracle.on_progress_check(run, findings));
+        match (self.phase, waiting) {
+            (Phase::Settling { .. }, None) => {
+                self.add_to_timeline(None, "every partition has a leader and every client has finished".to_owned());
+                self.start_liveness_checks();
+            }
+            (Phase::Reading { .. }, None) => {
+                self.add_to_timeline(None, "the final consumers have read every partition".to_owned());
+                self.notify_run(|oracle, run, findings| oracle.on_reads_done(run, findings));
+                self.hosts.iter_mut().for_each(|host| host.journal_writes_at_final_read = host.journal_writes);
+                self.phase = Phase::Closing { until: self.now + CLOSING_TIME };
+            }
+            (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
+                if self.now >= deadline && !self.is_still_reading(deadline) =>
+            {
+                self.report_stuck(&stuck);
+                self.phase = Phase::Done;
+                return;
+            }
+            (
+                Phase::Settling { .. }
+                | Phase::Liveness
+                | Phase::Reading { .. }
+                | Phase::Closing { .. }
+                | Phase::Faults
+                | Phase::Done,
+                _,
+            ) => {}
+        }
+        if self.phase == Phase::Liveness {
+            self.poll_liveness_check();
+            if self.liveness_checks_done() {
+                self.add_client(workload::final_reader(&self.scenario), 1_000);
+                for member in workload::last_members(&self.scenario) {
+                    self.add_client(member, 1_000);
+                }
+                self.phase = Phase::Reading { deadline: self.now + READ_TIMEOUT };
+            }
+        }
+        self.queue.push(self.now + POLL_INTERVAL, SimEvent::Check);
+    }
+
+    /// Calls a hook about the whole run on every oracle.
+    pub(super) fn notify_run(&mut self, hook: impl Fn(&mut dyn Oracle, &Run<'_>, &mut Findings)) {
+        let run = Run { now: self.now, scenario: &self.scenario, hosts: &self.hosts, history: self.record.history() };
+        self.oracles.notify_run(&run, hook);
+    }
+
+    pub(super) fn report_stuck(&mut self, problem: &str) {
+        let message = format!("{} s after all faults ended, {problem}", (self.now - self.scenario.chaos) / SECOND);
+        self.oracles.findings.report(Verdict::Liveness, "stuck", Vec::new(), message);
+    }
+
+    /// Whether to extend the deadline because consumers still make progress, as one with a small fetch size and a long
+    /// backlog does.
+    fn is_still_reading(&mut self, deadline: u64) -> bool {
+        let polled = self.record.records_polled();
+        if polled > self.read_progress.0 {
+            self.read_progress = (polled, self.now);
+        }
+        self.now < self.read_progress.1 + SECOND && self.now < deadline + 4 * READ_TIMEOUT
+    }
+
+    /// Checks that no connection is still muted after all writes have finished.
+    fn check_unmuted(&mut self) {
+        let muted = self.wires.values().find(|wire| wire.muted && wire.broker_open && wire.client_open);
+        if let Some((broker_index, client)) = muted.map(|wire| (wire.broker, wire.client)) {
+            let problem =
+                format!("broker {} has not resumed reading from the connection of client {client}", broker_index + 1);
+            self.oracles.findings.late("muted", &problem, CLOSING_TIME, &[NodeId(broker_index + 1)]);
+        }
+    }
+
+    /// Describes why the brokers have not settled yet, or returns `None` if they have.
+    pub(super) fn stuck_brokers(&self) -> Option<String> {
+        let mut led = BTreeMap::new();
+        for host in &self.hosts {
+            let node = host.index + 1;
+            if host.lost {
+                continue;
+            }
+            let Some(process) = &host.process else {
+                return Some(format!("broker {node} is not running"));
+            };
+            let status = process.broker.status();
+            if !status.ready {
+                return Some(format!("broker {node} is not ready: it is waiting for {}", status.waiting_for));
+            }
+            for group in status.groups {
+                *led.entry(group.group).or_insert(false) |= group.serving;
+            }
+        }
+        let images = self.hosts.iter().filter_map(|host| host.process.as_ref()).map(|process| process.broker.status());
+        let members = images.filter(|status| status.membership == Membership::Member);
+        let known = members.map(|status| {
+            let controller = status.groups.iter().find(|group| group.group == RaftGroupId::CONTROLLER);
+            (controller.map(|group| group.applied), status.node)
+        });
+        let known: Vec<_> = known.collect();
+        if let (Some(least), Some(most)) = (known.iter().min(), known.iter().max())
+            && least.0 != most.0
+        {
+            return Some(format!("the metadata of broker {} is behind that of broker {}", least.1, most.1));
+        }
+        let leaderless = led.into_iter().find(|(_, served)| !served)?;
+        Some(format!("{} has no active leader", invariants::group_name(leaderless.0)))
+    }
+
+    fn stuck_clients(&self, quiet_from: u64) -> Option<String> {
+        if self.now < quiet_from {
+            return Some("clients are still starting new operations".to_owned());
+        }
+        let (at, client) = self.clients.iter().enumerate().find(|(_, client)| !client.program.idle())?;
+        let errors: Vec<String> = client.client.troubles().iter().take(3).map(ToString::to_string).collect();
+        let last_errors =
+            if errors.is_empty() { String::new() } else { format!("; last errors: {}", errors.join(", ")) };
+        Some(format!("client {at} is waiting for {}{last_errors}", client.program.waiting_for()))
+    }
+}
