@@ -1,9 +1,11 @@
-//! How fast messages become requests, answers become bytes, and batches are checked.
+//! Measures request decoding, response encoding and batch validation.
 //!
-//! *decode* is [`decode_request`] on a frame, the check of every batch in it included (its CRC, and a walk over its records);
-//! *encode* is [`Response::encode`], which shares records and does not copy them, so its bytes per second say how little it
-//! depends on them; *validate* is [`batch::validate`] alone. Each works on the same bytes again and
-//! again, which the caches hold as far as they can: what comes from a socket was touched as recently.
+//! - *decode*: [`decode_request`] on a frame, including the CRC and record checks of every batch.
+//! - *encode*: [`Response::encode`]. It shares record bytes instead of copying them, so its time barely depends on
+//!   their size.
+//! - *validate*: [`batch::validate`] alone.
+//!
+//! Each case reuses the same bytes, so they stay in the CPU caches, as bytes just read from a socket would be.
 //!
 //! ```text
 //! cargo bench -p tidelog-benches --bench codec
@@ -20,7 +22,7 @@ use tidelog_core::kafka::{RequestBody, Response, batch, decode_request};
 const MIB: usize = 1024 * 1024;
 const TOPIC: &str = "tides";
 
-/// A batch of as many records of 1 KiB as fit into 1 MiB.
+/// Returns a batch of 1 KiB records that fills 1 MiB.
 fn large() -> Bytes {
     requests::batch(1, requests::records_within(MIB, 1024), 1024)
 }
@@ -36,13 +38,13 @@ fn decode(criterion: &mut Criterion) {
         let frame = Bytes::from(requests::frame(&requests::produce_each(TOPIC, batches), 1)).slice(4..);
         group.throughput(Throughput::Bytes(frame.len() as u64));
         group.bench_function(name, |bencher| {
-            bencher.iter(|| decode_request(black_box(frame.clone())).expect("a request"));
+            bencher.iter(|| decode_request(black_box(frame.clone())).expect("valid request"));
         });
     }
     group.finish();
 }
 
-fn answer(records: Vec<Bytes>) -> Response {
+fn fetch_response(records: Vec<Bytes>) -> Response {
     let partitions = (0..).zip(records).map(|(partition_index, records)| PartitionData {
         partition_index,
         high_watermark: 1_000_000,
@@ -59,15 +61,15 @@ fn answer(records: Vec<Bytes>) -> Response {
         }],
         ..FetchResponse::default()
     };
-    let asked = RequestBody::from(tidelog_core::kafka::messages::FetchRequest::default());
-    Response::to(&requests::header(&asked, 1), body)
+    let request = RequestBody::from(tidelog_core::kafka::messages::FetchRequest::default());
+    Response::to(&requests::header(&request, 1), body)
 }
 
 fn encode(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("Response::encode, Fetch");
     let cases = [
-        ("1 partition with 1 MiB", answer(vec![large()])),
-        ("100 partitions with 1 KiB", answer(vec![requests::batch(1, 1, 1024); 100])),
+        ("1 partition with 1 MiB", fetch_response(vec![large()])),
+        ("100 partitions with 1 KiB", fetch_response(vec![requests::batch(1, 1, 1024); 100])),
     ];
     for (name, response) in cases {
         let len: usize = response.encode().iter().map(Bytes::len).sum();
@@ -87,7 +89,7 @@ fn validate(criterion: &mut Criterion) {
     for (name, bytes) in cases {
         group.throughput(Throughput::Bytes(bytes.len() as u64));
         group.bench_function(name, |bencher| {
-            bencher.iter(|| batch::validate(Some(black_box(bytes.clone()))).expect("a batch"));
+            bencher.iter(|| batch::validate(Some(black_box(bytes.clone()))).expect("valid batch"));
         });
     }
     group.finish();

@@ -1,13 +1,11 @@
-//! How fast the journal builds blocks, and how fast it is read again.
+//! Measures the CPU cost of journal appends and recovery.
 //!
-//! *append*: so many groups append one entry each, and everything gathered is sealed into blocks of at most 8 MiB, written to
-//! a disk that is done at once and keeps nothing; until all of it is durable. Sizes are a server's; the marks that release old
-//! files are written as the journal asks for relief. Bytes are those of the entries' data, which come
-//! out of 64 MiB of memory in turn. What is left is what the journal
-//! itself costs: tables, checksums, gathering.
-//!
-//! *recovery*: a 64 MiB file full of blocks of 16 entries, in memory, is opened until the journal says what it found. Bytes are
-//! those of the file.
+//! - *append*: each Raft group appends one entry, and the journal writes blocks of up to 8 MiB until all entries are
+//!   durable. The disk completes instantly and discards the data, so only the journal's own work remains: tables,
+//!   checksums and block assembly. The settings are those of a server, and checkpoint records are written whenever the
+//!   journal needs to release an old file. Throughput counts entry payloads, which cycle through a 64 MiB buffer.
+//! - *recovery*: opens an in-memory 64 MiB journal file, filled with blocks of 16 entries, until recovery completes.
+//!   Throughput counts the bytes of the file.
 //!
 //! ```text
 //! cargo bench -p tidelog-benches --bench journal
@@ -42,14 +40,14 @@ fn settings() -> Settings {
     }
 }
 
-/// A disk that is done at once. It keeps what is written only if it is told to.
+/// A disk that completes commands instantly. It discards writes unless `stores_writes` is set.
 #[derive(Clone, Default)]
 struct Disk {
-    keeps: bool,
+    stores_writes: bool,
     files: BTreeMap<FileId, BytesMut>,
-    /// Where the last write began and ended.
+    /// The byte range of the last write.
     last: Range<u64>,
-    /// What was there before, shared; only read.
+    /// The read-only contents of the disk at startup.
     image: BTreeMap<FileId, Bytes>,
 }
 
@@ -61,30 +59,30 @@ impl Disk {
                 let to = (at + len).min(bytes.len() as u64);
                 return Ok(DiskOutput::Read(bytes.slice(at as usize..to as usize)));
             }
-            DiskCommand::Write { file, at, bytes, .. } if self.keeps => {
+            DiskCommand::Write { file, at, bytes, .. } if self.stores_writes => {
                 let len: usize = bytes.iter().map(Bytes::len).sum();
                 self.last = at..at + len as u64;
-                let content = self.files.get_mut(&file).expect("allocated before");
+                let content = self.files.get_mut(&file).expect("file is allocated");
                 let mut at = at as usize;
                 for slice in bytes {
                     content[at..at + slice.len()].copy_from_slice(&slice);
                     at += slice.len();
                 }
             }
-            DiskCommand::Allocate { file, len } if self.keeps => {
+            DiskCommand::Allocate { file, len } if self.stores_writes => {
                 self.files.entry(file).or_default().resize(len as usize, 0);
             }
             DiskCommand::Write { bytes, .. } => drop(black_box(bytes)),
             DiskCommand::Sync { .. } | DiskCommand::Allocate { .. } => {}
             DiskCommand::List | DiskCommand::Truncate { .. } | DiskCommand::Remove { .. } => {
-                panic!("the journal does not ask for this")
+                panic!("the journal never issues this command")
             }
         }
         Ok(DiskOutput::Done)
     }
 }
 
-/// Payloads out of more memory than a cache of the core holds, as they come from sockets.
+/// Cycles through a buffer larger than the CPU caches, like payloads arriving from sockets.
 struct Payloads {
     memory: Bytes,
     len: usize,
@@ -97,7 +95,7 @@ impl Payloads {
         Self { memory, len, at: 0 }
     }
 
-    /// For a host that appends nothing.
+    /// Returns an empty source, for a host that does not append.
     fn none() -> Self {
         Self { memory: Bytes::new(), len: 0, at: 0 }
     }
@@ -109,7 +107,7 @@ impl Payloads {
     }
 }
 
-/// A journal on a disk, and groups that append to it.
+/// Drives a journal on a [`Disk`].
 struct Host {
     journal: Journal,
     disk: Disk,
@@ -132,18 +130,18 @@ impl Host {
             payloads,
         };
         loop {
-            for done in host.turn() {
+            for done in host.run_commands() {
                 match done {
                     Done::Recovered(recovered) => return (host, *recovered),
                     Done::Durable(_) => {}
-                    other => panic!("not recovered: {other:?}"),
+                    other => panic!("recovery failed: {other:?}"),
                 }
             }
         }
     }
 
-    /// Everything the journal asks for now is done.
-    fn turn(&mut self) -> Vec<Done> {
+    /// Executes the journal's pending disk commands.
+    fn run_commands(&mut self) -> Vec<Done> {
         self.journal.commands(&mut self.ids, &mut self.commands);
         let mut done = Vec::new();
         for (tag, command) in self.commands.drain(..) {
@@ -153,7 +151,7 @@ impl Host {
         done
     }
 
-    /// One entry for each of groups 1 to `groups`, until all are durable.
+    /// Appends one entry to each of the Raft groups `1..=groups`, and runs until all are durable.
     fn append(&mut self, groups: u64) {
         self.last = self.last.next();
         let mut ticket = self.journal.durable();
@@ -163,7 +161,7 @@ impl Host {
             ticket = self.journal.append(RaftGroupId(group), vec![entry], None, None);
         }
         while self.journal.durable() < ticket {
-            self.turn();
+            self.run_commands();
         }
         for group in self.journal.groups_pinning_oldest() {
             let mark = Mark { applied: self.last, applied_term: Term(1), body: Bytes::from_static(&[0; 64]) };
@@ -187,19 +185,19 @@ fn append(criterion: &mut Criterion) {
 
 const RECOVERED_GROUPS: u64 = 16;
 
-/// What a journal leaves on the disk that filled one file.
+/// Returns the disk contents of a journal that has filled one file.
 fn image(entry_bytes: usize) -> BTreeMap<FileId, Bytes> {
-    let disk = Disk { keeps: true, ..Disk::default() };
+    let disk = Disk { stores_writes: true, ..Disk::default() };
     let (mut host, _) = Host::open(disk, 1, Payloads::new(entry_bytes));
     loop {
         host.append(RECOVERED_GROUPS);
         let Range { start, end } = host.disk.last;
-        // As much again, and a little more, must fit.
+        // Stop unless the next write fits with a margin.
         if end + (end - start) * 3 / 2 > settings().file_bytes {
             break;
         }
     }
-    // The file allocated ahead holds nothing: what is measured is the one that is full.
+    // Leave out the empty preallocated file, so that only the full one is measured.
     let files = host.disk.files.into_iter();
     let full = files.filter(|(_, bytes)| bytes.iter().any(|byte| *byte != 0));
     full.map(|(file, bytes)| (file, bytes.freeze())).collect()
@@ -217,7 +215,7 @@ fn recovery(criterion: &mut Criterion) {
         let held: usize = found.groups.values().map(|group| group.entries.len()).sum();
         assert!(held * entry_bytes > bytes / 2, "most of the file is entries");
         group.throughput(Throughput::Bytes(bytes as u64));
-        group.bench_function(format!("{} KiB entries, {held} of them", entry_bytes / KIB), |bencher| {
+        group.bench_function(format!("{} KiB entries, {held} in the file", entry_bytes / KIB), |bencher| {
             bencher.iter_batched(
                 || disk.clone(),
                 |disk| Host::open(disk, 2, Payloads::none()),

@@ -1,7 +1,7 @@
-//! A client that blocks: frames over one TCP connection without Nagle's delay.
+//! A minimal blocking Kafka client on one TCP connection with `TCP_NODELAY`.
 //!
-//! Promises that what it measures is little more than the broker: no batching, no retries, no metadata of its own. Broken
-//! answers and connections are errors, told to the caller.
+//! It does no batching, retries or metadata handling, so it adds little to the broker's own latency. Invalid responses
+//! and connection failures are returned as errors.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,8 +13,8 @@ use tidelog_core::kafka::{RequestBody, RequestHeader, ResponseBody, decode_respo
 
 use crate::requests;
 
-/// How long a topic may take to have all its leaders.
-const LEADERS_MAX: Duration = Duration::from_secs(30);
+/// How long to wait for every partition of a new topic to have a leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One connection to a broker.
 #[derive(Debug)]
@@ -24,41 +24,41 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects.
+    /// Connects to the broker at `address`.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, next: 1 })
     }
 
-    /// The same connection once more, for another thread that reads while this one writes.
+    /// Returns a second handle to the connection, so that one thread can read while another writes.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn split(&self) -> io::Result<Self> {
         let stream = self.stream.try_clone()?;
         Ok(Self { stream, ..*self })
     }
 
-    /// Sends a frame made by [`requests::frame`].
+    /// Sends a frame encoded by [`requests::frame`].
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         self.stream.write_all(frame)
     }
 
-    /// The next answer, which must be to a request with this header.
+    /// Reads the next response, which must belong to the request with header `to`.
     ///
     /// # Errors
     ///
-    /// The system's, or that the answer cannot be read.
+    /// Fails on an I/O error, an invalid response or a wrong correlation id.
     pub fn receive(&mut self, to: &RequestHeader) -> io::Result<ResponseBody> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
@@ -68,80 +68,80 @@ impl Client {
         if response.correlation_id == to.correlation_id {
             Ok(response.body)
         } else {
-            Err(io::Error::other("an answer out of line"))
+            Err(io::Error::other("the response has an unexpected correlation id"))
         }
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for its response.
     ///
     /// # Errors
     ///
-    /// As [`Client::receive`].
-    pub fn ask(&mut self, body: &RequestBody) -> io::Result<ResponseBody> {
+    /// See [`Client::receive`].
+    pub fn call(&mut self, body: &RequestBody) -> io::Result<ResponseBody> {
         let header = requests::header(body, self.next);
         self.next = self.next.wrapping_add(1);
         self.send(&requests::frame(body, header.correlation_id))?;
         self.receive(&header)
     }
 
-    /// Creates a topic with so many partitions and replicas of each, and waits until every partition has a leader.
+    /// Creates a topic and waits until every partition has a leader.
     ///
     /// # Errors
     ///
-    /// As [`Client::receive`], that the topic is refused, or that leaders are missing after half a minute.
+    /// Fails if a request fails, the broker rejects the topic, or a leader is still missing after 30 seconds.
     pub fn create_topic(&mut self, topic: &str, partitions: i32, factor: i16) -> io::Result<()> {
-        let ResponseBody::CreateTopics(created) = self.ask(&requests::create(topic, partitions, factor))? else {
-            return Err(io::Error::other("an answer to another question"));
+        let ResponseBody::CreateTopics(created) = self.call(&requests::create(topic, partitions, factor))? else {
+            return Err(io::Error::other("unexpected response type"));
         };
         match created.topics.first() {
             Some(topic) if topic.error_code == 0 => {}
-            refused => return Err(io::Error::other(format!("no topic: {refused:?}"))),
+            rejected => return Err(io::Error::other(format!("cannot create the topic: {rejected:?}"))),
         }
-        let begun = Instant::now();
-        while begun.elapsed() < LEADERS_MAX {
-            let ResponseBody::Metadata(answer) = self.ask(&requests::metadata(topic))? else {
-                return Err(io::Error::other("an answer to another question"));
+        let started = Instant::now();
+        while started.elapsed() < LEADER_TIMEOUT {
+            let ResponseBody::Metadata(response) = self.call(&requests::metadata(topic))? else {
+                return Err(io::Error::other("unexpected response type"));
             };
-            let led = answer.topics.first().map_or(0, |topic| {
-                let led = |partition: &&_| is_led(partition);
-                topic.partitions.iter().filter(led).count()
+            let with_leader = response.topics.first().map_or(0, |topic| {
+                let with_leader = |partition: &&_| has_leader(partition);
+                topic.partitions.iter().filter(with_leader).count()
             });
-            if i32::try_from(led) == Ok(partitions) {
+            if i32::try_from(with_leader) == Ok(partitions) {
                 return Ok(());
             }
             thread::sleep(Duration::from_millis(1));
         }
-        Err(io::Error::other("no leader in half a minute"))
+        Err(io::Error::other("some partitions still have no leader after 30 s"))
     }
 }
 
-fn is_led(partition: &tidelog_core::kafka::messages::MetadataResponsePartition) -> bool {
+fn has_leader(partition: &tidelog_core::kafka::messages::MetadataResponsePartition) -> bool {
     partition.error_code == 0 && partition.leader_id >= 0
 }
 
-/// What a Produce of one batch came to: the offset of the first record, or the error's code.
+/// Extracts the base offset or the error code from the response to a single-partition Produce.
 ///
 /// # Errors
 ///
-/// That it is no such answer.
-pub fn produced(answer: &ResponseBody) -> io::Result<Result<i64, i16>> {
-    let ResponseBody::Produce(answer) = answer else {
-        return Err(io::Error::other("an answer to another question"));
+/// Fails if this is not such a response.
+pub fn produced(response: &ResponseBody) -> io::Result<Result<i64, i16>> {
+    let ResponseBody::Produce(response) = response else {
+        return Err(io::Error::other("unexpected response type"));
     };
-    let topic = answer.responses.first();
+    let topic = response.responses.first();
     let partition = topic.and_then(|topic| topic.partition_responses.first());
-    let partition = partition.ok_or_else(|| io::Error::other("an answer about nothing"))?;
+    let partition = partition.ok_or_else(|| io::Error::other("the Produce response has no partitions"))?;
     Ok(match partition.error_code {
         0 => Ok(partition.base_offset),
         code => Err(code),
     })
 }
 
-/// As [`produced`], where nothing may be refused.
+/// Like [`produced`], but treats an error code as a failure.
 ///
 /// # Errors
 ///
-/// That the answer is no success.
-pub fn base_offset(answer: &ResponseBody) -> io::Result<i64> {
-    produced(answer)?.map_err(|code| io::Error::other(format!("not produced: error {code}")))
+/// Fails unless this is a successful Produce response.
+pub fn base_offset(response: &ResponseBody) -> io::Result<i64> {
+    produced(response)?.map_err(|code| io::Error::other(format!("produce failed with error {code}")))
 }

@@ -1,30 +1,30 @@
-//! Figures and how they are printed: percentiles, ratios, how busy the machine is.
+//! Statistics and formatting: percentiles, ratios and the load average.
 
 use std::fmt;
 use std::fs;
 use std::time::Duration;
 
-/// How long each of many things took.
+/// A collection of measured durations.
 #[derive(Clone, Debug, Default)]
 pub struct Spans(Vec<Duration>);
 
 impl Spans {
-    /// Adds one.
+    /// Adds a sample.
     pub fn add(&mut self, span: Duration) {
         self.0.push(span);
     }
 
-    /// Adds all of another's.
+    /// Adds all samples of `others`.
     pub fn extend(&mut self, others: Spans) {
         self.0.extend(others.0);
     }
 
-    /// How many.
+    /// Returns the number of samples.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// Sums it up. Without a span everything is zero.
+    /// Computes the summary. All values are zero if there are no samples.
     pub fn summary(mut self) -> Summary {
         self.0.sort_unstable();
         let count = self.0.len();
@@ -44,20 +44,20 @@ impl Spans {
     }
 }
 
-/// Many spans in a few numbers. A percentile is the smallest span that so many are not above (nearest rank).
+/// Summary statistics of [`Spans`]. Percentiles use the nearest-rank method.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
-    /// How many.
+    /// The number of samples.
     pub count: usize,
     /// The mean.
     pub mean: Duration,
     /// The median.
     pub p50: Duration,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: Duration,
-    /// 999 of 1,000.
+    /// The 99.9th percentile.
     pub p999: Duration,
-    /// The longest.
+    /// The maximum.
     pub max: Duration,
 }
 
@@ -76,20 +76,20 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The head of a table of [`Summary`] lines.
+/// The header row for a table of [`Summary`] lines.
 pub const SUMMARY_HEAD: &str = "   count      mean       p50       p99     p99.9       max";
 
-/// Milliseconds, three digits behind the point.
+/// Formats a duration as milliseconds with three decimals.
 pub fn millis(span: Duration) -> String {
     format!("{:.3}", span.as_secs_f64() * 1e3)
 }
 
-/// `a` over `b`; not a number if `b` is nothing.
+/// Returns `a / b`, which is not finite if `b` is zero.
 pub fn ratio(a: Duration, b: Duration) -> f64 {
     a.as_secs_f64() / b.as_secs_f64()
 }
 
-/// How many processes ran or waited for a core or the disk, over 1, 5 and 15 minutes, and how many cores there are.
+/// Formats the 1, 5 and 15 minute load averages and the number of cores.
 pub fn load() -> String {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let averages: Vec<&str> = load.split(' ').take(3).collect();
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_of_the_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let mut spans = Spans::default();
         (1..=200).rev().for_each(|nth| spans.add(Duration::from_millis(nth)));
         let summary = spans.summary();

@@ -1,11 +1,11 @@
-//! What the benchmarks share: requests, a blocking client, a node as a process, figures.
+//! Shared code for the benchmarks: request builders, clients, node processes and statistics.
 //!
-//! A benchmark prints, beside its figures, how busy the machine was; what is compared is compared within one run, as a
-//! ratio. Nothing here judges a figure.
+//! Each benchmark prints the load average with its results, and compares only measurements from the same run. No
+//! benchmark passes or fails on a threshold.
 
 pub mod client;
+pub mod cluster;
 pub mod figures;
-pub mod house;
 pub mod librdkafka;
 pub mod members;
 pub mod node;

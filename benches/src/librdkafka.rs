@@ -1,6 +1,6 @@
-//! Clients as processes: librdkafka in Python. What they take and say stands in `client.py`.
+//! Client processes that use librdkafka from Python. `client.py` defines their arguments and output.
 //!
-//! Promises that no process is left behind. Whatever a client complains of goes to our stderr.
+//! Dropping a [`Client`] kills its process. Clients inherit this process's stderr.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -13,29 +13,30 @@ const SCRIPT: &str = include_str!("client.py");
 #[derive(Clone, Debug)]
 pub struct Python(PathBuf);
 
-/// What a client did, measured by itself from the word to go until it was done.
+/// A client's own measurements, from the start signal to completion.
 #[derive(Clone, Copy, Debug)]
 pub struct Done {
-    /// Bytes of the values that were acknowledged, or read.
+    /// Bytes of record values that were acknowledged or read.
     pub bytes: u64,
-    /// How long it took.
+    /// Elapsed time.
     pub took: Duration,
-    /// Time on cores, of all its threads.
+    /// CPU time of all its threads.
     pub cpu: Duration,
 }
 
 impl Python {
-    /// Takes an interpreter that has what it takes.
+    /// Checks that `interpreter` can import `confluent_kafka`.
     ///
     /// # Errors
     ///
-    /// That it has not, and how to get it.
+    /// Returns an error with installation instructions if it cannot.
     pub fn find(interpreter: PathBuf) -> io::Result<Self> {
         let found = Command::new(&interpreter).args(["-c", "import confluent_kafka"]).output();
         match found {
             Ok(output) if output.status.success() => Ok(Self(interpreter)),
             Ok(_) | Err(_) => Err(io::Error::other(format!(
-                "{} has no package confluent_kafka: `pip install confluent-kafka`, or name one that has it with --python",
+                "{} cannot import confluent_kafka; run `pip install confluent-kafka`, or select another \
+                     interpreter with --python",
                 interpreter.display()
             ))),
         }
@@ -45,7 +46,7 @@ impl Python {
     ///
     /// # Errors
     ///
-    /// That it could not be had.
+    /// Fails if the client process fails.
     pub fn create(&self, bootstrap: &str, topic: &str, partitions: u32, replicas: u32) -> io::Result<()> {
         self.run(&["create", bootstrap, topic, &partitions.to_string(), &replicas.to_string()])
     }
@@ -54,16 +55,16 @@ impl Python {
     ///
     /// # Errors
     ///
-    /// That it could not be done.
+    /// Fails if the client process fails.
     pub fn delete(&self, bootstrap: &str, topic: &str) -> io::Result<()> {
         self.run(&["delete", bootstrap, topic])
     }
 
-    /// A producer that is connected, for so long or so many bytes, whichever is first.
+    /// Connects a producer that will run for `seconds` or until it has sent `bytes`, whichever comes first.
     ///
     /// # Errors
     ///
-    /// That it did not come so far.
+    /// Fails if the client process fails.
     pub fn producer(
         &self,
         bootstrap: &str,
@@ -76,30 +77,30 @@ impl Python {
         self.start(&["produce", bootstrap, topic, &partitions.to_string(), &seconds, &bytes])
     }
 
-    /// A consumer of everything in a topic that knows how much that is.
+    /// Connects a consumer that will read the topic up to its current end.
     ///
     /// # Errors
     ///
-    /// That it did not come so far.
+    /// Fails if the client process fails.
     pub fn consumer(&self, bootstrap: &str, topic: &str, partitions: u32) -> io::Result<Client> {
         self.start(&["consume", bootstrap, topic, &partitions.to_string()])
     }
 
-    /// A consumer of what comes from now on, until it has as many bytes as it will be told with [`Client::tell`].
+    /// Connects a consumer that will read new records until it has the byte count given to [`Client::stop_after`].
     ///
     /// # Errors
     ///
-    /// That it did not come so far.
+    /// Fails if the client process fails.
     pub fn follower(&self, bootstrap: &str, topic: &str, partitions: u32) -> io::Result<Client> {
         self.start(&["follow", bootstrap, topic, &partitions.to_string()])
     }
 
-    /// Writes `rate` records a second for so long and reads them as they come. The median and the 99th percentile of the
-    /// milliseconds from one to the other.
+    /// Produces and consumes `rate` records per second for `seconds`. Returns the median and 99th percentile of the
+    /// producer-to-consumer delay in milliseconds.
     ///
     /// # Errors
     ///
-    /// That it could not be done.
+    /// Fails if the client process fails.
     pub fn delay(
         &self,
         bootstrap: &str,
@@ -113,8 +114,8 @@ impl Python {
         client.begin()?;
         client.done()?;
         let line = client.line()?;
-        let delays = line.split_once(' ').and_then(|(half, most)| Some((half.parse().ok()?, most.parse().ok()?)));
-        delays.ok_or_else(|| io::Error::other(format!("the client failed: {line:?}")))
+        let delays = line.split_once(' ').and_then(|(median, p99)| Some((median.parse().ok()?, p99.parse().ok()?)));
+        delays.ok_or_else(|| io::Error::other(format!("unexpected output from the client: {line:?}")))
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -133,11 +134,15 @@ impl Python {
         let stdin = process.stdin.take().expect("piped");
         let stdout = BufReader::new(process.stdout.take().expect("piped"));
         let mut client = Client { process, stdin, stdout };
-        if client.line()? == "ready" { Ok(client) } else { Err(io::Error::other(format!("no client: {args:?}"))) }
+        if client.line()? == "ready" {
+            Ok(client)
+        } else {
+            Err(io::Error::other(format!("the client did not become ready: {args:?}")))
+        }
     }
 }
 
-/// A client that waits for the word to go.
+/// A connected client process that is waiting for the start signal.
 #[derive(Debug)]
 pub struct Client {
     process: Child,
@@ -146,46 +151,46 @@ pub struct Client {
 }
 
 impl Client {
-    /// Lets it go, and waits until it is done.
+    /// Starts the workload and waits for it to finish.
     ///
     /// # Errors
     ///
-    /// That it failed.
+    /// Fails if the client process fails.
     pub fn go(mut self) -> io::Result<Done> {
         self.begin()?;
         self.done()
     }
 
-    /// Lets it go.
+    /// Starts the workload without waiting.
     ///
     /// # Errors
     ///
-    /// That it is gone.
+    /// Fails if the process has exited.
     pub fn begin(&mut self) -> io::Result<()> {
         self.stdin.write_all(b"go\n")
     }
 
-    /// Tells a follower how many bytes there are.
+    /// Sets the number of bytes after which a [`Python::follower`] stops.
     ///
     /// # Errors
     ///
-    /// That it is gone.
-    pub fn tell(&mut self, bytes: u64) -> io::Result<()> {
+    /// Fails if the process has exited.
+    pub fn stop_after(&mut self, bytes: u64) -> io::Result<()> {
         writeln!(self.stdin, "{bytes}")
     }
 
-    /// Waits until it is done.
+    /// Waits for the workload to finish.
     ///
     /// # Errors
     ///
-    /// That it failed.
+    /// Fails if the client process fails.
     pub fn done(&mut self) -> io::Result<Done> {
         let line = self.line()?;
-        let mut words = line.split(' ');
-        let mut word = || words.next().unwrap_or_default();
-        let (bytes, took, cpu) = (word().parse(), word().parse(), word().parse());
+        let mut fields = line.split(' ');
+        let mut field = || fields.next().unwrap_or_default();
+        let (bytes, took, cpu) = (field().parse(), field().parse(), field().parse());
         let (Ok(bytes), Ok(took), Ok(cpu)) = (bytes, took, cpu) else {
-            return Err(io::Error::other(format!("the client failed: {line:?}")));
+            return Err(io::Error::other(format!("unexpected output from the client: {line:?}")));
         };
         let span = |seconds| Duration::try_from_secs_f64(seconds).map_err(io::Error::other);
         Ok(Done { bytes, took: span(took)?, cpu: span(cpu)? })
@@ -200,7 +205,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // Both fail if it has ended and was waited for. What it measured it has said.
+        // These fail only if the process was already reaped.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! Members of consumer groups, as a benchmark needs them: all join at once, and then only say that they live.
+//! Minimal consumer group members, which join together and then only send heartbeats.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,29 +16,28 @@ use crate::client::Client;
 use crate::figures::Spans;
 use crate::requests;
 
-/// How long a broker may take until it coordinates groups.
-const READY_MAX: Duration = Duration::from_secs(60);
-/// What a member says, and is assigned.
-const SAYS: usize = 100;
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of a member's subscription metadata and of its assignment.
+const PAYLOAD_BYTES: usize = 100;
 
-/// A member of a group, on its way or in a generation.
+/// A consumer group member.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
-    /// The group.
+    /// The group id.
     pub group: String,
-    /// Its id; empty until it is given one.
+    /// The member id, which is empty until the coordinator assigns one.
     pub id: String,
-    /// Its generation; 0 before the first.
+    /// The generation, which is 0 before the first join.
     pub generation: i32,
 }
 
 impl Member {
-    /// One that has not joined yet.
+    /// Creates a member that has not joined yet.
     pub fn new(group: String) -> Self {
         Self { group, ..Self::default() }
     }
 
-    /// Asks to be in the next generation.
+    /// Builds a JoinGroup request.
     pub fn join(&self) -> RequestBody {
         RequestBody::JoinGroup(JoinGroupRequest {
             group_id: self.group.clone(),
@@ -48,19 +47,19 @@ impl Member {
             protocol_type: "bench".to_owned(),
             protocols: vec![JoinGroupRequestProtocol {
                 name: "none".to_owned(),
-                metadata: Bytes::from_static(&[7; SAYS]),
+                metadata: Bytes::from_static(&[7; PAYLOAD_BYTES]),
             }],
             ..JoinGroupRequest::default()
         })
     }
 
-    /// Hears what came of [`Member::join`]; of the leader it is told who the others are.
+    /// Applies the response to [`Member::join`] and returns it. The group leader's response lists all members.
     ///
     /// # Errors
     ///
-    /// That it was refused.
-    pub fn joined(&mut self, answer: ResponseBody) -> io::Result<JoinGroupResponse> {
-        let ResponseBody::JoinGroup(joined) = answer else { return Err(odd(&answer)) };
+    /// Fails if the coordinator rejected the join.
+    pub fn joined(&mut self, response: ResponseBody) -> io::Result<JoinGroupResponse> {
+        let ResponseBody::JoinGroup(joined) = response else { return Err(unexpected(&response)) };
         if joined.error_code != 0 && joined.error_code != ErrorCode::MemberIdRequired.code() {
             return Err(io::Error::other(format!("cannot join {}: error {}", self.group, joined.error_code)));
         }
@@ -69,11 +68,11 @@ impl Member {
         Ok(joined)
     }
 
-    /// Asks for its assignment, or as the leader gives all theirs.
+    /// Builds a SyncGroup request. The group leader's request carries all assignments.
     pub fn sync(&self, joined: &JoinGroupResponse) -> RequestBody {
         let assign = |member_id: &String| SyncGroupRequestAssignment {
             member_id: member_id.clone(),
-            assignment: Bytes::from_static(&[8; SAYS]),
+            assignment: Bytes::from_static(&[8; PAYLOAD_BYTES]),
         };
         RequestBody::SyncGroup(SyncGroupRequest {
             group_id: self.group.clone(),
@@ -84,7 +83,7 @@ impl Member {
         })
     }
 
-    /// Says that it lives.
+    /// Builds a Heartbeat request.
     pub fn heartbeat(&self) -> RequestBody {
         RequestBody::Heartbeat(HeartbeatRequest {
             group_id: self.group.clone(),
@@ -95,56 +94,59 @@ impl Member {
     }
 }
 
-fn odd(answer: &ResponseBody) -> io::Error {
-    io::Error::other(format!("an answer to another question: {answer:?}"))
+fn unexpected(response: &ResponseBody) -> io::Error {
+    io::Error::other(format!("unexpected response type: {response:?}"))
 }
 
-/// Waits until a broker, alone, coordinates groups.
+/// Waits until a single-node cluster has a group coordinator.
 ///
 /// # Errors
 ///
-/// The system's, or that it takes longer than a minute.
-pub fn coordinated(client: &mut Client) -> io::Result<()> {
-    let begun = Instant::now();
-    while begun.elapsed() < READY_MAX {
+/// Fails on an I/O error or after one minute.
+pub fn await_coordinator(client: &mut Client) -> io::Result<()> {
+    let started = Instant::now();
+    while started.elapsed() < COORDINATOR_TIMEOUT {
         let request = FindCoordinatorRequest { coordinator_keys: vec!["any".to_owned()], ..Default::default() };
-        let ResponseBody::FindCoordinator(found) = client.ask(&RequestBody::FindCoordinator(request))? else {
-            return Err(io::Error::other("an answer to another question"));
+        let ResponseBody::FindCoordinator(found) = client.call(&RequestBody::FindCoordinator(request))? else {
+            return Err(io::Error::other("unexpected response type"));
         };
         if found.coordinators.first().is_some_and(|found| found.error_code == 0) {
             return Ok(());
         }
         thread::sleep(Duration::from_millis(50));
     }
-    Err(io::Error::other("nobody coordinates groups after a minute"))
+    Err(io::Error::other("no group coordinator is available after 60 s"))
 }
 
-/// Makes a group of as many members as there are connections. Needs a broker that waits a little for others to join.
+/// Forms a group with one member per connection. The broker needs a nonzero initial rebalance delay.
 ///
 /// # Errors
 ///
-/// The system's, or that the group does not come together at once.
-pub fn gather(group: &str, clients: &mut [Client]) -> io::Result<Vec<Member>> {
+/// Fails on an I/O error, or if the group does not form in one rebalance.
+pub fn form_group(group: &str, clients: &mut [Client]) -> io::Result<Vec<Member>> {
     let mut members = vec![Member::new(group.to_owned()); clients.len()];
     for (client, member) in clients.iter_mut().zip(&mut members) {
-        let answer = client.ask(&member.join())?;
-        member.joined(answer)?;
+        let response = client.call(&member.join())?;
+        member.joined(response)?;
     }
-    let answers = together(clients, members.iter().map(Member::join))?;
-    let joined: Vec<_> =
-        members.iter_mut().zip(answers).map(|(member, answer)| member.joined(answer)).collect::<io::Result<_>>()?;
-    let synced = together(clients, members.iter().zip(&joined).map(|(member, joined)| member.sync(joined)))?;
-    for answer in synced {
-        match answer {
+    let responses = call_all(clients, members.iter().map(Member::join))?;
+    let joined: Vec<_> = members
+        .iter_mut()
+        .zip(responses)
+        .map(|(member, response)| member.joined(response))
+        .collect::<io::Result<_>>()?;
+    let synced = call_all(clients, members.iter().zip(&joined).map(|(member, joined)| member.sync(joined)))?;
+    for response in synced {
+        match response {
             ResponseBody::SyncGroup(synced) if synced.error_code == 0 => {}
-            refused => return Err(io::Error::other(format!("{group} did not come together: {refused:?}"))),
+            rejected => return Err(io::Error::other(format!("SyncGroup failed for {group}: {rejected:?}"))),
         }
     }
     Ok(members)
 }
 
-/// Sends a request over each connection, and then reads the answers.
-fn together(clients: &mut [Client], bodies: impl Iterator<Item = RequestBody>) -> io::Result<Vec<ResponseBody>> {
+/// Sends one request on each connection, then reads all responses.
+fn call_all(clients: &mut [Client], bodies: impl Iterator<Item = RequestBody>) -> io::Result<Vec<ResponseBody>> {
     let bodies: Vec<RequestBody> = bodies.collect();
     for (client, body) in clients.iter_mut().zip(&bodies) {
         client.send(&requests::frame(body, 0))?;
@@ -152,32 +154,32 @@ fn together(clients: &mut [Client], bodies: impl Iterator<Item = RequestBody>) -
     clients.iter_mut().zip(&bodies).map(|(client, body)| client.receive(&requests::header(body, 0))).collect()
 }
 
-/// Connects as often as is said.
+/// Opens `count` connections.
 ///
 /// # Errors
 ///
-/// The system's.
+/// Fails on an I/O error.
 pub fn connect(address: SocketAddr, count: usize) -> io::Result<Vec<Client>> {
     (0..count).map(|_| Client::connect(address)).collect()
 }
 
-/// Each member says every so often that it lives, until `end`: how long the answers took.
+/// Sends a heartbeat for each member once per `every`, until `end`. Returns the response latencies.
 ///
 /// # Errors
 ///
-/// The system's, or that a member is none any more.
-pub fn live(client: &mut Client, members: &[Member], every: Duration, end: Instant) -> io::Result<Spans> {
+/// Fails on an I/O error or a rejected heartbeat.
+pub fn send_heartbeats(client: &mut Client, members: &[Member], every: Duration, end: Instant) -> io::Result<Spans> {
     let mut spans = Spans::default();
-    let begun = Instant::now();
+    let started = Instant::now();
     for (nth, member) in (0_u32..).zip(members.iter().cycle()) {
-        let due = begun + every * nth / members.len() as u32;
+        let due = started + every * nth / members.len() as u32;
         if due >= end {
             break;
         }
         thread::sleep(due.saturating_duration_since(Instant::now()));
-        match client.ask(&member.heartbeat())? {
+        match client.call(&member.heartbeat())? {
             ResponseBody::Heartbeat(alive) if alive.error_code == 0 => spans.add(due.elapsed()),
-            refused => return Err(io::Error::other(format!("{member:?} is refused: {refused:?}"))),
+            rejected => return Err(io::Error::other(format!("heartbeat failed for {member:?}: {rejected:?}"))),
         }
     }
     Ok(spans)

@@ -1,7 +1,6 @@
-//! A node as a process, and what the system says of it.
+//! Runs nodes as child processes and reads their resource use from Linux's `/proc`.
 //!
-//! Promises that no process and no directory is left behind: a [`Node`] that is dropped is killed, a [`Scratch`] that is
-//! dropped is removed. Reads `/proc`, so it is for Linux.
+//! Dropping a [`Node`] kills its process, and dropping a [`Scratch`] removes its directory.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
@@ -18,18 +17,18 @@ use rustix::process::{Pid, Signal, kill_process};
 pub struct Scratch(PathBuf);
 
 impl Scratch {
-    /// A new directory in `parent`.
+    /// Creates a directory in `parent`.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn new(parent: &Path, name: &str) -> io::Result<Self> {
         let path = parent.join(format!("tidelog-bench-{name}-{}", process::id()));
         fs::create_dir(&path)?;
         Ok(Self(path))
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -38,7 +37,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("{} stays behind: {error}", self.0.display());
+            eprintln!("cannot remove {}: {error}", self.0.display());
         }
     }
 }
@@ -48,76 +47,76 @@ impl Drop for Scratch {
 pub struct Node {
     process: Child,
     address: SocketAddr,
-    /// Held open, so that the node's last words meet a reader.
+    /// Kept open so that the node's later output does not hit a closed pipe.
     stdout: BufReader<ChildStdout>,
     started: Instant,
-    /// What it was started with, program and flags.
+    /// The executable and its arguments, for restarts.
     command: Vec<OsString>,
 }
 
-/// A port that no process listens on now.
+/// Returns a loopback address that is currently free.
 ///
 /// # Errors
 ///
-/// The system's.
+/// Fails on an I/O error.
 pub fn free_port() -> io::Result<SocketAddr> {
     TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
-/// So many ports that no process listens on now.
+/// Returns `count` distinct loopback addresses that are currently free.
 ///
 /// # Errors
 ///
-/// The system's.
+/// Fails on an I/O error.
 pub fn free_ports(count: usize) -> io::Result<Vec<SocketAddr>> {
-    // All are held before the first is let go, so no two are the same.
+    // Bind all ports before releasing any, so that they are distinct.
     let listeners: io::Result<Vec<TcpListener>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     listeners?.iter().map(TcpListener::local_addr).collect()
 }
 
-/// The time a process spent on cores so far, in steps of 10 ms.
+/// Returns the CPU time of a process, with a resolution of 10 ms.
 ///
 /// # Errors
 ///
-/// The system's, or that it does not say.
+/// Fails if `/proc` cannot be read or parsed.
 pub fn cpu(process: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The name in brackets may hold anything; what follows it are numbers. User and system time are fields 14 and 15,
-    // in ticks of which Linux has 100 a second on every architecture it tells them to.
+    // The command name in parentheses may contain any character. User and system time are fields 14 and 15, in ticks of
+    // 1/100 s.
     let (_, rest) = stat.rsplit_once(')').unwrap_or_default();
     let ticks = rest.split_ascii_whitespace().skip(11).take(2);
     let ticks: Option<u64> = ticks.map(|tick| tick.parse::<u64>().ok()).sum();
-    let ticks = ticks.ok_or_else(|| io::Error::other("no times in /proc"))?;
+    let ticks = ticks.ok_or_else(|| io::Error::other("cannot parse the CPU times in /proc/PID/stat"))?;
     Ok(Duration::from_millis(ticks * 10))
 }
 
-/// The resident memory of a process in MiB: now, and at most so far.
+/// Returns the current and peak resident memory of a process in MiB.
 ///
 /// # Errors
 ///
-/// The system's, or that it does not say.
+/// Fails if `/proc` cannot be read or parsed.
 pub fn memory_mib(process: u32) -> io::Result<(u64, u64)> {
     let status = fs::read_to_string(format!("/proc/{}/status", process))?;
     let field = |name: &str| {
         let line = status.lines().find(|line| line.starts_with(name))?;
         line.split_ascii_whitespace().nth(1)?.parse::<u64>().ok()
     };
-    let missing = || io::Error::other("no memory in /proc");
+    let missing = || io::Error::other("cannot parse the memory use in /proc/PID/status");
     let now = field("VmRSS:").ok_or_else(missing)?;
-    let most = field("VmHWM:").ok_or_else(missing)?;
-    Ok((now / 1024, most / 1024))
+    let peak = field("VmHWM:").ok_or_else(missing)?;
+    Ok((now / 1024, peak / 1024))
 }
 
-/// The nodes of one cluster, and where each tells of itself.
+/// The nodes of a cluster, each with its admin address.
 #[derive(Debug)]
 pub struct Nodes(pub Vec<(Node, SocketAddr)>);
 
 impl Nodes {
-    /// Starts as many nodes of the program at `binary`, each with a directory in `dir` and these flags, and waits until all are ready.
+    /// Starts `count` nodes with data directories in `dir` and the extra flags `more`, and waits until all are ready.
     ///
     /// # Errors
     ///
-    /// As [`Node::ready`].
+    /// See [`Node::ready`].
     pub fn start(binary: &Path, dir: &Path, count: u32, more: &[String]) -> io::Result<Self> {
         let ports = free_ports(3 * count as usize)?;
         let ports: Vec<&[SocketAddr]> = ports.chunks_exact(3).collect();
@@ -142,20 +141,20 @@ impl Nodes {
 }
 
 impl Node {
-    /// Starts the program at `binary` on this address and directory, and does not wait for it.
+    /// Starts a node without waiting for it to become ready.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn start(binary: &Path, data_dir: &Path, address: SocketAddr) -> io::Result<Self> {
         Self::start_with(binary, data_dir, address, &[])
     }
 
-    /// As [`Node::start`], with more flags.
+    /// Like [`Node::start`], with extra flags.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn start_with(binary: &Path, data_dir: &Path, address: SocketAddr, flags: &[String]) -> io::Result<Self> {
         let mut command: Vec<OsString> = vec![binary.into()];
         command.extend(["--log", "warn", "node", "--listen", &address.to_string(), "--data-dir"].map(OsString::from));
@@ -164,11 +163,11 @@ impl Node {
         Self::run(command, address)
     }
 
-    /// Kills it where it stands, as `kill -9`, and starts it as before.
+    /// Kills the node with SIGKILL and restarts it with the same arguments.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn start_again(mut self) -> io::Result<Self> {
         self.process.kill()?;
         self.process.wait()?;
@@ -186,95 +185,95 @@ impl Node {
         Ok(Self { process, address, stdout, started, command })
     }
 
-    /// Waits for its greeting, which it gives once it is ready; tells how long that took from the start on.
+    /// Waits for the line that the node prints once it is ready. Returns the time since the process started.
     ///
     /// # Errors
     ///
-    /// That it ended instead.
+    /// Fails if the node exits first.
     pub fn ready(&mut self) -> io::Result<Duration> {
-        let mut greeting = String::new();
-        self.stdout.read_line(&mut greeting)?;
-        if greeting.contains(" listens on ") {
+        let mut banner = String::new();
+        self.stdout.read_line(&mut banner)?;
+        if banner.contains(" listens on ") {
             Ok(self.started.elapsed())
         } else {
             Err(io::Error::other("the node did not come up"))
         }
     }
 
-    /// Where it listens.
+    /// Returns the address of the client listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Its process.
+    /// Returns the process id.
     pub fn process(&self) -> u32 {
         self.process.id()
     }
 
-    /// When it was started.
+    /// Returns when the process was started.
     pub fn started(&self) -> Instant {
         self.started
     }
 
-    /// Resident memory now and at most, in MiB.
+    /// Returns the current and peak resident memory in MiB.
     ///
     /// # Errors
     ///
-    /// The system's, or that it does not say.
+    /// Fails if `/proc` cannot be read or parsed.
     pub fn memory_mib(&self) -> io::Result<(u64, u64)> {
         memory_mib(self.process.id())
     }
 
-    /// The time it spent on cores so far, in steps of 10 ms.
+    /// Returns the node's CPU time, with a resolution of 10 ms.
     ///
     /// # Errors
     ///
-    /// The system's, or that it does not say.
+    /// Fails if `/proc` cannot be read or parsed.
     pub fn cpu(&self) -> io::Result<Duration> {
         cpu(self.process.id())
     }
 
-    /// How many bytes it handed to the disk so far, or made dirty in the page cache.
+    /// Returns the bytes that the node has written to the disk or dirtied in the page cache.
     ///
     /// # Errors
     ///
-    /// The system's, or that it does not say.
+    /// Fails if `/proc` cannot be read or parsed.
     pub fn written(&self) -> io::Result<u64> {
         let io = fs::read_to_string(format!("/proc/{}/io", self.process.id()))?;
         let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
-        written.ok_or_else(|| io::Error::other("no written bytes in /proc"))
+        written.ok_or_else(|| io::Error::other("cannot parse write_bytes in /proc/PID/io"))
     }
 
-    /// Kills it where it stands, as `kill -9`.
+    /// Kills the node with SIGKILL.
     ///
     /// # Errors
     ///
-    /// The system's.
+    /// Fails on an I/O error.
     pub fn kill(mut self) -> io::Result<()> {
         self.process.kill()?;
         self.process.wait().map(drop)
     }
 
-    /// Asks it to stop, and waits until it has.
+    /// Sends SIGTERM and returns how long the node took to exit.
     ///
     /// # Errors
     ///
-    /// The system's, or that it ended in another way.
+    /// Fails on an I/O error or an unsuccessful exit status.
     pub fn stop(mut self) -> io::Result<Duration> {
-        let begun = Instant::now();
+        let started = Instant::now();
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
         let status = self.process.wait()?;
         if status.success() {
-            Ok(begun.elapsed())
+            Ok(started.elapsed())
         } else {
-            Err(io::Error::other(format!("the node ended with {status}")))
+            Err(io::Error::other(format!("the node exited with {status}")))
         }
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // Both fail if it has ended and was waited for, which is how it should be.
+        // These fail only if the process was already reaped.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

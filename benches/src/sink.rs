@@ -1,7 +1,8 @@
-//! A broker that keeps nothing: it frames requests, decodes them with our codec, acknowledges, and forgets.
+//! A null broker that decodes requests, acknowledges them and discards the data.
 //!
-//! What a client does against it is what the client, the loopback and our codec (which checks batches) allow. It has every topic
-//! that is asked for. One thread for each connection, in this process, so that the CPU time of this process is the sink's.
+//! It shows the throughput limit set by the client, the loopback interface and tidelog's codec, including batch
+//! validation. Every requested topic exists. It runs one thread per connection in this process, so the process's CPU
+//! time is the sink's.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -19,22 +20,22 @@ use tidelog_core::kafka::{
 const NODE: i32 = 1;
 const READ_BYTES: usize = 256 * 1024;
 
-/// Starts a sink on a free port of the loopback; it runs until this process ends.
+/// Starts the sink on a free loopback port. It runs until the process exits.
 ///
 /// # Errors
 ///
-/// The system's.
+/// Fails on an I/O error.
 pub fn start(partitions: i32) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             thread::spawn(move || {
-                // A connection ends with an error when its client has gone, as clients do.
+                // Other errors only mean that the client disconnected.
                 if let Err(error) = serve(stream, address, partitions)
                     && error.kind() == io::ErrorKind::InvalidData
                 {
-                    eprintln!("the null sink: {error}");
+                    eprintln!("null broker: {error}");
                 }
             });
         }
@@ -44,7 +45,7 @@ pub fn start(partitions: i32) -> io::Result<SocketAddr> {
 
 fn serve(mut stream: TcpStream, address: SocketAddr, partitions: i32) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let broken = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
+    let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     let mut frames = FrameReader::new();
     let mut buffer = vec![0; READ_BYTES];
     let mut ends = BTreeMap::new();
@@ -54,30 +55,30 @@ fn serve(mut stream: TcpStream, address: SocketAddr, partitions: i32) -> io::Res
             return Ok(());
         }
         frames.feed(&buffer[..read]);
-        while let Some(frame) = frames.next_frame().map_err(|error| broken(&error))? {
-            let request = decode_request(frame).map_err(|error| broken(&error))?;
-            let body = answer(&request, address, partitions, &mut ends).map_err(|error| broken(&error))?;
+        while let Some(frame) = frames.next_frame().map_err(|error| invalid(&error))? {
+            let request = decode_request(frame).map_err(|error| invalid(&error))?;
+            let body = respond(&request, address, partitions, &mut ends).map_err(|error| invalid(&error))?;
             stream.write_all(&Response::to(&request.header, body).encode().concat())?;
         }
     }
 }
 
-/// Next offsets by topic and partition, of one connection: a producer has but one.
+/// The next offset by topic and partition. It is tracked per connection, because a producer uses only one.
 type Ends = BTreeMap<(String, i32), i64>;
 
-fn answer(request: &Request, address: SocketAddr, partitions: i32, ends: &mut Ends) -> Result<ResponseBody, String> {
+fn respond(request: &Request, address: SocketAddr, partitions: i32, ends: &mut Ends) -> Result<ResponseBody, String> {
     Ok(match &request.body {
         RequestBody::ApiVersions(_) => api_versions_response(request.header.api_version, ErrorCode::None).into(),
         RequestBody::ApiVersionsUnsupported => api_versions_response(0, ErrorCode::UnsupportedVersion).into(),
-        RequestBody::Metadata(asked) => {
-            let names = asked.topics.iter().flatten().filter_map(|topic| topic.name.clone());
+        RequestBody::Metadata(requested) => {
+            let names = requested.topics.iter().flatten().filter_map(|topic| topic.name.clone());
             metadata(names, address, partitions).into()
         }
         RequestBody::InitProducerId(_) => {
             InitProducerIdResponse { producer_id: 1, ..InitProducerIdResponse::default() }.into()
         }
         RequestBody::Produce(produce) => acknowledge(produce, request, ends)?.into(),
-        other => return Err(format!("does not answer {:?}", other.api_key())),
+        other => return Err(format!("unsupported request {:?}", other.api_key())),
     })
 }
 
@@ -115,7 +116,7 @@ fn acknowledge(produce: &ProduceRequest, request: &Request, ends: &mut Ends) -> 
     for topic in &produce.topic_data {
         let mut partition_responses = Vec::new();
         for partition in &topic.partition_data {
-            let batch = batches.next().and_then(|batch| batch.as_ref().ok()).ok_or("was sent a broken batch")?;
+            let batch = batches.next().and_then(|batch| batch.as_ref().ok()).ok_or("received an invalid batch")?;
             let end = ends.entry((topic.name.clone(), partition.index)).or_default();
             let base_offset = *end;
             *end += i64::from(batch.record_count());

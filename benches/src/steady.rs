@@ -1,6 +1,6 @@
-//! Produce requests begun at a steady rate, whatever became of those before.
+//! Sends Produce requests open-loop at a fixed rate.
 //!
-//! A span counts from the moment its request was due: a stall counts for everything that was due in it.
+//! Latency counts from a request's scheduled time, so a stall counts against every request scheduled during it.
 
 use std::io;
 use std::ops::Range;
@@ -12,24 +12,24 @@ use crate::client::{Client, base_offset};
 use crate::figures::Spans;
 use crate::requests;
 
-/// Where a request's correlation id is in its frame: behind length, API and version.
+/// The position of the correlation id in a frame, after the length, API key and version.
 const CORRELATION_ID: Range<usize> = 8..12;
 
-/// What came of them.
+/// The measurements of [`produce`].
 #[derive(Debug, Default)]
 pub struct Steady {
-    /// From due to answered.
-    pub answered: Spans,
-    /// From due to sent: the clock, the scheduler and a full socket.
+    /// The time from the scheduled send to the response.
+    pub latencies: Spans,
+    /// The time from the scheduled send to the actual send, caused by timers, the scheduler or a full socket.
     pub late: Spans,
 }
 
-/// Sends Produce requests, `rate` a second from `begin` on, for as long as `more` says so of the next one's number, and waits for all answers.
-/// The `frames` take turns.
+/// Sends `frames` round-robin at `rate` per second, starting at `begin`, while `more` returns true for the next
+/// request's index. Then waits for all responses.
 ///
 /// # Errors
 ///
-/// The connection's, or that something was refused.
+/// Fails on an I/O error or a rejected request.
 pub fn produce(
     client: &mut Client,
     frames: &[Vec<u8>],
@@ -39,13 +39,13 @@ pub fn produce(
 ) -> io::Result<Steady> {
     let mut reader = client.split()?;
     let (sent, due) = mpsc::channel();
-    let answers = thread::spawn(move || -> io::Result<Spans> {
+    let responses = thread::spawn(move || -> io::Result<Spans> {
         let (mut spans, mut header) = (Spans::default(), produce_header());
         for (nth, due) in (0..).zip(due) {
             header.correlation_id = nth;
-            let answer = reader.receive(&header)?;
+            let response = reader.receive(&header)?;
             spans.add(Instant::elapsed(&due));
-            base_offset(&answer)?;
+            base_offset(&response)?;
         }
         Ok(spans)
     });
@@ -55,7 +55,7 @@ pub fn produce(
         thread::sleep(due.saturating_duration_since(Instant::now()));
         let mut frame = frames[nth as usize % frames.len()].clone();
         frame[CORRELATION_ID].copy_from_slice(&nth.to_be_bytes());
-        // Told first: the answer may be there before the next line.
+        // Notify the reader before sending, because the response may arrive immediately.
         if sent.send(due).is_err() {
             break;
         }
@@ -63,8 +63,8 @@ pub fn produce(
         late.add(due.elapsed());
     }
     drop(sent);
-    let answered = answers.join().map_err(|_| io::Error::other("the reader panicked"))??;
-    Ok(Steady { answered, late })
+    let latencies = responses.join().map_err(|_| io::Error::other("the reader panicked"))??;
+    Ok(Steady { latencies, late })
 }
 
 fn produce_header() -> tidelog_core::kafka::RequestHeader {

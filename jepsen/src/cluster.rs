@@ -1,7 +1,7 @@
-//! The nodes: real processes, started, killed, paused and started again, with a log each.
+//! Runs the brokers as child processes, each with its own log file.
 //!
-//! Promises: ends only what it started, all of it, also when it is dropped in the middle of something. A node keeps its ports and
-//! its directory when it is started again. Not known here: why a node is killed.
+//! A [`Cluster`] signals only the processes that it started, and kills all of them when dropped. A restarted node keeps
+//! its ports and its data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -19,15 +19,14 @@ use crate::plan::NodeId;
 use crate::ports;
 use crate::proxy::Links;
 
-/// How long a health check may take.
-const HEALTH_WAIT: Duration = Duration::from_secs(1);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One node, alive or not.
+/// A broker, which may or may not be running.
 #[derive(Debug)]
 struct Node {
     listen: SocketAddr,
     admin: SocketAddr,
-    /// Where it listens for other nodes, and how it is told to find them; a node alone does neither.
+    /// The values of `--peer-listen` and `--cluster`. `None` in a single-node cluster.
     peers: Option<(SocketAddr, String)>,
     directory: PathBuf,
     data: PathBuf,
@@ -35,18 +34,18 @@ struct Node {
     paused: bool,
 }
 
-/// All nodes of a cluster, and the links between them.
+/// The brokers under test and the network links between them.
 #[derive(Debug)]
 pub struct Cluster {
     binary: PathBuf,
     nodes: BTreeMap<NodeId, Node>,
     links: Links,
-    /// Nodes that ended without being killed, and how.
+    /// One message for each node that exited without being killed.
     deaths: Vec<String>,
 }
 
 impl Cluster {
-    /// `count` nodes with directories below `directory`; none is started.
+    /// Allocates ports, proxies and subdirectories of `directory` for `count` nodes, without starting them.
     pub fn prepare(binary: &Path, count: u32, directory: &Path) -> io::Result<Self> {
         let per_node = 3;
         let mut addresses = ports::free(usize::try_from(count).unwrap_or(0) * per_node)?.into_iter();
@@ -63,37 +62,37 @@ impl Cluster {
         }
         let links = Links::open(&peers)?;
         for (&id, node) in nodes.iter_mut().filter(|_| count > 1) {
-            // Every node sees the others through proxies of its own.
-            let seen = |(&other, &address): (&NodeId, &SocketAddr)| {
+            // Each node reaches its peers through its own proxies.
+            let peer_entry = |(&other, &address): (&NodeId, &SocketAddr)| {
                 format!("{other}@{}", links.address((id, other)).unwrap_or(address))
             };
-            let list: Vec<String> = peers.iter().map(seen).collect();
+            let list: Vec<String> = peers.iter().map(peer_entry).collect();
             node.peers = Some((peers[&id], list.join(",")));
         }
         Ok(Self { binary: binary.to_owned(), nodes, links, deaths: Vec::new() })
     }
 
-    /// The numbers of all nodes.
+    /// Returns the ids of all nodes.
     pub fn ids(&self) -> BTreeSet<NodeId> {
         self.nodes.keys().copied().collect()
     }
 
-    /// The links between them.
+    /// Returns the links between the nodes.
     pub fn links(&self) -> &Links {
         &self.links
     }
 
-    /// Where clients connect to, as Kafka's `bootstrap.servers`.
+    /// Returns the value of `bootstrap.servers` for clients.
     pub fn bootstrap(&self) -> String {
         self.nodes.values().map(|node| node.listen.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Where the data of a node is.
+    /// Returns a node's data directory.
     pub fn data(&self, id: NodeId) -> Option<&Path> {
         self.nodes.get(&id).map(|node| node.data.as_path())
     }
 
-    /// Starts a node that is not running.
+    /// Starts a node, unless it is already running.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         if node.child.is_some() {
@@ -107,95 +106,95 @@ impl Cluster {
         command.arg("--listen").arg(node.listen.to_string()).arg("--admin-listen").arg(node.admin.to_string());
         command.arg("--data-dir").arg(&node.data);
         command.arg("--config").arg(format!("group.min.session.timeout.ms={}", SESSION.as_millis()));
-        // Compacted topics are compacted all the time.
+        // Keep compaction running almost continuously.
         command.arg("--config").arg("log.retention.check.interval.ms=300");
         if let Some((listen, list)) = &node.peers {
             command.arg("--peer-listen").arg(listen.to_string()).arg("--cluster").arg(list);
         }
-        // A group of its own: Ctrl-C is for us, and we end it.
+        // A separate process group keeps Ctrl-C from reaching the node; the harness stops it.
         command.stdin(Stdio::null()).stdout(log("stdout")?).stderr(stderr).process_group(0);
         node.child = Some(command.spawn()?);
         node.paused = false;
         Ok(())
     }
 
-    /// SIGKILL. Whether there was anything to kill.
+    /// Kills a node with SIGKILL and waits for it to exit. Returns whether it was running.
     pub fn kill(&mut self, id: NodeId) -> bool {
-        self.notice_deaths();
+        self.collect_exits();
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let Some(mut child) = node.child.take() else { return false };
-        // Fails only on what has ended, and that was noticed above.
+        // These fail only if the process has already exited.
         let _ = child.kill();
         let _ = child.wait();
         true
     }
 
-    /// SIGKILL to all, without waiting for their ends. How many there were to kill.
+    /// Sends SIGKILL to all nodes and returns how many were running. Call [`Cluster::reap`] afterwards.
     pub fn kill_all(&mut self) -> usize {
-        self.notice_deaths();
+        self.collect_exits();
         let running = self.nodes.values_mut().filter_map(|node| node.child.as_mut());
         running.filter_map(|child| child.kill().ok()).count()
     }
 
-    /// Waits for the ends of all that were shot.
+    /// Waits for the nodes killed by [`Cluster::kill_all`] to exit.
     pub fn reap(&mut self) {
         for child in self.nodes.values_mut().filter_map(|node| node.child.take()) {
             let mut child = child;
-            // Fails only on what has been waited for.
+            // Fails only if the process was already reaped.
             let _ = child.wait();
         }
     }
 
-    /// SIGSTOP. Whether there was anything to stop.
+    /// Sends SIGSTOP to a node. Returns whether it was running.
     pub fn pause(&mut self, id: NodeId) -> bool {
         self.signal(id, Signal::STOP, true)
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT to a node. Returns whether it was running.
     pub fn resume(&mut self, id: NodeId) -> bool {
         self.signal(id, Signal::CONT, false)
     }
 
     fn signal(&mut self, id: NodeId, signal: Signal, paused: bool) -> bool {
-        self.notice_deaths();
+        self.collect_exits();
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let Some(child) = &node.child else { return false };
         node.paused = paused;
         kill_process(Pid::from_child(child), signal).is_ok()
     }
 
-    /// Nodes that ended by themselves so far, a sentence each: a node never should.
+    /// Returns a message for each node that has exited unexpectedly. Any such exit fails the run.
     pub fn deaths(&mut self) -> &[String] {
-        self.notice_deaths();
+        self.collect_exits();
         &self.deaths
     }
 
-    fn notice_deaths(&mut self) {
+    fn collect_exits(&mut self) {
         for (id, node) in &mut self.nodes {
             let Some(child) = &mut node.child else { continue };
             if let Ok(Some(status)) = child.try_wait() {
                 let how = match (status.code(), status.signal()) {
                     (Some(code), _) => format!("with exit code {code}"),
-                    (None, signal) => format!("by signal {}", signal.unwrap_or_default()),
+                    (None, signal) => format!("on signal {}", signal.unwrap_or_default()),
                 };
                 let last = last_line(&node.directory.join("log"));
-                self.deaths.push(format!("node {id} ended by itself {how}; its last words: {last}"));
+                self.deaths.push(format!("node {id} exited unexpectedly {how}; last log line: {last}"));
                 node.child = None;
             }
         }
     }
 
-    /// What a node says of itself: nothing if it is ready, else why it is not.
+    /// Queries a node's `/readyz` and returns the reason if it is not ready.
     pub fn unready(&self, id: NodeId) -> Option<String> {
         let node = self.nodes.get(&id)?;
         match health(node.admin) {
             Ok(text) if text.starts_with("HTTP/1.1 200") => None,
             Ok(text) => Some(text.lines().last().unwrap_or_default().to_owned()),
-            Err(error) => Some(format!("no answer ({error})")),
+            Err(error) => Some(format!("no response ({error})")),
         }
     }
 
-    /// Lines of the nodes' logs that tell of a panic.
+    /// Returns the lines of the nodes' logs that report a panic.
     pub fn panics(&self) -> Vec<String> {
         let of_node = |(id, node): (&NodeId, &Node)| {
             let text = fs::read(node.directory.join("log")).unwrap_or_default();
@@ -211,7 +210,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for node in self.nodes.values_mut() {
             if let Some(mut child) = node.child.take() {
-                // Kills what is stopped, too. Fails on what has ended.
+                // SIGKILL also ends a paused process. These fail only if the process has already exited.
                 let _ = child.kill();
                 let _ = child.wait();
             }
@@ -220,8 +219,8 @@ impl Drop for Cluster {
 }
 
 fn health(address: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, HEALTH_WAIT)?;
-    stream.set_read_timeout(Some(HEALTH_WAIT))?;
+    let mut stream = TcpStream::connect_timeout(&address, HEALTH_TIMEOUT)?;
+    stream.set_read_timeout(Some(HEALTH_TIMEOUT))?;
     stream.write_all(b"GET /readyz HTTP/1.1\r\n\r\n")?;
     let mut text = String::new();
     stream.take(64 * 1024).read_to_string(&mut text)?;
@@ -231,7 +230,7 @@ fn health(address: SocketAddr) -> io::Result<String> {
 fn last_line(file: &Path) -> String {
     let mut text = Vec::new();
     if let Ok(mut open) = File::open(file) {
-        // What cannot be read has no last line.
+        // Treat an unreadable log as empty.
         let _ = open.read_to_end(&mut text);
     }
     String::from_utf8_lossy(&text).lines().rfind(|line| !line.trim().is_empty()).unwrap_or("none").trim().to_owned()

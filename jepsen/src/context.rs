@@ -1,4 +1,4 @@
-//! What all threads of a run share.
+//! State shared by all threads of a run.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -8,74 +8,74 @@ use crate::java::Java;
 use crate::python::Python;
 use crate::record::Recorder;
 
-/// What all threads of a run share.
+/// The settings, history and stop flags of a run.
 #[derive(Debug)]
 pub struct Context {
-    /// The history.
+    /// Records the history of client operations.
     pub recorder: Recorder,
-    /// How clients are started.
+    /// Starts librdkafka clients.
     pub python: Python,
-    /// How producers are started, if they are of Java's client.
+    /// If set, starts the producers and consumer group members, which then use the Java client.
     pub java: Option<Java>,
-    /// Where they connect to.
+    /// The value of `bootstrap.servers`.
     pub bootstrap: String,
-    /// The topic they write and read.
+    /// The topic under test.
     pub topic: String,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: u32,
-    /// Records each producer sends in a second.
+    /// Records per second for each producer.
     pub rate: u64,
-    /// How long anything may take in a healthy cluster.
+    /// The timeout for any operation on a cluster without faults.
     pub patience: Duration,
-    /// What is drawn is drawn from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// The next value to be sent.
+    /// The next unique record value.
     pub values: AtomicU64,
-    /// Producers send no more.
+    /// Set to stop the producers.
     pub stop: AtomicBool,
-    /// Consumers and probes end.
+    /// Set to stop the consumers and probes.
     pub quiet: AtomicBool,
-    /// What was noticed beside the history.
+    /// Observations that are not part of the history.
     pub notes: Mutex<Notes>,
 }
 
-/// What was noticed beside the history.
+/// Observations that are not part of the history.
 #[derive(Clone, Debug, Default)]
 pub struct Notes {
-    /// Idempotent producers that were told of a broken sequence: a promise broken.
+    /// Sequence errors received by idempotent producers. Each is a violation.
     pub broken_sequences: Vec<String>,
-    /// Other errors after which a producer could not go on.
+    /// Other fatal producer errors.
     pub fatal: Vec<String>,
-    /// How often a consumer was told that its position is not there.
+    /// How often a consumer's position was out of range.
     pub positions_lost: u64,
-    /// How often a partition's leader was another than the last time somebody looked.
+    /// How many leader changes the probe observed.
     pub leader_changes: u64,
 }
 
 impl Context {
-    /// A value that was not given out before.
+    /// Returns a record value that is unique within the run.
     pub fn next_value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Whether producers are to stop.
+    /// Returns whether the producers should stop.
     pub fn stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// Whether everybody is to stop.
+    /// Returns whether all clients should stop.
     pub fn quieting(&self) -> bool {
         self.quiet.load(Ordering::Relaxed)
     }
 
-    /// Notes something.
-    pub fn note(&self, how: impl FnOnce(&mut Notes)) {
-        how(&mut self.notes.lock().unwrap_or_else(PoisonError::into_inner));
+    /// Updates the notes under their lock.
+    pub fn note(&self, update: impl FnOnce(&mut Notes)) {
+        update(&mut self.notes.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// A producer cannot go on.
+    /// Records a fatal producer error. `sequence` marks it as a sequence error.
     pub fn fatal(&self, producer: u64, error: &str, sequence: bool) {
-        let sentence = format!("Producer {producer} was told by librdkafka that it can not go on: {error}");
-        self.note(|notes| if sequence { &mut notes.broken_sequences } else { &mut notes.fatal }.push(sentence));
+        let message = format!("Producer {producer} failed with a fatal error: {error}");
+        self.note(|notes| if sequence { &mut notes.broken_sequences } else { &mut notes.fatal }.push(message));
     }
 }

@@ -1,12 +1,10 @@
-//! Producers of Java's client instead of librdkafka's: the same lines, said to `Client.java`.
-//!
-//! Promises: what it gives can be started. Does not know what producers are told.
+//! Compiles and launches `Client.java`, which uses the Java Kafka client and the same line protocol as `client.py`.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// How producers of Java's client are started.
+/// A launcher for the compiled Java client.
 #[derive(Clone, Debug)]
 pub struct Java {
     classpath: String,
@@ -15,19 +13,20 @@ pub struct Java {
 const SOURCE: &str = include_str!("Client.java");
 
 impl Java {
-    /// Compiles the client against the jars in a directory; if that cannot be done, says why and how to get what lacks.
+    /// Compiles the client into `directory` against the jars in `jars`.
     ///
     /// # Errors
-    /// A sentence.
+    /// Returns a message with a hint if the jars or `javac` are missing, or if compilation fails.
     pub fn find(jars: &Path, directory: &Path) -> Result<Self, String> {
-        let cure = "put kafka-clients and what it needs there (`mvn dependency:copy-dependencies`)";
-        let entries = fs::read_dir(jars).map_err(|error| format!("--java {}: {error}: {cure}", jars.display()))?;
+        let hint = "copy kafka-clients and its dependencies there (`mvn dependency:copy-dependencies`)";
+        let entries =
+            fs::read_dir(jars).map_err(|error| format!("cannot read --java {}: {error}; {hint}", jars.display()))?;
         let jar = |name: &str| name.starts_with("kafka-clients") && name.ends_with(".jar");
         if !entries.flatten().any(|entry| jar(&entry.file_name().to_string_lossy())) {
-            return Err(format!("--java {} has no kafka-clients-*.jar: {cure}", jars.display()));
+            return Err(format!("--java {} contains no kafka-clients-*.jar; {hint}", jars.display()));
         }
         let source = directory.join("Client.java");
-        let failed = |error: std::io::Error| format!("{} can not be written: {error}", source.display());
+        let failed = |error: std::io::Error| format!("cannot write {}: {error}", source.display());
         fs::write(&source, SOURCE).map_err(failed)?;
         let libraries = format!("{}/*", jars.display());
         let mut command = Command::new("javac");
@@ -35,15 +34,15 @@ impl Java {
         match command.output() {
             Ok(output) if output.status.success() => {}
             Ok(output) => {
-                let said = String::from_utf8_lossy(&output.stderr).into_owned();
-                return Err(format!("javac refuses {}: {}", source.display(), said.trim()));
+                let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+                return Err(format!("cannot compile {}: {}", source.display(), stderr.trim()));
             }
-            Err(error) => return Err(format!("javac does not start ({error}): install a JDK of version 17 or later")),
+            Err(error) => return Err(format!("cannot run javac: {error}; install JDK 17 or later")),
         }
         Ok(Self { classpath: format!("{}:{libraries}", directory.display()) })
     }
 
-    /// What starts a producer.
+    /// Returns the command that starts a client process.
     pub fn command(&self) -> Command {
         let mut command = Command::new("java");
         command.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &self.classpath, "Client"]);

@@ -1,28 +1,45 @@
-//! Real brokers, real clients, real faults; what the clients saw is judged by [`tidelog_properties::judge`].
+//! Jepsen-style testing: runs real brokers and clients under faults, then checks the client history with
+//! [`tidelog_properties`].
 //!
-//! Three `tidelog` processes, librdkafka in processes of its own, and a proxy on each link between nodes. A seed draws what goes
-//! wrong and when; the run itself is as repeatable as real time lets it be, which is: hardly.
+//! The brokers and the clients are separate processes, and a proxy sits on each link between brokers. A seed determines
+//! the fault schedule, but a run depends on real time and is not reproducible.
 //!
-//! | file | story |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`plan`] | which faults, when, drawn from a seed |
-//! | [`proxy`] | links that can be cut in one direction |
-//! | [`record`] | the history, written by many threads on one clock |
-//! | [`payload`] | what a record carries, and how a change of it shows |
-//! | [`cluster`] | the nodes as processes |
-//! | [`nemesis`], [`scout`] | faults as they begin and end, and the leaders they are aimed at |
-//! | [`power`] | disks that lose power, mounted by FUSE |
-//! | [`context`], [`options`], [`out`], [`ports`], [`rng`] | what they share |
-//! | [`python`], [`java`] | clients as processes |
-//! | [`members`] | consumers that share the topic, and what they promise each other |
-//! | [`table`] | a compacted topic, written and read from its start to its end |
-//! | [`load`], [`read`], [`probe`] | what clients do, and what is made of what they are told |
-//! | [`run`] | one run from the first process to the verdict |
-//! | [`verdict`] | what it comes to |
+//! | [`run`] | One run, from starting the brokers to the verdict |
+//! | [`plan`] | The fault schedule, generated from a seed |
+//! | [`nemesis`], [`leaders`] | Fault injection, and finding the leader to kill |
+//! | [`cluster`] | Broker processes |
+//! | [`proxy`] | Links that can be cut or delayed in each direction |
+//! | [`power`] | FUSE disks that lose unsynced writes |
+//! | [`python`], [`java`] | Client processes |
+//! | [`load`], [`read`], [`probe`] | Producer, consumer and ListOffsets workloads |
+//! | [`members`] | The consumer group workload and its checks |
+//! | [`table`] | The compacted topic workload |
+//! | [`payload`] | Record contents and their digests |
+//! | [`record`] | The thread-safe history recorder |
+//! | [`verdict`] | The report and the exit code |
+//! | [`context`], [`options`], [`out`], [`ports`], [`rng`] | Shared state and utilities |
+//!
+//! # Example
+//!
+//! Print the faults that seed 7 injects into three brokers in one minute:
+//!
+//! ```
+//! use std::time::Duration;
+//! use tidelog_jepsen::plan::{self, Extent, Kind};
+//!
+//! let cluster = Extent { nodes: 3, partitions: 4, groups: false };
+//! for step in plan::draw(7, Duration::from_secs(60), cluster, &Kind::ALL.into()) {
+//!     println!("{:?}: {}", step.from, step.fault);
+//! }
+//! ```
 
 pub mod cluster;
+mod compat;
 pub mod context;
 pub mod java;
+pub mod leaders;
 pub mod load;
 pub mod members;
 pub mod nemesis;
@@ -39,6 +56,10 @@ pub mod read;
 pub mod record;
 pub mod rng;
 pub mod run;
-pub mod scout;
 pub mod table;
 pub mod verdict;
+
+#[doc(hidden)]
+pub mod scout {
+    pub use crate::leaders::LeaderFinder as Scout;
+}

@@ -1,15 +1,16 @@
-//! The producers: what they send, how fast, and what is made of what librdkafka says about it.
+//! The producer workload, and the mapping from delivery reports to history outcomes.
 //!
-//! Two sorts, because librdkafka does not tell all that it does:
+//! librdkafka does not report its retries or producer id changes, so there are two configurations:
 //!
-//! - **Idempotent**, with no end to its patience (`message.timeout.ms=0`). It then has one producer id from its start to its end,
-//!   and a history's session is one such process. Were it to give a record up, it would go on under a new producer id without
-//!   saying so, and nothing could be said of the order any more. Some of these processes are killed now and then, so that there
-//!   are sessions, and records with an unknown outcome.
-//! - **Plain**, acks=all, which gives up after a few seconds. It retries without telling, so that every record of it counts as
-//!   sent more than once.
+//! - **Idempotent**, with no delivery timeout (`message.timeout.ms=0`). The process then keeps one producer id for its
+//!   lifetime and is one session in the history. After a timeout, librdkafka would silently switch to a new producer
+//!   id, and ordering could no longer be checked. One such producer is killed periodically, which creates new sessions
+//!   and records with an unknown outcome.
+//! - **Plain**, with `acks=all` and a delivery timeout of a few seconds. It retries silently, so each of its records
+//!   counts as possibly sent more than once.
 //!
-//! Refused for good is only what is said to be so in `client.py`; every other failure leaves the outcome unknown.
+//! A send counts as failed only for the errors that `client.py` lists as definite. After any other error its outcome is
+//! unknown.
 
 use std::io;
 use std::sync::Arc;
@@ -25,25 +26,28 @@ use crate::payload::Payload;
 use crate::python::Client;
 use crate::rng::Rng;
 
-/// Sends of one process that have no outcome yet, at most: a long outage is no reason to queue more.
+/// The limit on a process's sends without an outcome, so that a long outage does not grow the queue.
 const OUTSTANDING_MAX: u64 = 1000;
-/// How often a handful of records is sent.
+/// The interval between bursts of records.
 const TICK: Duration = Duration::from_millis(20);
-/// What a broker says of an idempotent producer's sequence when the log forgot some of it.
+/// Errors that show that the broker lost part of an idempotent producer's sequence.
 const SEQUENCE_ERRORS: [&str; 3] = ["OUT_OF_ORDER_SEQUENCE_NUMBER", "DUPLICATE_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID"];
 
-/// A sort of producer.
+/// How a producer is configured and whether it is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sort {
-    /// Idempotent, one process from beginning to end.
+pub enum ProducerKind {
+    /// Idempotent, with one process for the whole run.
     Idempotent,
-    /// Idempotent, its process killed now and then.
+    /// Idempotent, with a process that is killed and restarted periodically.
     Restarted,
-    /// Without sequence numbers, and without patience.
+    /// Not idempotent, with a short delivery timeout.
     Plain,
 }
 
-impl Sort {
+#[doc(hidden)]
+pub use ProducerKind as Sort;
+
+impl ProducerKind {
     fn idempotent(self) -> bool {
         match self {
             Self::Idempotent | Self::Restarted => true,
@@ -70,7 +74,7 @@ impl Sort {
             Self::Idempotent | Self::Restarted => {
                 config["enable.idempotence"] = json!(true);
                 config["message.timeout.ms"] = json!(0);
-                // Compressed here, so that both sorts of batches are in the log.
+                // Only these producers compress, so the log holds both compressed and uncompressed batches.
                 config["compression.type"] = json!("lz4");
             }
             Self::Plain => config["message.timeout.ms"] = json!(4000),
@@ -78,9 +82,9 @@ impl Sort {
         config
     }
 
-    /// The same, in the words of Java's client.
+    /// The equivalent of `config` for the Java client.
     fn java_config(self, bootstrap: &str) -> Value {
-        // Patience of Java's client ends after 24 days, no sooner.
+        // The Java client has no infinite delivery timeout; the maximum is 24 days.
         let (idempotent, patience, compression) =
             if self.idempotent() { (true, i32::MAX, "lz4") } else { (false, 5_010, "none") };
         json!({
@@ -99,7 +103,7 @@ impl Sort {
         })
     }
 
-    /// Starts a client of this sort.
+    /// Starts a producer process of this kind.
     pub(crate) fn client(self, context: &Context, name: &str) -> io::Result<Client> {
         match &context.java {
             None => context.python.start(name, "producer", &self.config(&context.bootstrap)),
@@ -111,77 +115,84 @@ impl Sort {
     }
 }
 
-/// A process that sends, and what it is in the history.
+/// A producer process, which is one session in the history.
 struct Session {
     client: Client,
     number: u64,
     outstanding: Arc<AtomicU64>,
-    /// librdkafka said that it cannot go on.
-    spent: Arc<AtomicBool>,
+    /// Set when the client reports a fatal error.
+    fatal_error: Arc<AtomicBool>,
     flushed: Receiver<u64>,
-    ends: Instant,
+    kill_at: Instant,
 }
 
-/// Sends until it is told to stop, then waits for all outcomes. Gives how many never came.
-pub fn produce(context: &Arc<Context>, producer: u64, sort: Sort) -> Result<u64, String> {
+/// Produces until the run stops, then flushes. Returns the number of records that still have no outcome.
+pub fn produce(context: &Arc<Context>, producer: u64, kind: ProducerKind) -> Result<u64, String> {
     let mut rng = Rng::new(context.seed, &format!("producer {producer}"));
-    let mut session = start(context, producer, sort, 0, &mut rng)?;
+    let mut session = start(context, producer, kind, 0, &mut rng)?;
     let per_tick = context.rate * TICK.as_micros() as u64;
-    let mut owed = 0;
+    let mut due_millionths = 0;
     while !context.stopping() {
         std::thread::sleep(TICK);
-        let over = sort == Sort::Restarted && session.ends <= Instant::now();
-        if over || session.spent.load(Ordering::Relaxed) {
+        let expired = kind == ProducerKind::Restarted && session.kill_at <= Instant::now();
+        if expired || session.fatal_error.load(Ordering::Relaxed) {
             let number = session.number + 1;
             session.client.kill();
-            session = start(context, producer, sort, number, &mut rng)?;
+            session = start(context, producer, kind, number, &mut rng)?;
         }
-        owed += per_tick;
-        let room = OUTSTANDING_MAX.saturating_sub(session.outstanding.load(Ordering::Relaxed));
-        let count = (owed / 1_000_000).min(room);
-        owed -= (owed / 1_000_000) * 1_000_000;
+        due_millionths += per_tick;
+        let capacity = OUTSTANDING_MAX.saturating_sub(session.outstanding.load(Ordering::Relaxed));
+        let count = (due_millionths / 1_000_000).min(capacity);
+        due_millionths -= (due_millionths / 1_000_000) * 1_000_000;
         if count > 0 {
             let records: Vec<Value> =
-                (0..count).map(|_| record(context, producer, sort, session.number, &mut rng)).collect();
+                (0..count).map(|_| record(context, producer, kind, session.number, &mut rng)).collect();
             session.outstanding.fetch_add(count, Ordering::Relaxed);
-            let said = session.client.say(&json!({"topic": context.topic, "send": records}));
-            said.map_err(|error| format!("producer {producer} is gone: {error}"))?;
+            let sent = session.client.send(&json!({"topic": context.topic, "send": records}));
+            sent.map_err(|error| format!("cannot write to the process of producer {producer}: {error}"))?;
         }
     }
     let patience = context.patience;
-    let said = session.client.say(&json!({"flush": patience.as_secs_f64()}));
-    said.map_err(|error| format!("producer {producer} is gone: {error}"))?;
+    let sent = session.client.send(&json!({"flush": patience.as_secs_f64()}));
+    sent.map_err(|error| format!("cannot write to the process of producer {producer}: {error}"))?;
     session
         .flushed
         .recv_timeout(patience + Duration::from_secs(20))
-        .map_err(|_| format!("producer {producer} did not come back from its flush; its log says why"))
+        .map_err(|_| format!("producer {producer} did not finish its flush; see producer-{producer}.log"))
 }
 
-fn start(context: &Arc<Context>, producer: u64, sort: Sort, number: u64, rng: &mut Rng) -> Result<Session, String> {
-    let failed = |error: io::Error| format!("a producer does not start: {error}");
+fn start(
+    context: &Arc<Context>,
+    producer: u64,
+    kind: ProducerKind,
+    number: u64,
+    rng: &mut Rng,
+) -> Result<Session, String> {
+    let failed = |error: io::Error| format!("cannot start producer {producer}: {error}");
     let name = format!("producer-{producer}");
-    let mut client = sort.client(context, &name).map_err(failed)?;
+    let mut client = kind.client(context, &name).map_err(failed)?;
     let outstanding = Arc::new(AtomicU64::new(0));
-    let spent = Arc::new(AtomicBool::new(false));
+    let fatal_error = Arc::new(AtomicBool::new(false));
     let (sender, flushed) = mpsc::channel();
     if let Some(lines) = client.lines() {
-        let (context, outstanding, spent) = (Arc::clone(context), Arc::clone(&outstanding), Arc::clone(&spent));
+        let (context, outstanding, fatal_error) =
+            (Arc::clone(context), Arc::clone(&outstanding), Arc::clone(&fatal_error));
         let read = move || {
             for line in lines {
-                if let Some(left) = heard(&context, producer, &outstanding, &spent, &line) {
-                    // After a run that was given up, it is not waited for.
-                    let _ = sender.send(left);
+                if let Some(unresolved) = handle_line(&context, producer, &outstanding, &fatal_error, &line) {
+                    // The receiver is gone if the run was aborted.
+                    let _ = sender.send(unresolved);
                 }
             }
         };
         std::thread::Builder::new().name(name).spawn(read).map_err(failed)?;
     }
-    let ends = Instant::now() + Duration::from_millis(rng.range(4000, 15_000));
-    Ok(Session { client, number, outstanding, spent, flushed, ends })
+    let kill_at = Instant::now() + Duration::from_millis(rng.range(4000, 15_000));
+    Ok(Session { client, number, outstanding, fatal_error, flushed, kill_at })
 }
 
-/// A record, invoked and as the client takes it.
-fn record(context: &Context, producer: u64, sort: Sort, session: u64, rng: &mut Rng) -> Value {
+/// Generates a record, adds its send to the history, and returns it in the client's JSON format.
+fn record(context: &Context, producer: u64, kind: ProducerKind, session: u64, rng: &mut Rng) -> Value {
     let value = context.next_value();
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let payload = Payload::draw(value, i64::try_from(since.as_millis()).unwrap_or(0), rng);
@@ -189,7 +200,7 @@ fn record(context: &Context, producer: u64, sort: Sort, session: u64, rng: &mut 
     let send = Send {
         producer,
         session,
-        idempotent: sort.idempotent(),
+        idempotent: kind.idempotent(),
         acks: -1,
         topic: context.topic.clone(),
         partition,
@@ -198,7 +209,7 @@ fn record(context: &Context, producer: u64, sort: Sort, session: u64, rng: &mut 
         digest: payload.digest(),
     };
     let id = context.recorder.invoke(Process(producer), Op::Send(send));
-    if !sort.idempotent() {
+    if !kind.idempotent() {
         context.recorder.retry(id);
     }
     json!({
@@ -207,8 +218,14 @@ fn record(context: &Context, producer: u64, sort: Sort, session: u64, rng: &mut 
     })
 }
 
-/// Notes what a producer said; gives how many records have no outcome, if it was flushed.
-fn heard(context: &Context, producer: u64, outstanding: &AtomicU64, spent: &AtomicBool, line: &Value) -> Option<u64> {
+/// Records one line of a producer's output. After a flush, returns the number of records without an outcome.
+fn handle_line(
+    context: &Context,
+    producer: u64,
+    outstanding: &AtomicU64,
+    fatal_error: &AtomicBool,
+    line: &Value,
+) -> Option<u64> {
     for report in line["reports"].as_array().into_iter().flatten() {
         if let Some(id) = report["id"].as_u64() {
             context.recorder.complete(OpId(id), outcome(report));
@@ -216,13 +233,13 @@ fn heard(context: &Context, producer: u64, outstanding: &AtomicU64, spent: &Atom
         }
     }
     if let Some(fatal) = line["fatal"].as_str() {
-        spent.store(true, Ordering::Relaxed);
+        fatal_error.store(true, Ordering::Relaxed);
         context.fatal(producer, fatal, SEQUENCE_ERRORS.iter().any(|name| fatal.contains(name)));
     }
     line["flushed"].as_u64()
 }
 
-/// What may be concluded from a delivery report.
+/// Converts a delivery report to a history outcome.
 fn outcome(report: &Value) -> Outcome {
     match report["error"].as_str() {
         None => Outcome::Sent { offset: report["offset"].as_i64().filter(|&offset| offset >= 0) },
@@ -236,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_refused_failed() {
+    fn only_a_definite_rejection_counts_as_failed() {
         let of = |report: Value| outcome(&report);
         assert_eq!(of(json!({"id": 1, "offset": 5})), Outcome::Sent { offset: Some(5) });
         assert_eq!(of(json!({"id": 1, "offset": -1})), Outcome::Sent { offset: None });

@@ -15,9 +15,9 @@ use tidelog_jepsen::run::{Stopped, run};
 use tidelog_jepsen::verdict::{Report, Verdict};
 use tidelog_properties::History;
 
-/// The exit code of a command line that says nothing we know.
-const REFUSED: u8 = 2;
-/// The exit code of a run that somebody ended.
+/// The exit code for an invalid command line.
+const USAGE_ERROR: u8 = 2;
+/// The exit code after SIGINT or SIGTERM.
 const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
@@ -26,72 +26,72 @@ fn main() -> ExitCode {
         Err(text) => {
             let printed = text.print().and_then(|()| io::stdout().flush());
             return match printed {
-                _ if text.use_stderr() => ExitCode::from(REFUSED),
+                _ if text.use_stderr() => ExitCode::from(USAGE_ERROR),
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => unprinted(&error),
+                Err(error) => stdout_failed(&error),
             };
         }
     };
     let result = match &options.judge {
         Some(file) => judge(file),
-        None => supervised(&options),
+        None => run_in_directory(&options),
     };
-    let code = result.unwrap_or_else(|sentence| {
-        out::complain(sentence);
+    let code = result.unwrap_or_else(|message| {
+        out::print_error(message);
         Verdict::Environment.into()
     });
     match out::lost() {
-        // A verdict that is not good is told whatever became of the words.
-        Some(error) if code == ExitCode::SUCCESS || code == ExitCode::from(INTERRUPTED) => unprinted(error),
+        // A failing verdict keeps its exit code even if the report could not be printed.
+        Some(error) if code == ExitCode::SUCCESS || code == ExitCode::from(INTERRUPTED) => stdout_failed(error),
         Some(_) | None => code,
     }
 }
 
-/// How the process ends if its output is not read, or there is no room for it.
-fn unprinted(error: &io::Error) -> ExitCode {
+/// Returns the exit code for a failed write to stdout, such as a closed pipe or a full disk.
+fn stdout_failed(error: &io::Error) -> ExitCode {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return out::UNREAD.into();
     }
-    out::complain(format_args!("could not write to stdout ({error}): repair that and run it again"));
+    out::print_error(format_args!("could not write to stdout: {error}"));
     Verdict::Environment.into()
 }
 
-/// Judges a history that was kept.
+/// Checks a saved history.
 fn judge(file: &Path) -> Result<ExitCode, String> {
-    let text = fs::read_to_string(file).map_err(|error| format!("{} can not be read: {error}", file.display()))?;
+    let text = fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     let history = History::from_json_lines(&text).map_err(|error| format!("{}: {error}", file.display()))?;
     let report = Report::judge(&history, true);
-    out::say(&report);
+    out::print(&report);
     Ok(report.verdict().into())
 }
 
-/// Runs in a directory that is removed at the end if it is not needed.
-fn supervised(options: &Options) -> Result<ExitCode, String> {
-    let drawn = || {
+/// Runs the test, then removes its directory unless the run failed or `--out` was given.
+fn run_in_directory(options: &Options) -> Result<ExitCode, String> {
+    let random_seed = || {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         u64::from(since.subsec_nanos()) ^ since.as_secs().rotate_left(32)
     };
-    let seed = options.seed.unwrap_or_else(|| drawn() % 1_000_000_000);
+    let seed = options.seed.unwrap_or_else(|| random_seed() % 1_000_000_000);
     let directory = directory(options, seed)?;
     let interrupted = Arc::new(AtomicBool::new(false));
     watch_signals(Arc::clone(&interrupted))?;
     let (time, logs) = (options.time.as_secs(), directory.display());
-    out::say(format_args!("tidelog-jepsen: seed {seed}, {time} s of faults, logs in {logs}"));
+    out::print(format_args!("tidelog-jepsen: seed {seed}, {time} s of faults, logs in {logs}"));
     let result = run(options, seed, &directory, &interrupted);
     let (code, keep) = match &result {
         Ok(report) => {
-            out::say(report);
+            out::print(report);
             (report.verdict().into(), report.verdict() != Verdict::Pass)
         }
         Err(Stopped::Interrupted) => {
             if out::lost().is_none() {
-                out::complain("interrupted; everything is ended");
+                out::print_error("interrupted; all processes were stopped");
             }
             (ExitCode::from(INTERRUPTED), false)
         }
-        Err(Stopped::Environment(sentence)) => {
-            out::complain(sentence);
-            // If it did not come to logs, there is nothing to keep.
+        Err(Stopped::Environment(message)) => {
+            out::print_error(message);
+            // Keep the directory only if it contains something.
             (Verdict::Environment.into(), fs::remove_dir(&directory).is_err())
         }
     };
@@ -99,31 +99,31 @@ fn supervised(options: &Options) -> Result<ExitCode, String> {
         return Ok(code);
     }
     if keep || options.out.is_some() {
-        out::say(format_args!("logs, data and history are in {}", directory.display()));
+        out::print(format_args!("logs, data and history are in {}", directory.display()));
     } else if let Err(error) = fs::remove_dir_all(&directory) {
-        out::complain(format_args!("{} is left behind: {error}", directory.display()));
+        out::print_error(format_args!("cannot remove {}: {error}", directory.display()));
     }
     Ok(code)
 }
 
-/// A directory that is there and empty.
+/// Creates the output directory, which must be empty.
 fn directory(options: &Options, seed: u64) -> Result<PathBuf, String> {
     let directory = match &options.out {
         Some(directory) => directory.clone(),
         None => std::env::temp_dir().join(format!("tidelog-jepsen-{}-{seed}", std::process::id())),
     };
-    let failed = |error| format!("{} can not be used: {error}", directory.display());
+    let failed = |error| format!("cannot use directory {}: {error}", directory.display());
     fs::create_dir_all(&directory).map_err(failed)?;
     if fs::read_dir(&directory).map_err(failed)?.next().is_some() {
-        return Err(format!("{} is not empty: give --out another", directory.display()));
+        return Err(format!("{} is not empty; pass an empty or new directory to --out", directory.display()));
     }
     fs::canonicalize(&directory).map_err(failed)
 }
 
-/// Ctrl-C and SIGTERM end the run in good order, from now on.
+/// Sets `interrupted` on SIGINT or SIGTERM, so that the run can shut down cleanly.
 fn watch_signals(interrupted: Arc<AtomicBool>) -> Result<(), String> {
     use tokio::signal::unix::{SignalKind, signal};
-    let failed = |error: std::io::Error| format!("the system takes no signal handler: {error}");
+    let failed = |error: std::io::Error| format!("cannot install the signal handlers: {error}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     let inside = runtime.enter();
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;

@@ -1,12 +1,15 @@
-//! Members of a consumer group: processes that join, process what they read, commit that, leave, are killed, and sleep for longer than their
-//! sessions last. What is judged:
+//! The consumer group workload (`--groups`).
 //!
-//! - **group-skip**: who commits only what it has processed leaves nothing out: in the end every acknowledged record was processed by a member.
-//! - **commit-regress**: a member that begins with a partition is told no earlier position than any that was committed before it asked. All
-//!   are on one machine, and tell the times of its one monotonic clock.
-//! - **double-owner**: no partition belongs to two members of one generation.
+//! Members join, process records, commit, leave, are killed, and are paused for longer than the session timeout. The
+//! checks are:
 //!
-//! Promises that no process is left behind.
+//! - **group-skip**: members commit only records that they have processed, so by the end every acknowledged record must
+//!   have been processed.
+//! - **commit-regress**: the committed offset that a member fetches for a newly assigned partition is at least any
+//!   offset whose commit completed before that fetch. All members run on one machine and share its monotonic clock.
+//! - **double-owner**: no partition is assigned to two members in one generation.
+//!
+//! No member process outlives the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,93 +24,95 @@ use tidelog_properties::history::{Op, Outcome};
 
 use crate::context::Context;
 use crate::python::Client;
-use crate::read::asker;
+use crate::read::query_client;
 use crate::rng::Rng;
 
 const GROUP: &str = "jepsen-members";
-/// How many members there are, if none is away.
+/// The size of the group when all members are running.
 pub const MEMBERS: u64 = 6;
-/// How long the coordinator does without a word of a member.
+/// The members' session timeout.
 pub const SESSION: Duration = Duration::from_secs(3);
-/// What a run of half an hour must have seen to prove anything; a shorter one less.
-const LEAST: [(&str, u64); 3] = [("members killed", 100), ("rebalances", 200), ("records processed", 100_000)];
+/// The minimum counts for a 30-minute run not to be vacuous. Shorter runs need proportionally less.
+const MINIMUMS: [(&str, u64); 3] = [("members killed", 100), ("rebalances", 200), ("records processed", 100_000)];
 
-/// What members said so far.
+/// The events reported by the members so far.
 #[derive(Clone, Debug, Default)]
-struct Ledger {
-    /// Offsets that were processed, by partition.
+struct State {
+    /// Processed offsets, by partition.
     done: BTreeMap<i32, BTreeSet<i64>>,
-    /// Positions that were committed, by partition, each with when its member knew, in microseconds.
+    /// Completed commits by partition, as (time in microseconds, offset).
     committed: BTreeMap<i32, Vec<(i64, i64)>>,
-    /// Where members were told that a partition stands: when they asked, the partition, the position, and who.
-    stands: Vec<(i64, i32, i64, String)>,
-    /// Who owns a partition in a generation.
+    /// Fetched committed offsets, as (time of the request, partition, offset, member).
+    positions: Vec<(i64, i32, i64, String)>,
+    /// The owner of each (generation, partition).
     owners: BTreeMap<(i64, i32), String>,
     generations: BTreeSet<i64>,
     killed: u64,
     left: u64,
-    slept: u64,
+    paused: u64,
     violations: Vec<Violation>,
 }
 
-/// The members of a run.
+/// A shared handle to the consumer group workload.
 #[derive(Clone, Debug, Default)]
-pub struct Members(Arc<Mutex<Ledger>>);
+pub struct Members(Arc<Mutex<State>>);
 
-/// What was counted.
+/// The results of the consumer group workload.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    ledger: Ledger,
+    state: State,
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ledger { killed, left, slept, .. } = self.ledger;
+        let State { killed, left, paused, .. } = self.state;
         let [(_, _), (_, rebalances), (_, records)] = self.counts();
         write!(
             f,
-            "members: {records} records processed, {rebalances} rebalances, {killed} killed, {left} left, {slept} asleep too long"
+            "members: {records} records processed, {rebalances} rebalances, {killed} killed, {left} left, \
+                 {paused} paused past the session timeout"
         )
     }
 }
 
 impl Tally {
-    /// The counts that [`LEAST`] is about.
+    /// Returns the counts that correspond to [`MINIMUMS`].
     fn counts(&self) -> [(&'static str, u64); 3] {
-        let records = self.ledger.done.values().map(|done| done.len() as u64).sum();
-        let rebalances = self.ledger.generations.len() as u64;
-        [(LEAST[0].0, self.ledger.killed), (LEAST[1].0, rebalances), (LEAST[2].0, records)]
+        let records = self.state.done.values().map(|done| done.len() as u64).sum();
+        let rebalances = self.state.generations.len() as u64;
+        [(MINIMUMS[0].0, self.state.killed), (MINIMUMS[1].0, rebalances), (MINIMUMS[2].0, records)]
     }
 
-    /// Why nothing is proved by a run of this length. What happens in the first minute is up to chance.
+    /// Returns the reasons, if any, why a run of this length is vacuous. The first minute does not raise the minimums,
+    /// because its counts vary too much.
     pub fn vacuous(&self, time: Duration) -> Vec<String> {
         let (minute, half_hour) = (Duration::from_secs(60), Duration::from_secs(30 * 60));
         let share = time.saturating_sub(minute).as_secs_f64() / (half_hour - minute).as_secs_f64();
-        let least = |all: u64| ((all as f64 * share.min(1.0)) as u64).max(1);
-        let few = self.counts().into_iter().zip(LEAST).filter(|((_, seen), (_, all))| *seen < least(*all));
-        few.map(|((what, seen), (_, all))| {
-            format!("{seen} {what}, and {} are the least that proves anything", least(all))
+        let minimum = |all: u64| ((all as f64 * share.min(1.0)) as u64).max(1);
+        let few = self.counts().into_iter().zip(MINIMUMS).filter(|((_, seen), (_, all))| *seen < minimum(*all));
+        few.map(|((detail, seen), (_, all))| {
+            format!("only {seen} {detail}; a conclusive run needs at least {}", minimum(all))
         })
         .collect()
     }
 
-    /// Promises broken.
+    /// Returns the violations found.
     pub fn violations(&self) -> &[Violation] {
-        &self.ledger.violations
+        &self.state.violations
     }
 }
 
 impl Members {
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What came of them.
+    /// Runs the commit-regress check and returns the results so far.
     pub fn tally(&self) -> Tally {
-        let mut ledger = self.lock().clone();
-        for committed in ledger.committed.values_mut() {
+        let mut state = self.lock().clone();
+        for committed in state.committed.values_mut() {
             committed.sort_unstable();
-            // From here on each is the highest so far.
+            // Replace each offset with the running maximum.
             let highest = committed.iter_mut().scan(-1, |highest, (_, next)| {
                 *highest = (*next).max(*highest);
                 *next = *highest;
@@ -115,30 +120,33 @@ impl Members {
             });
             highest.for_each(drop);
         }
-        for (asked, partition, offset, name) in std::mem::take(&mut ledger.stands) {
-            let committed = ledger.committed.get(&partition).map(Vec::as_slice).unwrap_or_default();
-            let before = committed.partition_point(|(at, _)| *at < asked);
-            let least = before.checked_sub(1).map_or(-1, |last| committed[last].1);
-            if offset < least {
-                let what = format!("{name} was told that partition {partition} stands at {offset}");
-                ledger.violations.push(violation("commit-regress", format!("{what}, and {least} had been committed.")));
+        for (requested, partition, offset, name) in std::mem::take(&mut state.positions) {
+            let committed = state.committed.get(&partition).map(Vec::as_slice).unwrap_or_default();
+            let before = committed.partition_point(|(at, _)| *at < requested);
+            let minimum = before.checked_sub(1).map_or(-1, |last| committed[last].1);
+            if offset < minimum {
+                let detail = format!("{name} fetched committed offset {offset} for partition {partition}");
+                state.violations.push(violation(
+                    "commit-regress",
+                    format!("{detail}, but offset {minimum} had already been committed."),
+                ));
             }
         }
-        Tally { ledger }
+        Tally { state }
     }
 
-    /// The members of one place, one after the other, until everybody is to stop.
+    /// Runs one member after another in this slot of the group until the run stops.
     ///
     /// # Errors
-    /// If one does not start, in a sentence.
-    pub fn take_turns(&self, context: &Arc<Context>, place: u64) -> Result<(), String> {
-        let mut rng = Rng::new(context.seed, &format!("member {place}"));
-        let mut life = 0;
+    /// Fails if a member cannot be started.
+    pub fn run_slot(&self, context: &Arc<Context>, slot: u64) -> Result<(), String> {
+        let mut rng = Rng::new(context.seed, &format!("member {slot}"));
+        let mut incarnation = 0;
         while !context.quieting() {
-            let mut member = self.start(context, &format!("member-{place}.{life}"))?;
-            life += 1;
-            let wait = |lasts: Duration| {
-                let until = Instant::now() + lasts;
+            let mut member = self.start(context, &format!("member-{slot}.{incarnation}"))?;
+            incarnation += 1;
+            let wait = |duration: Duration| {
+                let until = Instant::now() + duration;
                 while Instant::now() < until && !context.quieting() {
                     std::thread::sleep(Duration::from_millis(50));
                 }
@@ -148,13 +156,13 @@ impl Members {
                 member.signal(Signal::STOP);
                 wait(SESSION + Duration::from_millis(rng.range(500, 4_000)));
                 member.signal(Signal::CONT);
-                self.lock().slept += 1;
+                self.lock().paused += 1;
                 wait(Duration::from_millis(rng.range(3_000, 20_000)));
             }
             if rng.one_in(3) || context.quieting() {
-                // It ends by itself once it has left; one that can not is killed with the process that holds it.
-                let asked = member.say(&json!({"leave": true}));
-                if asked.is_ok() && member.ends_within(Duration::from_secs(10)) {
+                // A member exits after leaving the group. If it cannot leave, dropping it kills the process.
+                let requested = member.send(&json!({"leave": true}));
+                if requested.is_ok() && member.ends_within(Duration::from_secs(10)) {
                     self.lock().left += 1;
                 }
             } else {
@@ -165,58 +173,60 @@ impl Members {
         Ok(())
     }
 
-    /// After everything has healed and nothing is written any more: a last member reads on to the end. Gives a sentence if it does not get there.
+    /// Starts a final member, waits until it has committed the end of every partition, and runs the group-skip check.
+    /// Returns a message if it times out. Call this after the faults and the producers have stopped.
     ///
     /// # Errors
-    /// If it does not start, or nobody can be asked where partitions end, in a sentence.
+    /// Fails if a client process cannot be started or stops responding.
     pub fn finish(&self, context: &Arc<Context>) -> Result<Option<String>, String> {
-        let owed = acknowledged(context);
+        let acked = acknowledged(context);
         let _last = self.start(context, "member-last")?;
-        let mut asker = asker(context, "members-ends")?;
+        let mut client = query_client(context, "members-ends")?;
         let deadline = Instant::now() + context.patience + SESSION;
         let mut ends = BTreeMap::new();
         while Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(100));
             for partition in (0..context.partitions).filter_map(|it| i32::try_from(it).ok()) {
                 if !ends.contains_key(&partition) {
-                    let question = json!({"watermarks": partition, "topic": context.topic});
-                    let high = asker.ask(&question, Duration::from_secs(5))?.ok().and_then(|it| it["high"].as_i64());
+                    let request = json!({"watermarks": partition, "topic": context.topic});
+                    let high =
+                        client.request(&request, Duration::from_secs(5))?.ok().and_then(|it| it["high"].as_i64());
                     ends.extend(high.map(|high| (partition, high)));
                 }
             }
-            let mut ledger = self.lock();
-            let stands = |partition: &i32| ledger.committed.get(partition)?.iter().map(|(_, next)| *next).max();
-            let at_end = |(partition, end): (&i32, &i64)| *end == 0 || stands(partition) >= Some(*end);
+            let mut state = self.lock();
+            let positions = |partition: &i32| state.committed.get(partition)?.iter().map(|(_, next)| *next).max();
+            let at_end = |(partition, end): (&i32, &i64)| *end == 0 || positions(partition) >= Some(*end);
             if ends.len() < context.partitions as usize || !ends.iter().all(at_end) {
                 continue;
             }
-            let nothing = BTreeSet::new();
-            let skipped: Vec<Violation> = owed
+            let empty = BTreeSet::new();
+            let skipped: Vec<Violation> = acked
                 .iter()
                 .filter_map(|(partition, offsets)| {
-                    let done = ledger.done.get(partition).unwrap_or(&nothing);
+                    let done = state.done.get(partition).unwrap_or(&empty);
                     let missed: Vec<i64> = offsets.difference(done).copied().collect();
                     let first = missed.first()?;
                     let count = missed.len();
-                    let what =
+                    let detail =
                         format!("{count} acknowledged records of partition {partition}, the first at offset {first}");
                     Some(violation(
                         "group-skip",
-                        format!("No member processed {what}, and the group stands behind them."),
+                        format!("No member processed {detail}, but the group has committed past them."),
                     ))
                 })
                 .collect();
-            ledger.violations.extend(skipped);
+            state.violations.extend(skipped);
             return Ok(None);
         }
-        let ledger = self.lock();
-        let stands: Vec<_> =
-            ledger.committed.iter().filter_map(|(at, all)| Some((at, all.iter().map(|it| it.1).max()?))).collect();
-        Ok(Some(format!("the last member of the group stands at {stands:?}, and partitions end at {ends:?}")))
+        let state = self.lock();
+        let positions: Vec<_> =
+            state.committed.iter().filter_map(|(at, all)| Some((at, all.iter().map(|it| it.1).max()?))).collect();
+        Ok(Some(format!("the consumer group did not catch up: committed offsets {positions:?}, end offsets {ends:?}")))
     }
 
     fn start(&self, context: &Arc<Context>, name: &str) -> Result<Client, String> {
-        let failed = |error: io::Error| format!("a member does not start: {error}");
+        let failed = |error: io::Error| format!("cannot start {name}: {error}");
         let mut config = json!({
             "bootstrap.servers": context.bootstrap,
             "group.id": GROUP,
@@ -240,42 +250,47 @@ impl Members {
             }
         }
         .map_err(failed)?;
-        client.say(&json!({"subscribe": context.topic})).map_err(|error| format!("a member is gone: {error}"))?;
+        client
+            .send(&json!({"subscribe": context.topic}))
+            .map_err(|error| format!("cannot write to the process of {name}: {error}"))?;
         if let Some(lines) = client.lines() {
             let (members, name) = (self.clone(), name.to_owned());
-            let read = move || lines.for_each(|line| members.heard(&name, &line));
+            let read = move || lines.for_each(|line| members.handle_line(&name, &line));
             std::thread::Builder::new().spawn(read).map_err(failed)?;
         }
         Ok(client)
     }
 
-    fn heard(&self, name: &str, line: &Value) {
-        let mut ledger = self.lock();
-        let pairs = |what: &str| -> Vec<(i32, i64)> { serde_json::from_value(line[what].clone()).unwrap_or_default() };
+    fn handle_line(&self, name: &str, line: &Value) {
+        let mut state = self.lock();
+        let pairs =
+            |detail: &str| -> Vec<(i32, i64)> { serde_json::from_value(line[detail].clone()).unwrap_or_default() };
         if let Some(partitions) = line["assigned"].as_array() {
             let generation = line["generation"].as_i64().unwrap_or(-1);
-            ledger.generations.insert(generation);
+            state.generations.insert(generation);
             for partition in partitions.iter().filter_map(|it| i32::try_from(it.as_i64()?).ok()) {
-                let before = ledger.owners.insert((generation, partition), name.to_owned());
+                let before = state.owners.insert((generation, partition), name.to_owned());
                 if let Some(before) = before.filter(|before| before != name) {
-                    let what =
-                        format!("Partition {partition} belongs to {before} and to {name} in generation {generation}.");
-                    ledger.violations.push(violation("double-owner", what));
+                    let detail = format!(
+                        "Partition {partition} is assigned to both {before} and {name} in generation \
+                             {generation}."
+                    );
+                    state.violations.push(violation("double-owner", detail));
                 }
             }
         }
         let at = line["at"].as_i64().unwrap_or(i64::MAX);
         for (partition, offset) in pairs("stands") {
-            // Clients have negative numbers of their own for a partition without a position.
-            ledger.stands.push((at, partition, offset.max(-1), name.to_owned()));
+            // Clients use different negative values for "no committed offset".
+            state.positions.push((at, partition, offset.max(-1), name.to_owned()));
         }
         for (first, last, partition) in
             serde_json::from_value::<Vec<(i64, i64, i32)>>(line["done"].clone()).unwrap_or_default()
         {
-            ledger.done.entry(partition).or_default().extend(first..=last);
+            state.done.entry(partition).or_default().extend(first..=last);
         }
         for (partition, next) in pairs("committed") {
-            ledger.committed.entry(partition).or_default().push((at, next));
+            state.committed.entry(partition).or_default().push((at, next));
         }
     }
 }
@@ -284,15 +299,15 @@ fn violation(kind: &'static str, sentence: String) -> Violation {
     Violation { kind, sentence, evidence: Vec::new() }
 }
 
-/// The offsets of all acknowledged records, by partition.
+/// Returns the offsets of all acknowledged records, by partition.
 fn acknowledged(context: &Context) -> BTreeMap<i32, BTreeSet<i64>> {
-    let mut owed: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
+    let mut acked: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
     for record in context.recorder.history().records() {
         if let (Op::Send(send), Some((_, Outcome::Sent { offset: Some(offset) }))) = (&record.op, &record.completed) {
-            owed.entry(send.partition).or_default().insert(*offset);
+            acked.entry(send.partition).or_default().insert(*offset);
         }
     }
-    owed
+    acked
 }
 
 #[cfg(test)]
@@ -304,24 +319,24 @@ mod tests {
     }
 
     #[test]
-    fn a_position_that_goes_back_is_noticed() {
+    fn committed_offset_regression_is_detected() {
         let members = Members::default();
-        members.heard("a", &json!({"committed": [[1, 10]], "at": 5}));
-        members.heard("b", &json!({"stands": [[1, -1]], "at": 4}));
-        members.heard("b", &json!({"stands": [[1, 10]], "at": 6}));
+        members.handle_line("a", &json!({"committed": [[1, 10]], "at": 5}));
+        members.handle_line("b", &json!({"stands": [[1, -1]], "at": 4}));
+        members.handle_line("b", &json!({"stands": [[1, 10]], "at": 6}));
         assert!(kinds(&members).is_empty());
-        members.heard("b", &json!({"stands": [[1, 9]], "at": 6}));
+        members.handle_line("b", &json!({"stands": [[1, 9]], "at": 6}));
         assert_eq!(kinds(&members), ["commit-regress"]);
     }
 
     #[test]
     fn a_partition_has_one_owner_in_a_generation() {
         let members = Members::default();
-        members.heard("a", &json!({"assigned": [0, 1], "generation": 3}));
-        members.heard("b", &json!({"assigned": [2], "generation": 3}));
-        members.heard("b", &json!({"assigned": [1], "generation": 4}));
+        members.handle_line("a", &json!({"assigned": [0, 1], "generation": 3}));
+        members.handle_line("b", &json!({"assigned": [2], "generation": 3}));
+        members.handle_line("b", &json!({"assigned": [1], "generation": 4}));
         assert!(kinds(&members).is_empty());
-        members.heard("b", &json!({"assigned": [1], "generation": 3}));
+        members.handle_line("b", &json!({"assigned": [1], "generation": 3}));
         assert_eq!(kinds(&members), ["double-owner"]);
         assert!(!members.tally().vacuous(Duration::from_secs(1_800)).is_empty());
     }

@@ -1,7 +1,7 @@
-//! Begins the faults of the plan, and ends them.
+//! Injects and ends the faults of a plan.
 //!
-//! Promises: what began has ended when [`Nemesis::heal`] returns. A fault counts as struck if there was something to strike: a
-//! process that ran, bytes or a connection on a link. The target of a fault aimed at a leader is found out as it begins.
+//! All faults have ended when [`Nemesis::heal`] returns. A fault counts as effective if it hit a running process, or
+//! traffic on a link. The target of a leader fault is looked up when the fault starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,86 +11,94 @@ use crate::cluster::Cluster;
 use crate::plan::{Fault, Kind, Leads, NodeId, Step};
 use crate::power::Disks;
 
-/// A beginning or an end of a step.
+/// The start or the end of a fault.
 #[derive(Clone, Debug)]
-struct Turn {
+struct Transition {
     at: Duration,
-    begins: bool,
+    starts: bool,
     fault: Fault,
 }
 
-/// The plan as it is carried out.
+/// Executes a fault plan.
 #[derive(Debug)]
 pub struct Nemesis {
-    turns: Vec<Turn>,
-    /// For each kind: how often it began, and how often it struck.
+    transitions: Vec<Transition>,
     counts: BTreeMap<Kind, (u64, u64)>,
     strikes_before: BTreeMap<Kind, u64>,
-    /// Nodes that were killed as leaders and are not started again yet.
-    fallen: BTreeSet<NodeId>,
+    /// Nodes that a leader fault killed and that have not been restarted yet.
+    killed_leaders: BTreeSet<NodeId>,
 }
 
-/// Gives the leader of something, if that is known.
+/// A callback that returns the current leader of a partition or of the controller, if known.
 pub type Aim<'a> = dyn FnMut(Leads) -> Option<NodeId> + 'a;
 
 impl Nemesis {
-    /// About to carry out `plan`.
+    /// Creates a nemesis that will execute `plan`.
     pub fn new(plan: &[Step]) -> Self {
-        let mut turns: Vec<Turn> = plan
+        let mut transitions: Vec<Transition> = plan
             .iter()
             .flat_map(|step| {
-                [(step.from, true), (step.to, false)].map(|(at, begins)| Turn { at, begins, fault: step.fault.clone() })
+                [(step.from, true), (step.to, false)].map(|(at, starts)| Transition {
+                    at,
+                    starts,
+                    fault: step.fault.clone(),
+                })
             })
             .collect();
-        // Of two at one time the end comes first: a lane has one fault at a time.
-        turns.sort_by_key(|turn| (turn.at, turn.begins));
-        turns.reverse();
-        Self { turns, counts: BTreeMap::new(), strikes_before: BTreeMap::new(), fallen: BTreeSet::new() }
+        // At equal times ends sort before starts, so that faults in one lane never overlap.
+        transitions.sort_by_key(|transition| (transition.at, transition.starts));
+        transitions.reverse();
+        Self { transitions, counts: BTreeMap::new(), strikes_before: BTreeMap::new(), killed_leaders: BTreeSet::new() }
     }
 
-    /// When something is to happen next; `None` if nothing is.
+    /// Returns when the next fault starts or ends, or `None` if the plan is complete.
     pub fn next(&self) -> Option<Duration> {
-        self.turns.last().map(|turn| turn.at)
+        self.transitions.last().map(|transition| transition.at)
     }
 
-    /// Does what is to happen next, and says what.
-    pub fn step(&mut self, cluster: &mut Cluster, disks: &mut Disks, aim: &mut Aim<'_>) -> io::Result<Option<String>> {
-        let Some(turn) = self.turns.pop() else { return Ok(None) };
-        if turn.begins {
-            self.begin(&turn.fault, cluster, disks, aim);
-            let whom = match turn.fault.kind() {
-                Kind::Leader if self.fallen.is_empty() => ", whom nobody knows,",
-                Kind::Leader => &format!(", {}", self.fallen.iter().map(NodeId::to_string).collect::<String>()),
+    /// Starts or ends the next fault, and returns a description for the log.
+    pub fn step(
+        &mut self,
+        cluster: &mut Cluster,
+        disks: &mut Disks,
+        find_leader: &mut Aim<'_>,
+    ) -> io::Result<Option<String>> {
+        let Some(transition) = self.transitions.pop() else { return Ok(None) };
+        if transition.starts {
+            self.begin(&transition.fault, cluster, disks, find_leader);
+            let target = match transition.fault.kind() {
+                Kind::Leader if self.killed_leaders.is_empty() => " (leader unknown)",
+                Kind::Leader => &format!(", {}", self.killed_leaders.iter().map(NodeId::to_string).collect::<String>()),
                 Kind::Kill | Kind::Pause | Kind::Partition | Kind::OneWay | Kind::Slow | Kind::Power => "",
             };
-            Ok(Some(format!("{}{whom} begins", turn.fault)))
+            Ok(Some(format!("start: {}{target}", transition.fault)))
         } else {
-            self.end(&turn.fault, cluster)?;
-            Ok(Some(format!("{} ends", turn.fault)))
+            self.end(&transition.fault, cluster)?;
+            Ok(Some(format!("end: {}", transition.fault)))
         }
     }
 
-    /// Ends everything; nothing begins any more.
+    /// Ends all faults, discards the rest of the plan, and restarts every stopped node.
     pub fn heal(&mut self, cluster: &mut Cluster) -> io::Result<()> {
-        while let Some(turn) = self.turns.pop() {
-            if !turn.begins {
-                self.end(&turn.fault, cluster)?;
+        while let Some(transition) = self.transitions.pop() {
+            if !transition.starts {
+                self.end(&transition.fault, cluster)?;
             }
         }
         cluster.ids().into_iter().try_for_each(|id| cluster.start(id))
     }
 
-    /// For each kind: how often it began, and how often it struck.
+    /// Returns, for each kind of fault, how many were started and how many were effective.
     pub fn counts(&self) -> &BTreeMap<Kind, (u64, u64)> {
         &self.counts
     }
 
-    fn begin(&mut self, fault: &Fault, cluster: &mut Cluster, disks: &mut Disks, aim: &mut Aim<'_>) {
-        let struck = match fault {
+    fn begin(&mut self, fault: &Fault, cluster: &mut Cluster, disks: &mut Disks, find_leader: &mut Aim<'_>) {
+        let effective = match fault {
             Fault::Kill(nodes) => nodes.iter().filter(|&&id| cluster.kill(id)).count() > 0,
             Fault::Leader(leads) => {
-                let hit = aim(*leads).filter(|&id| cluster.kill(id));
-                self.fallen.extend(hit);
+                let hit = find_leader(*leads).filter(|&id| cluster.kill(id));
+                self.killed_leaders.extend(hit);
                 hit.is_some()
             }
             Fault::Pause(nodes) => nodes.iter().filter(|&&id| cluster.pause(id)).count() > 0,
@@ -105,8 +113,8 @@ impl Nemesis {
                 false
             }
             Fault::Power => {
-                // The disks first, so that all of them stop at one moment and before their nodes: no node can then have
-                // answered for what its disk did not take. Requests that wait must fail before a process can end.
+                // Freeze the disks first, so that no node can acknowledge a write made after the power loss. Blocked
+                // FUSE requests must then fail before the killed processes can exit.
                 disks.hold();
                 let killed = cluster.kill_all();
                 disks.off();
@@ -115,18 +123,20 @@ impl Nemesis {
                 killed > 0
             }
         };
-        let (begun, struck_so_far) = self.counts.entry(fault.kind()).or_default();
-        *begun += 1;
-        *struck_so_far += u64::from(struck);
+        let (started, effective_total) = self.counts.entry(fault.kind()).or_default();
+        *started += 1;
+        *effective_total += u64::from(effective);
     }
 
     fn end(&mut self, fault: &Fault, cluster: &mut Cluster) -> io::Result<()> {
         match fault {
             Fault::Kill(nodes) => nodes.iter().try_for_each(|&id| cluster.start(id)),
-            Fault::Leader(_) => std::mem::take(&mut self.fallen).into_iter().try_for_each(|id| cluster.start(id)),
+            Fault::Leader(_) => {
+                std::mem::take(&mut self.killed_leaders).into_iter().try_for_each(|id| cluster.start(id))
+            }
             Fault::Pause(nodes) => {
                 for &id in nodes {
-                    // Fails only on a node that ended by itself, which is told of elsewhere.
+                    // Fails only if the node exited unexpectedly, which `Cluster::deaths` reports.
                     cluster.resume(id);
                 }
                 Ok(())

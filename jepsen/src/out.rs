@@ -1,30 +1,41 @@
-//! What is printed. If it is not read, or has no room, the run ends in good order instead of by a panic.
+//! Output that does not panic. If stdout is closed or full, the run shuts down cleanly.
 
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
-/// What a shell says of a program that was killed by SIGPIPE, as ours would have been.
+/// The exit code for a closed stdout. It matches what a shell reports for death by SIGPIPE.
 pub const UNREAD: u8 = 141;
 
-/// Why stdout takes no more.
-static LOST: OnceLock<io::Error> = OnceLock::new();
+static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
-/// Prints a line on stdout, or remembers that it could not.
-pub fn say(line: impl fmt::Display) {
-    if LOST.get().is_none()
+/// Prints a line to stdout. After a write fails, [`lost`] returns the error and further lines are dropped.
+pub fn print(line: impl fmt::Display) {
+    if STDOUT_ERROR.get().is_none()
         && let Err(error) = writeln!(io::stdout(), "{line}")
     {
-        LOST.get_or_init(|| error);
+        STDOUT_ERROR.get_or_init(|| error);
     }
 }
 
-/// Prints a line on stderr. If that cannot be written, the exit code must do.
-pub fn complain(sentence: impl fmt::Display) {
-    let _ = writeln!(io::stderr(), "tidelog-jepsen: {sentence}");
+/// Prints an error message to stderr, ignoring write errors.
+pub fn print_error(message: impl fmt::Display) {
+    let _ = writeln!(io::stderr(), "tidelog-jepsen: {message}");
 }
 
-/// Why lines could not be printed, if there were such.
+/// Returns the first error from writing to stdout, if any.
 pub fn lost() -> Option<&'static io::Error> {
-    LOST.get()
+    STDOUT_ERROR.get()
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `print`")]
+pub fn say(line: impl fmt::Display) {
+    print(line);
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `print_error`")]
+pub fn complain(message: impl fmt::Display) {
+    print_error(message);
 }

@@ -1,27 +1,27 @@
-//! What a record carries: a value that is unique in the run, and enough around it to notice if any of it comes back changed.
+//! Record contents: a number that is unique within the run, random extras, and a digest that detects any change.
 
 use serde::{Deserialize, Serialize};
 
 use crate::rng::Rng;
 
-/// Everything of a record that a consumer must see as it was sent. Strings hold bytes as the characters 0 to 255.
+/// The parts of a record that a consumer must receive unchanged. Strings encode bytes as the characters 0 to 255.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Payload {
-    /// The key, if it has one.
+    /// The record key.
     pub key: Option<String>,
-    /// The value: a number and padding.
+    /// The record value: the unique number, a space and padding.
     pub value: Option<String>,
     /// The headers, in order.
     pub headers: Vec<(String, Option<String>)>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
 }
 
 impl Payload {
-    /// A record of `value`, of a size and shape drawn from `rng`.
+    /// Generates a record for `value` with a random size, key and headers.
     pub fn draw(value: u64, timestamp: i64, rng: &mut Rng) -> Self {
         let padding = if rng.one_in(20) { rng.range(2000, 20_000) } else { rng.range(0, 400) };
-        // Repetitive enough for a compression to be worth it, different enough to notice a mixture.
+        // The padding compresses well, but differs between records so that mixed-up bytes are detected.
         let piece = char::from(b'a' + u8::try_from(rng.below(26)).unwrap_or(0));
         let padding: String = std::iter::repeat_n(piece, usize::try_from(padding).unwrap_or(0)).collect();
         let key = rng.one_in(2).then(|| format!("key-{}", rng.below(1000)));
@@ -30,12 +30,12 @@ impl Payload {
         Self { key, value: Some(format!("{value} {padding}")), headers, timestamp }
     }
 
-    /// The number in the value, if there is one.
+    /// Parses the unique number from the value.
     pub fn number(&self) -> Option<u64> {
         self.value.as_deref()?.split(' ').next()?.parse().ok()
     }
 
-    /// A hash of all of it (FNV-1a).
+    /// Returns an FNV-1a hash of all fields.
     pub fn digest(&self) -> u64 {
         let mut hash = 0xcbf2_9ce4_8422_2325;
         let mut take = |bytes: &[u8]| {
@@ -66,18 +66,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_comes_back() {
+    fn number_round_trips() {
         let mut rng = Rng::new(1, "payload");
         for value in [0, 7, u64::MAX] {
             assert_eq!(Payload::draw(value, 5, &mut rng).number(), Some(value));
         }
-        let odd = Payload { key: None, value: Some("x 1".into()), headers: Vec::new(), timestamp: 0 };
-        assert_eq!(odd.number(), None);
+        let malformed = Payload { key: None, value: Some("x 1".into()), headers: Vec::new(), timestamp: 0 };
+        assert_eq!(malformed.number(), None);
     }
 
     #[test]
-    fn whatever_changes_is_noticed() {
-        let whole = Payload {
+    fn digest_covers_every_field() {
+        let original = Payload {
             key: Some("k".into()),
             value: Some("1 a".into()),
             headers: vec![("h".into(), None), ("i".into(), Some(String::new()))],
@@ -92,9 +92,9 @@ mod tests {
             |it| it.timestamp = 6,
         ];
         for change in changes {
-            let mut changed = whole.clone();
+            let mut changed = original.clone();
             change(&mut changed);
-            assert_ne!(changed.digest(), whole.digest(), "{changed:?}");
+            assert_ne!(changed.digest(), original.digest(), "{changed:?}");
         }
     }
 }

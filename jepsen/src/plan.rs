@@ -1,44 +1,44 @@
-//! What will go wrong and when: drawn from a seed before anything starts.
+//! Generates the fault schedule from a seed, before the run starts.
 //!
-//! Two lanes, each with at most one fault at a time: what happens to processes (kill, pause, power), and what happens to the
-//! links between them (partition, one-way, slow). The lanes know nothing of each other, so that a node is killed while it is
-//! cut off, and restarted before or after it is not. Every fault ends before the plan does.
+//! Faults run in two independent lanes, each with at most one active fault: process faults (kill, leader, pause, power)
+//! and network faults (partition, one-way, slow). A node can therefore be killed while it is partitioned, and restart
+//! before or after the partition heals. Every fault ends within the plan's duration.
 //!
-//! Promises: one seed, one plan. Not known here: how a fault is brought about ([`crate::nemesis`]).
+//! The same seed always gives the same plan. [`crate::nemesis`] executes it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::rng::Rng;
 
-/// A node's number, from 1.
+/// A node id, starting at 1.
 pub type NodeId = u32;
 
-/// A kind of fault, as `--nemesis` names it.
+/// A kind of fault, as selected with `--nemesis`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub enum Kind {
-    /// SIGKILL, and a start after a while; one node, or all at once
+    /// Kill one or more nodes with SIGKILL and restart them later
     Kill,
-    /// SIGKILL to the leader, every 3 to 8 s, and a start 0.5 to 2 s later; to all at the end
+    /// Kill a leader every 3 to 8 s and restart it 0.5 to 2 s later; kill all nodes at the end
     Leader,
-    /// SIGSTOP, and SIGCONT after a while; one node, or more
+    /// Pause one or more nodes with SIGSTOP and resume them later
     Pause,
-    /// Two sides that cannot reach each other
+    /// Split the cluster into two sides that cannot reach each other
     Partition,
-    /// Some nodes cannot send to some others, which can send to them
+    /// Block traffic between two sides in one direction only
     OneWay,
-    /// Bytes between some nodes take longer
+    /// Delay traffic on some links
     Slow,
-    /// All nodes lose power at once: what was not synced may be lost or torn
+    /// Cut power to all nodes at once, so that unsynced writes may be lost or torn
     Power,
 }
 
 impl Kind {
-    /// All of them.
+    /// Every kind of fault.
     pub const ALL: [Self; 7] =
         [Self::Kill, Self::Leader, Self::Pause, Self::Partition, Self::OneWay, Self::Slow, Self::Power];
 
-    /// As the command line names it.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -51,7 +51,7 @@ impl Kind {
         }
     }
 
-    /// Whether it strikes what is between nodes, so that it takes two.
+    /// Returns whether this is a network fault, which needs at least two nodes.
     pub fn needs_links(self) -> bool {
         match self {
             Self::Kill | Self::Leader | Self::Pause | Self::Power => false,
@@ -60,60 +60,60 @@ impl Kind {
     }
 }
 
-/// What becomes of the connections over a link that is cut.
+/// How cutting a link affects its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
-    /// They hang, and what was sent arrives when the cut ends.
+    /// Connections stall, and their data is delivered when the link is restored.
     Hang,
-    /// They hang, and are reset when the cut ends; what was sent is lost.
+    /// Connections stall, and are reset when the link is restored. Their data is lost.
     HangThenReset,
-    /// They are reset as it begins, and new ones are as soon as they send.
+    /// Existing and new connections are reset immediately.
     Reset,
 }
 
-/// One direction between two nodes.
+/// A directed link between two nodes, as (sender, receiver).
 pub type Link = (NodeId, NodeId);
 
-/// What the node that is to be hit leads at that moment.
+/// Selects the leader that a fault kills.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Leads {
-    /// This partition.
+    /// The leader of this partition.
     Partition(u32),
-    /// The metadata of the cluster.
+    /// The leader of the controller.
     Controller,
 }
 
-/// A fault.
+/// A fault and its targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// SIGKILL now, start at the end.
+    /// Kills these nodes with SIGKILL, and restarts them when the fault ends.
     Kill(BTreeSet<NodeId>),
-    /// SIGKILL now to the leader of that, start at the end.
+    /// Kills the current leader with SIGKILL, and restarts it when the fault ends.
     Leader(Leads),
-    /// SIGSTOP now, SIGCONT at the end.
+    /// Sends these nodes SIGSTOP, and SIGCONT when the fault ends.
     Pause(BTreeSet<NodeId>),
-    /// Nothing passes over these links; `kind` is [`Kind::Partition`] or [`Kind::OneWay`].
+    /// Blocks all traffic on some links.
     Cut {
-        /// Which of the two it was drawn as.
+        /// Either [`Kind::Partition`] or [`Kind::OneWay`].
         kind: Kind,
-        /// The links.
+        /// The blocked links.
         links: BTreeSet<Link>,
-        /// How.
+        /// The effect on their connections.
         how: Cut,
     },
-    /// Everything over these links takes so much longer.
+    /// Delays all traffic on some links.
     Slow {
-        /// The links.
+        /// The delayed links.
         links: BTreeSet<Link>,
-        /// How much longer.
+        /// The added latency.
         by: Duration,
     },
-    /// Power lost by all now, start at the end.
+    /// Cuts power to all nodes, and restarts them when the fault ends.
     Power,
 }
 
 impl Fault {
-    /// Its kind.
+    /// Returns the kind of this fault.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Kill(_) => Kind::Kill,
@@ -134,49 +134,49 @@ impl std::fmt::Display for Fault {
         match self {
             Self::Kill(nodes) => write!(f, "kill {}", list(nodes)),
             Self::Leader(Leads::Partition(partition)) => write!(f, "kill the leader of partition {partition}"),
-            Self::Leader(Leads::Controller) => f.write_str("kill the leader of the controller"),
+            Self::Leader(Leads::Controller) => f.write_str("kill the controller leader"),
             Self::Pause(nodes) => write!(f, "pause {}", list(nodes)),
             Self::Cut { kind, links, how } => write!(f, "{} {} ({how:?})", kind.name(), arrows(links)),
             Self::Slow { links, by } => write!(f, "slow {} by {} ms", arrows(links), by.as_millis()),
-            Self::Power => f.write_str("power lost by all"),
+            Self::Power => f.write_str("power loss on all nodes"),
         }
     }
 }
 
-/// A fault and its time, since the plan began.
+/// A scheduled fault. Times are relative to the start of the plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// When it begins.
+    /// When the fault starts.
     pub from: Duration,
-    /// When it ends.
+    /// When the fault ends.
     pub to: Duration,
-    /// What it is.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// No fault for so long at the start, so that the cluster does something before it is hurt.
-const CALM: u64 = 2000;
+/// The initial period without faults, which lets the workload make some progress.
+const WARM_UP_MS: u64 = 2000;
 
-/// Who is dead leaves its group when the coordinator has missed it for a session: one that changes sooner never removes anybody. Where groups are
-/// there, faults begin only in the first part of such a round, in milliseconds.
-const ROUND: u64 = 30_000;
-const STORM: u64 = 10_000;
+/// A group coordinator evicts a dead member only after a full session timeout, so it never does if it fails over more
+/// often than that. With consumer groups, faults therefore start only in a window at the start of each cycle.
+const GROUP_CYCLE_MS: u64 = 30_000;
+const GROUP_FAULT_WINDOW_MS: u64 = 10_000;
 
-/// The time for the kill of all that ends a plan with [`Kind::Leader`], in which they are down for half of it.
-const FINALE: u64 = 2000;
+/// The time reserved for killing all nodes at the end of a plan with [`Kind::Leader`]. They are down for half of it.
+const FINAL_KILL_MS: u64 = 2000;
 
-/// What there is to break.
+/// The shape of the cluster and workload that a plan targets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Extent {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Partitions of the topic.
+    /// The topic's partition count.
     pub partitions: u32,
-    /// Whether groups are to get through it, too.
+    /// Whether to leave fault-free periods for a consumer group.
     pub groups: bool,
 }
 
-/// Draws what goes wrong in `time` on a cluster of this extent, of these kinds, in order of beginning.
+/// Generates a plan of length `time` with the given kinds of faults, sorted by start time.
 pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -> Vec<Step> {
     let nodes = extent.nodes;
     let mut steps = Vec::new();
@@ -185,13 +185,13 @@ pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -
             kinds.iter().copied().filter(|kind| kind.needs_links() == links && !(links && nodes < 2)).collect();
         let mut rng = Rng::new(seed, if links { "links" } else { "processes" });
         let mut end = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        if lane.contains(&Kind::Leader) && end > 2 * FINALE {
-            end -= FINALE;
-            let [from, to] = [end + FINALE / 4, end + 3 * FINALE / 4].map(Duration::from_millis);
+        if lane.contains(&Kind::Leader) && end > 2 * FINAL_KILL_MS {
+            end -= FINAL_KILL_MS;
+            let [from, to] = [end + FINAL_KILL_MS / 4, end + 3 * FINAL_KILL_MS / 4].map(Duration::from_millis);
             steps.push(Step { from, to, fault: Fault::Kill((1..=nodes).collect()) });
         }
-        let mut at = CALM.min(end / 4).saturating_add(rng.below(1500));
-        // Every kind once before any comes twice: a short run has some of each.
+        let mut at = WARM_UP_MS.min(end / 4).saturating_add(rng.below(1500));
+        // Use every kind once before repeating any, so that a short run has all of them.
         let mut deck: Vec<Kind> = Vec::new();
         let mut controller = false;
         while !lane.is_empty() {
@@ -202,17 +202,17 @@ pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -
                 }
             }
             let Some(kind) = deck.pop() else { break };
-            let (lasts, rest) = match kind {
+            let (duration, gap) = match kind {
                 Kind::Leader => {
-                    let lasts = rng.range(500, 2000);
-                    (lasts, rng.range(3000, 8000) - lasts)
+                    let duration = rng.range(500, 2000);
+                    (duration, rng.range(3000, 8000) - duration)
                 }
                 Kind::Kill | Kind::Pause | Kind::Partition | Kind::OneWay | Kind::Slow | Kind::Power => (
                     if rng.one_in(4) { rng.range(3000, 9000) } else { rng.range(100, 3000) },
                     if rng.one_in(4) { rng.range(100, 500) } else { rng.range(500, 4000) },
                 ),
             };
-            let to = at.saturating_add(lasts);
+            let to = at.saturating_add(duration);
             if to > end {
                 break;
             }
@@ -221,13 +221,13 @@ pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -
                 if controller {
                     fault = Fault::Leader(Leads::Controller);
                 }
-                // By turns, so that a short run hits both sorts of leaders.
+                // Alternate, so that a short run kills both partition leaders and the controller leader.
                 controller = !controller;
             }
             steps.push(Step { from: Duration::from_millis(at), to: Duration::from_millis(to), fault });
-            at = to.saturating_add(rest);
-            if extent.groups && at % ROUND > STORM {
-                at = at.next_multiple_of(ROUND);
+            at = to.saturating_add(gap);
+            if extent.groups && at % GROUP_CYCLE_MS > GROUP_FAULT_WINDOW_MS {
+                at = at.next_multiple_of(GROUP_CYCLE_MS);
             }
         }
     }
@@ -238,12 +238,12 @@ pub fn draw(seed: u64, time: Duration, extent: Extent, kinds: &BTreeSet<Kind>) -
 fn fault(kind: Kind, extent: Extent, rng: &mut Rng) -> Fault {
     let Extent { nodes, partitions, .. } = extent;
     match kind {
-        Kind::Kill => Fault::Kill(some(nodes, rng)),
+        Kind::Kill => Fault::Kill(some_nodes(nodes, rng)),
         Kind::Leader => {
             let partition = u32::try_from(rng.below(u64::from(partitions))).unwrap_or(0);
             Fault::Leader(Leads::Partition(partition))
         }
-        Kind::Pause => Fault::Pause(some(nodes, rng)),
+        Kind::Pause => Fault::Pause(some_nodes(nodes, rng)),
         Kind::Power => Fault::Power,
         Kind::Partition => {
             let side = side(nodes, rng);
@@ -260,7 +260,7 @@ fn fault(kind: Kind, extent: Extent, rng: &mut Rng) -> Fault {
             if slow.is_empty() {
                 slow.extend(links(nodes).next());
             }
-            // From what a distant place costs to what is longer than an election.
+            // The delay ranges from WAN latency to more than an election timeout.
             let by = if rng.one_in(3) { rng.range(500, 3000) } else { rng.range(20, 300) };
             Fault::Slow { links: slow, by: Duration::from_millis(by) }
         }
@@ -275,24 +275,24 @@ fn how(rng: &mut Rng) -> Cut {
     }
 }
 
-/// One, mostly; sometimes all, sometimes any.
-fn some(nodes: u32, rng: &mut Rng) -> BTreeSet<NodeId> {
+/// Picks usually one node, and sometimes all nodes or a random subset.
+fn some_nodes(nodes: u32, rng: &mut Rng) -> BTreeSet<NodeId> {
     match rng.below(6) {
         0 => (1..=nodes).collect(),
         1 => side(nodes, rng),
-        _ => BTreeSet::from([one(nodes, rng)]),
+        _ => BTreeSet::from([one_node(nodes, rng)]),
     }
 }
 
-fn one(nodes: u32, rng: &mut Rng) -> NodeId {
+fn one_node(nodes: u32, rng: &mut Rng) -> NodeId {
     u32::try_from(rng.range(1, u64::from(nodes) + 1)).unwrap_or(1)
 }
 
-/// Some nodes and not all, if that is possible.
+/// Picks a non-empty subset of the nodes, which is a proper subset if there are several.
 fn side(nodes: u32, rng: &mut Rng) -> BTreeSet<NodeId> {
     let mut side: BTreeSet<NodeId> = (1..=nodes).filter(|_| rng.one_in(2)).collect();
     if side.is_empty() || side.len() == nodes as usize {
-        side = BTreeSet::from([one(nodes, rng)]);
+        side = BTreeSet::from([one_node(nodes, rng)]);
     }
     side
 }
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_one_plan() {
+    fn plan_is_determined_by_the_seed() {
         let time = Duration::from_secs(60);
         assert_eq!(draw(7, time, THREE, &all()), draw(7, time, THREE, &all()));
         assert_ne!(draw(7, time, THREE, &all()), draw(8, time, THREE, &all()));
@@ -341,10 +341,10 @@ mod tests {
     }
 
     #[test]
-    fn leaders_of_both_sorts_fall_every_3_to_8_seconds_and_all_nodes_at_the_end() {
+    fn leader_nemesis_alternates_targets_every_3_to_8_seconds_then_kills_all_nodes() {
         for seed in 0..100 {
             let mut steps = draw(seed, Duration::from_secs(600), THREE, &[Kind::Leader].into());
-            let last = steps.pop().expect("a plan");
+            let last = steps.pop().expect("plan is not empty");
             assert_eq!(last.fault, Fault::Kill([1, 2, 3].into()));
             for pair in steps.windows(2) {
                 let apart = (pair[1].from - pair[0].from).as_millis();
@@ -354,7 +354,11 @@ mod tests {
                 assert_ne!(controller(&pair[0]), controller(&pair[1]), "seed {seed}: {pair:?}");
             }
             let partitions: BTreeSet<String> = steps.iter().map(|step| step.fault.to_string()).collect();
-            assert_eq!(partitions.len(), 1 + THREE.partitions as usize, "seed {seed}: all of them, and the controller");
+            assert_eq!(
+                partitions.len(),
+                1 + THREE.partitions as usize,
+                "seed {seed}: every partition and the controller must be targeted"
+            );
         }
     }
 
@@ -362,7 +366,7 @@ mod tests {
     fn a_partition_cuts_both_ways_and_one_way_does_not() {
         for seed in 0..100 {
             for step in draw(seed, Duration::from_secs(60), THREE, &[Kind::Partition, Kind::OneWay].into()) {
-                let Fault::Cut { kind, links, .. } = step.fault else { panic!("not asked for: {step:?}") };
+                let Fault::Cut { kind, links, .. } = step.fault else { panic!("unexpected fault: {step:?}") };
                 let both = links.iter().all(|&(a, b)| links.contains(&(b, a)));
                 assert_eq!(both, kind == Kind::Partition, "{links:?}");
             }
@@ -378,10 +382,12 @@ mod tests {
     #[test]
     fn groups_have_time_without_faults() {
         let steps = draw(1, Duration::from_secs(600), Extent { groups: true, ..THREE }, &all());
-        let last = u128::from(STORM) + 9_000;
+        let last = u128::from(GROUP_FAULT_WINDOW_MS) + 9_000;
         let finale = Duration::from_secs(590);
         assert!(steps.len() > 100);
-        assert!(steps.iter().filter(|it| it.to < finale).all(|it| it.to.as_millis() % u128::from(ROUND) <= last));
+        assert!(
+            steps.iter().filter(|it| it.to < finale).all(|it| it.to.as_millis() % u128::from(GROUP_CYCLE_MS) <= last)
+        );
     }
 
     #[test]

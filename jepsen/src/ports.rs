@@ -1,16 +1,17 @@
-//! Ports that are free now, and that no outgoing connection is given.
+//! Allocates free ports outside the ephemeral range.
 //!
-//! A client that tries again and again while its node is down could otherwise be given the node's own port and talk to itself.
+//! With an ephemeral port, a client that keeps reconnecting to a stopped node could be assigned that same port and
+//! connect to itself.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-/// Below what Linux gives to outgoing connections (32768 and above).
+/// The range lies below Linux's ephemeral ports, which start at 32768.
 const FIRST: u16 = 15_000;
 const END: u16 = 32_000;
 const TRIES: u32 = 10_000;
 
-/// A listener on such a port of the loopback.
+/// Binds a loopback listener to a random free port in the range.
 pub fn listen() -> io::Result<TcpListener> {
     for _ in 0..TRIES {
         let mut bytes = [0; 2];
@@ -25,7 +26,7 @@ pub fn listen() -> io::Result<TcpListener> {
     Err(io::Error::other("no port between 15000 and 32000 is free"))
 }
 
-/// So many different addresses that were free a moment ago.
+/// Returns `count` distinct loopback addresses that were free at the time of the call.
 pub fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
     let held: Vec<TcpListener> = (0..count).map(|_| listen()).collect::<io::Result<_>>()?;
     held.iter().map(TcpListener::local_addr).collect()

@@ -1,10 +1,10 @@
-//! The links between nodes: a TCP proxy for each ordered pair, so that every direction can be cut, slowed or reset by itself.
+//! A TCP proxy for each ordered pair of nodes, so that each direction can be cut, delayed or reset independently.
 //!
-//! Node `a` knows node `b` only as the proxy `a>b`. What `a` sends over a connection it made, and what it answers over one that
-//! `b` made, both pass the link `(a, b)`.
+//! Node `a` reaches node `b` only through the proxy `a>b`. Link `(a, b)` carries all bytes from `a` to `b`, whichever
+//! node opened the connection.
 //!
-//! Promises: bytes arrive in order, or the connection ends. A link that is cut passes nothing; a connection cannot be made while
-//! either of its directions is cut, as no handshake would succeed. Not known here: what the bytes mean.
+//! Bytes arrive in order, or the connection ends. A cut link forwards nothing. A new connection is not forwarded while
+//! either direction is cut, because a TCP handshake needs both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,8 +22,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::plan::{Cut, Link, NodeId};
 
-/// How much of one connection and direction is on its way at most, in reads of [`READ_BYTES`].
-const ON_THE_WAY: usize = 256;
+/// The buffer limit for one direction of a connection, in reads of up to [`READ_BYTES`].
+const READS_IN_FLIGHT_MAX: usize = 256;
 const READ_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,20 +33,20 @@ enum Mode {
     Cut(Cut),
 }
 
-/// What a link is doing; `resets` counts the times that its connections were to end.
+/// The state of a link. Incrementing `resets` resets its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct State {
     mode: Mode,
     resets: u64,
 }
 
-/// What faults did to connections, counted.
+/// Counts how often faults affected traffic.
 #[derive(Debug, Default)]
-struct Strikes {
+struct FaultHits {
     total: AtomicU64,
 }
 
-impl Strikes {
+impl FaultHits {
     fn add(&self) {
         self.total.fetch_add(1, Ordering::Relaxed);
     }
@@ -58,18 +58,18 @@ pub struct Links {
     runtime: Option<Runtime>,
     states: BTreeMap<Link, watch::Sender<State>>,
     addresses: BTreeMap<Link, SocketAddr>,
-    strikes: Arc<Strikes>,
+    strikes: Arc<FaultHits>,
 }
 
 impl Links {
-    /// A proxy for each ordered pair of `nodes`, which listen for each other at these addresses.
+    /// Starts a proxy for each ordered pair of `nodes`, which maps node ids to their peer listener addresses.
     pub fn open(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("links").enable_all().build()?;
         let pairs = nodes.keys().flat_map(|&a| nodes.keys().map(move |&b| (a, b))).filter(|(a, b)| a != b);
         let states: BTreeMap<Link, watch::Sender<State>> =
             pairs.map(|link| (link, watch::Sender::new(State { mode: Mode::Open, resets: 0 }))).collect();
-        let strikes = Arc::new(Strikes::default());
+        let strikes = Arc::new(FaultHits::default());
         let mut addresses = BTreeMap::new();
         for &(from, to) in states.keys() {
             let listener = crate::ports::listen()?;
@@ -77,19 +77,19 @@ impl Links {
             addresses.insert((from, to), listener.local_addr()?);
             let _inside = runtime.enter();
             let listener = TcpListener::from_std(listener)?;
-            let there = states[&(from, to)].subscribe();
+            let forward = states[&(from, to)].subscribe();
             let back = states[&(to, from)].subscribe();
-            runtime.spawn(accept(listener, nodes[&to], there, back, Arc::clone(&strikes)));
+            runtime.spawn(accept(listener, nodes[&to], forward, back, Arc::clone(&strikes)));
         }
         Ok(Self { runtime: Some(runtime), states, addresses, strikes })
     }
 
-    /// Where `from` finds `to`.
+    /// Returns the proxy address through which the link's sender reaches its receiver.
     pub fn address(&self, link: Link) -> Option<SocketAddr> {
         self.addresses.get(&link).copied()
     }
 
-    /// From now on nothing passes these links.
+    /// Blocks all traffic on these links.
     pub fn cut(&self, links: &BTreeSet<Link>, how: Cut) {
         self.change(links, |state| {
             state.mode = Mode::Cut(how);
@@ -97,12 +97,12 @@ impl Links {
         });
     }
 
-    /// From now on everything takes so much longer on these links.
+    /// Adds latency to these links.
     pub fn slow(&self, links: &BTreeSet<Link>, by: Duration) {
         self.change(links, |state| state.mode = Mode::Slow(by));
     }
 
-    /// These links are as good as ever.
+    /// Ends any fault on these links.
     pub fn restore(&self, links: &BTreeSet<Link>) {
         self.change(links, |state| {
             state.resets += u64::from(state.mode == Mode::Cut(Cut::HangThenReset));
@@ -110,7 +110,7 @@ impl Links {
         });
     }
 
-    /// How often bytes or connections were held up, slowed or ended by a fault.
+    /// Returns how often a fault blocked, delayed or reset traffic.
     pub fn strikes(&self) -> u64 {
         self.strikes.total.load(Ordering::Relaxed)
     }
@@ -135,62 +135,62 @@ impl Drop for Links {
 async fn accept(
     listener: TcpListener,
     to: SocketAddr,
-    there: watch::Receiver<State>,
+    forward: watch::Receiver<State>,
     back: watch::Receiver<State>,
-    strikes: Arc<Strikes>,
+    strikes: Arc<FaultHits>,
 ) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                tokio::spawn(serve(stream, to, there.clone(), back.clone(), Arc::clone(&strikes)));
+                tokio::spawn(serve(stream, to, forward.clone(), back.clone(), Arc::clone(&strikes)));
             }
-            // Out of files, most likely: a moment later there may be some.
+            // Most likely the process is out of file descriptors, so retry shortly.
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
 }
 
-/// One connection, from the handshake to the end.
+/// Proxies one connection until it closes.
 async fn serve(
     near: TcpStream,
     to: SocketAddr,
-    mut there: watch::Receiver<State>,
+    mut forward: watch::Receiver<State>,
     mut back: watch::Receiver<State>,
-    strikes: Arc<Strikes>,
+    strikes: Arc<FaultHits>,
 ) {
-    // Before anything else: a reset that comes while the connection is made ends it.
-    let (mut there_end, mut back_end) = (there.clone(), back.clone());
-    let before = (there_end.borrow_and_update().resets, back_end.borrow_and_update().resets);
-    let Some(mut far) = connect(to, [&mut there, &mut back], &strikes).await else {
+    // Read the reset counters first, so that a reset during connection setup is not missed.
+    let (mut forward_resets, mut back_resets) = (forward.clone(), back.clone());
+    let before = (forward_resets.borrow_and_update().resets, back_resets.borrow_and_update().resets);
+    let Some(mut far) = connect(to, [&mut forward, &mut back], &strikes).await else {
         abort(&near);
         return;
     };
     let mut near = near;
-    // Fails on a connection that is gone, which the first read will notice.
+    // Fails only on a closed connection, which the first read detects.
     let _ = near.set_nodelay(true);
     let _ = far.set_nodelay(true);
-    let ended_well = {
+    let closed_cleanly = {
         let (near_read, near_write) = near.split();
         let (far_read, far_write) = far.split();
         let pumps = async {
-            let onward = pump(near_read, far_write, there, before.0, &strikes);
+            let onward = pump(near_read, far_write, forward, before.0, &strikes);
             tokio::try_join!(onward, pump(far_read, near_write, back, before.1, &strikes))
         };
         tokio::select! {
             biased;
-            _ = there_end.wait_for(|state| state.resets != before.0) => { strikes.add(); false }
-            _ = back_end.wait_for(|state| state.resets != before.1) => { strikes.add(); false }
+            _ = forward_resets.wait_for(|state| state.resets != before.0) => { strikes.add(); false }
+            _ = back_resets.wait_for(|state| state.resets != before.1) => { strikes.add(); false }
             ended = pumps => ended.is_ok(),
         }
     };
-    if !ended_well {
+    if !closed_cleanly {
         abort(&near);
         abort(&far);
     }
 }
 
-/// A connection onward, once both directions let a handshake pass; `None` if it is to be reset.
-async fn connect(to: SocketAddr, links: [&mut watch::Receiver<State>; 2], strikes: &Strikes) -> Option<TcpStream> {
+/// Connects to the target once neither direction is cut. Returns `None` if the connection should be reset.
+async fn connect(to: SocketAddr, links: [&mut watch::Receiver<State>; 2], strikes: &FaultHits) -> Option<TcpStream> {
     for link in links {
         let mut held = false;
         loop {
@@ -209,21 +209,21 @@ async fn connect(to: SocketAddr, links: [&mut watch::Receiver<State>; 2], strike
     TcpStream::connect(to).await.ok()
 }
 
-/// Makes the end of a connection a reset.
+/// Makes closing the stream send a TCP reset.
 fn abort(stream: &TcpStream) {
-    // Fails on a connection that is gone.
+    // Fails only on a closed connection.
     let _ = stream.set_zero_linger();
 }
 
-/// Passes bytes on until there are no more, or until the link was reset once more than `resets`; an error ends the connection.
+/// Forwards bytes until EOF. Fails, which ends the connection, once the link's reset count differs from `resets`.
 async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     link: watch::Receiver<State>,
     resets: u64,
-    strikes: &Strikes,
+    strikes: &FaultHits,
 ) -> io::Result<()> {
-    let (sender, mut inbox) = mpsc::channel::<(Instant, Vec<u8>)>(ON_THE_WAY);
+    let (sender, mut inbox) = mpsc::channel::<(Instant, Vec<u8>)>(READS_IN_FLIGHT_MAX);
     let mut state = link.clone();
     let read = async move {
         let mut buffer = vec![0; READ_BYTES];
@@ -271,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// Two nodes, of which 2 is a listener of ours, and a connection that 1 made to 2.
+    /// A connection from node 1 to node 2 through the proxy. The test owns node 2's listener.
     struct Pair {
         links: Links,
         near: Stream,
@@ -282,35 +282,35 @@ mod tests {
     fn connected() -> Pair {
         let listener = crate::ports::listen().expect("a port is free");
         let unused = crate::ports::free(1).expect("a port is free")[0];
-        let nodes = BTreeMap::from([(1, unused), (2, listener.local_addr().expect("it listens"))]);
-        let links = Links::open(&nodes).expect("proxies can listen");
-        let near = Stream::connect(links.address((1, 2)).expect("a proxy of each pair")).expect("a proxy takes it");
-        let (far, _) = listener.accept().expect("a proxy connects");
+        let nodes = BTreeMap::from([(1, unused), (2, listener.local_addr().expect("listener has an address"))]);
+        let links = Links::open(&nodes).expect("proxies start");
+        let near = Stream::connect(links.address((1, 2)).expect("proxy exists")).expect("proxy accepts");
+        let (far, _) = listener.accept().expect("proxy connects");
         Pair { links, near, far, listener }
     }
 
     fn read(from: &mut Stream, count: usize) -> Vec<u8> {
         let mut bytes = vec![0; count];
-        from.read_exact(&mut bytes).expect("the bytes come");
+        from.read_exact(&mut bytes).expect("bytes arrive");
         bytes
     }
 
-    fn nothing_comes(from: &mut Stream) -> bool {
+    fn read_times_out(from: &mut Stream) -> bool {
         from.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout can be set");
-        let nothing = matches!(from.read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
+        let timed_out = matches!(from.read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
         from.set_read_timeout(None).expect("a timeout can be unset");
-        nothing
+        timed_out
     }
 
     #[test]
-    fn bytes_pass_both_ways_and_an_end_is_an_end() {
+    fn bytes_and_eof_are_forwarded() {
         let mut pair = connected();
-        pair.near.write_all(b"there").expect("it is open");
+        pair.near.write_all(b"there").expect("write succeeds");
         assert_eq!(read(&mut pair.far, 5), b"there");
-        pair.far.write_all(b"back").expect("it is open");
+        pair.far.write_all(b"back").expect("write succeeds");
         assert_eq!(read(&mut pair.near, 4), b"back");
         drop(pair.near);
-        assert_eq!(pair.far.read(&mut [0]).expect("an end is no error"), 0);
+        assert_eq!(pair.far.read(&mut [0]).expect("clean EOF"), 0);
         assert_eq!(pair.links.strikes(), 0);
     }
 
@@ -319,68 +319,68 @@ mod tests {
         let mut pair = connected();
         let cut = BTreeSet::from([(1, 2)]);
         pair.links.cut(&cut, Cut::Hang);
-        pair.near.write_all(b"late").expect("the proxy reads");
-        pair.far.write_all(b"on time").expect("it is open");
+        pair.near.write_all(b"late").expect("write succeeds");
+        pair.far.write_all(b"on time").expect("write succeeds");
         assert_eq!(read(&mut pair.near, 7), b"on time");
-        assert!(nothing_comes(&mut pair.far));
+        assert!(read_times_out(&mut pair.far));
         pair.links.restore(&cut);
         assert_eq!(read(&mut pair.far, 4), b"late");
         assert_eq!(pair.links.strikes(), 1);
     }
 
     #[test]
-    fn a_cut_with_a_reset_ends_connections_and_takes_no_new_ones() {
+    fn reset_closes_existing_and_new_connections() {
         let mut pair = connected();
         let cut = BTreeSet::from([(2, 1)]);
         pair.links.cut(&cut, Cut::Reset);
-        let ended = pair.near.read(&mut [0]).expect_err("a reset is an error");
+        let ended = pair.near.read(&mut [0]).expect_err("connection is reset");
         assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset);
-        let address = pair.links.address((1, 2)).expect("a proxy of each pair");
+        let address = pair.links.address((1, 2)).expect("proxy exists");
         let ended = Stream::connect(address).and_then(|mut refused| refused.read(&mut [0]));
-        assert_eq!(ended.expect_err("a reset is an error").kind(), io::ErrorKind::ConnectionReset);
+        assert_eq!(ended.expect_err("connection is reset").kind(), io::ErrorKind::ConnectionReset);
         pair.links.restore(&cut);
-        let mut near = Stream::connect(address).expect("it is open again");
-        let (mut far, _) = pair.listener.accept().expect("a proxy connects");
-        near.write_all(b"again").expect("it is open");
+        let mut near = Stream::connect(address).expect("link is restored");
+        let (mut far, _) = pair.listener.accept().expect("proxy connects");
+        near.write_all(b"again").expect("write succeeds");
         assert_eq!(read(&mut far, 5), b"again");
     }
 
     #[test]
-    fn what_hangs_until_a_reset_never_arrives() {
+    fn hang_then_reset_drops_buffered_bytes() {
         let mut pair = connected();
         let cut = BTreeSet::from([(1, 2)]);
         pair.links.cut(&cut, Cut::HangThenReset);
-        pair.near.write_all(b"lost").expect("the proxy reads");
-        assert!(nothing_comes(&mut pair.far));
+        pair.near.write_all(b"lost").expect("write succeeds");
+        assert!(read_times_out(&mut pair.far));
         pair.links.restore(&cut);
-        let ended = pair.far.read(&mut [0]).expect_err("a reset is an error");
+        let ended = pair.far.read(&mut [0]).expect_err("connection is reset");
         assert_eq!(ended.kind(), io::ErrorKind::ConnectionReset);
     }
 
     #[test]
-    fn a_connection_made_during_a_cut_is_made_when_it_ends() {
+    fn connection_opened_during_a_cut_completes_after_it() {
         let pair = connected();
         let cut = BTreeSet::from([(2, 1)]);
         pair.links.cut(&cut, Cut::Hang);
-        let mut near = Stream::connect(pair.links.address((1, 2)).expect("a proxy of each pair")).expect("it listens");
-        near.write_all(b"hello").expect("it is buffered");
-        pair.listener.set_nonblocking(true).expect("it can");
-        assert_eq!(pair.listener.accept().map(drop).expect_err("it is cut").kind(), io::ErrorKind::WouldBlock);
-        pair.listener.set_nonblocking(false).expect("it can");
+        let mut near = Stream::connect(pair.links.address((1, 2)).expect("proxy exists")).expect("proxy accepts");
+        near.write_all(b"hello").expect("write succeeds");
+        pair.listener.set_nonblocking(true).expect("blocking mode can be set");
+        assert_eq!(pair.listener.accept().map(drop).expect_err("link is cut").kind(), io::ErrorKind::WouldBlock);
+        pair.listener.set_nonblocking(false).expect("blocking mode can be set");
         pair.links.restore(&cut);
-        let (mut far, _) = pair.listener.accept().expect("a proxy connects");
+        let (mut far, _) = pair.listener.accept().expect("proxy connects");
         assert_eq!(read(&mut far, 5), b"hello");
     }
 
     #[test]
-    fn slow_bytes_come_late_and_in_order() {
+    fn delayed_bytes_arrive_in_order() {
         let mut pair = connected();
         let slow = BTreeSet::from([(1, 2)]);
         pair.links.slow(&slow, Duration::from_secs(1));
-        pair.near.write_all(b"first").expect("it is open");
-        assert!(nothing_comes(&mut pair.far), "50 ms are too early for what takes 1000");
+        pair.near.write_all(b"first").expect("write succeeds");
+        assert!(read_times_out(&mut pair.far), "bytes delayed by 1 s arrived within 50 ms");
         pair.links.restore(&slow);
-        pair.near.write_all(b"second").expect("it is open");
+        pair.near.write_all(b"second").expect("write succeeds");
         assert_eq!(read(&mut pair.far, 11), b"firstsecond");
         assert_eq!(pair.links.strikes(), 1);
     }

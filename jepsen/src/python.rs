@@ -1,6 +1,7 @@
-//! Client processes: librdkafka in Python, told what to do in JSON lines. What they take and say stands in `client.py`.
+//! Client processes that use librdkafka from Python and are controlled with JSON lines. `client.py` defines the
+//! protocol.
 //!
-//! Promises: a client ends with this value. Not known here: which requests there are.
+//! Dropping a [`Client`] kills its process.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 
 const SCRIPT: &str = include_str!("client.py");
 
-/// How clients are started.
+/// A launcher for Python clients.
 #[derive(Clone, Debug)]
 pub struct Python {
     interpreter: PathBuf,
@@ -25,35 +26,36 @@ pub struct Python {
 }
 
 impl Python {
-    /// Finds out whether the interpreter has what it takes; if not, says how to get it.
+    /// Checks that `interpreter` can import `confluent_kafka`, and writes the client script into `directory`.
     pub fn find(interpreter: &Path, directory: &Path) -> Result<Self, String> {
-        let cure = "install Python 3 and `pip install confluent-kafka`, or name one that has it with --python";
+        let hint =
+            "install Python 3 and run `pip install confluent-kafka`, or select another interpreter with --python";
         let name = interpreter.display();
         let found = Command::new(interpreter).args(["-c", "import confluent_kafka"]).stdin(Stdio::null()).output();
         match found {
             Ok(output) if output.status.success() => {}
-            Ok(_) => return Err(format!("{name} has no package confluent_kafka: {cure}")),
-            Err(error) => return Err(format!("{name} does not start ({error}): {cure}")),
+            Ok(_) => return Err(format!("{name} cannot import confluent_kafka; {hint}")),
+            Err(error) => return Err(format!("cannot run {name}: {error}; {hint}")),
         }
         let script = directory.join("client.py");
-        fs::write(&script, SCRIPT).map_err(|error| format!("{} can not be written: {error}", script.display()))?;
+        fs::write(&script, SCRIPT).map_err(|error| format!("cannot write {}: {error}", script.display()))?;
         Ok(Self { interpreter: interpreter.to_owned(), script, logs: directory.to_owned() })
     }
 
-    /// Starts a client; `name` is that of its log.
+    /// Starts a client that logs to `{name}.log`.
     pub fn start(&self, name: &str, role: &str, config: &Value) -> io::Result<Client> {
         let mut command = Command::new(&self.interpreter);
         command.arg(&self.script);
         Client::start(command, &self.logs, name, &json!({"role": role, "config": config}))
     }
 
-    /// Where clients log.
+    /// Returns the directory of the client logs.
     pub fn logs(&self) -> &Path {
         &self.logs
     }
 }
 
-/// A running client.
+/// A running client process.
 #[derive(Debug)]
 pub struct Client {
     child: Child,
@@ -62,40 +64,40 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts one by this command, which logs as `name` in `logs`, and tells it the first line.
+    /// Spawns `command` with stderr in `{logs}/{name}.log`, and sends it `first` as the first line.
     pub fn start(mut command: Command, logs: &Path, name: &str, first: &Value) -> io::Result<Self> {
         let log = OpenOptions::new().create(true).append(true).open(logs.join(format!("{name}.log")))?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).process_group(0);
         let mut child = command.spawn()?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(io::Error::other("a child has no pipes"));
+            return Err(io::Error::other("the client process has no stdin or stdout pipe"));
         };
         let mut client = Self { child, stdin, stdout: Some(stdout) };
-        client.say(first)?;
+        client.send(first)?;
         Ok(client)
     }
 
-    /// Tells it something.
-    pub fn say(&mut self, what: &impl Serialize) -> io::Result<()> {
-        let mut line = serde_json::to_vec(what)?;
+    /// Writes one JSON line to the client's stdin.
+    pub fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+        let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
         self.stdin.write_all(&line)
     }
 
-    /// What it says, line by line; once.
+    /// Takes the client's output as an iterator of JSON lines. Later calls return `None`.
     pub fn lines(&mut self) -> Option<impl Iterator<Item = Value> + Send + 'static> {
         let stdout = self.stdout.take()?;
-        // A line cut short is the end: the process is.
+        // A truncated line means that the process has exited.
         let lines = BufReader::new(stdout).lines().map_while(Result::ok);
         Some(lines.map_while(|line| serde_json::from_str(&line).ok()))
     }
 
-    /// Sends it a signal. It may have ended.
+    /// Sends the process a signal, ignoring errors because it may have exited.
     pub fn signal(&self, signal: Signal) {
         let _ = kill_process(Pid::from_child(&self.child), signal);
     }
 
-    /// Whether it ends by itself in so long.
+    /// Waits up to `time` for the process to exit, and returns whether it did.
     pub fn ends_within(&mut self, time: Duration) -> bool {
         let until = Instant::now() + time;
         while Instant::now() < until {
@@ -107,9 +109,9 @@ impl Client {
         false
     }
 
-    /// SIGKILL.
+    /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
-        // Fails on what has ended.
+        // These fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -121,21 +123,24 @@ impl Drop for Client {
     }
 }
 
-/// A client that gives one answer to each question.
+/// A client process that sends one response to each request.
 #[derive(Debug)]
-pub struct Asked {
+pub struct RpcClient {
     client: Client,
-    answers: Receiver<Value>,
+    responses: Receiver<Value>,
 }
 
-/// Beyond what librdkafka was allowed to take for an answer.
+#[doc(hidden)]
+pub use RpcClient as Asked;
+
+/// How long to wait for a response beyond the timeout given to librdkafka.
 const GRACE: Duration = Duration::from_secs(20);
 
-impl Asked {
-    /// Starts a consumer.
+impl RpcClient {
+    /// Starts a client in the consumer role.
     pub fn start(python: &Python, name: &str, config: &Value) -> io::Result<Self> {
         let mut client = python.start(name, "consumer", config)?;
-        let (sender, answers) = mpsc::channel();
+        let (sender, responses) = mpsc::channel();
         if let Some(lines) = client.lines() {
             std::thread::Builder::new().name(name.to_owned()).spawn(move || {
                 for line in lines {
@@ -145,21 +150,22 @@ impl Asked {
                 }
             })?;
         }
-        Ok(Self { client, answers })
+        Ok(Self { client, responses })
     }
 
-    /// Asks, and waits for the answer. The outer error is of the client process, and the end of it; the inner one of Kafka.
-    pub fn ask(&mut self, what: &Value, timeout: Duration) -> Result<Result<Value, String>, String> {
-        let mut what = what.clone();
-        what["timeout"] = json!(timeout.as_secs_f64());
-        self.client.say(&what).map_err(|error| format!("a client is gone: {error}"))?;
-        let answer = self.answers.recv_timeout(timeout + GRACE).map_err(|error| match error {
-            RecvTimeoutError::Timeout => format!("a client does not answer: {what}"),
-            RecvTimeoutError::Disconnected => "a client ended by itself; its log says why".to_owned(),
+    /// Sends a request and waits for the response. The outer error means that the client process failed and cannot be
+    /// used again. The inner error is a Kafka error.
+    pub fn request(&mut self, message: &Value, timeout: Duration) -> Result<Result<Value, String>, String> {
+        let mut message = message.clone();
+        message["timeout"] = json!(timeout.as_secs_f64());
+        self.client.send(&message).map_err(|error| format!("cannot write to a client process: {error}"))?;
+        let response = self.responses.recv_timeout(timeout + GRACE).map_err(|error| match error {
+            RecvTimeoutError::Timeout => format!("a client process did not respond to {message}"),
+            RecvTimeoutError::Disconnected => "a client process exited unexpectedly; see the client logs".to_owned(),
         })?;
-        Ok(match answer.get("error").and_then(Value::as_str) {
+        Ok(match response.get("error").and_then(Value::as_str) {
             Some(error) => Err(error.to_owned()),
-            None => Ok(answer),
+            None => Ok(response),
         })
     }
 }

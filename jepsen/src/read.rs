@@ -1,4 +1,5 @@
-//! The consumers: one that follows every partition, one that jumps back again and again, and the last one, which reads it all.
+//! The consumer workloads: one consumer tails every partition, one repeatedly seeks backwards, and a final one reads
+//! the whole topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,37 +11,37 @@ use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen};
 
 use crate::context::Context;
 use crate::payload::Payload;
-use crate::python::Asked;
+use crate::python::RpcClient;
 use crate::rng::Rng;
 
-/// What librdkafka says when the position of a consumer is not in the log, and it was told not to choose another.
+/// librdkafka's errors for an out-of-range position under `auto.offset.reset=error`.
 const POSITION_LOST: [&str; 2] = ["_AUTO_OFFSET_RESET", "OFFSET_OUT_OF_RANGE"];
 const POLL_RECORDS: u32 = 500;
 const POLL_WAIT: Duration = Duration::from_millis(300);
 
-/// A record as `client.py` tells of it.
+/// A record as reported by `client.py`.
 #[derive(Deserialize)]
-pub(crate) struct Told {
+pub(crate) struct PolledRecord {
     partition: i32,
     pub(crate) offset: i64,
     #[serde(flatten)]
     pub(crate) payload: Payload,
 }
 
-/// What it says of a poll.
+/// The result of a poll as reported by `client.py`.
 #[derive(Deserialize)]
-pub(crate) struct Answer {
-    pub(crate) records: Vec<Told>,
-    /// Partitions whose end was reached, and where that was.
+pub(crate) struct PollResponse {
+    pub(crate) records: Vec<PolledRecord>,
+    /// The partitions whose end was reached, with their end offsets.
     pub(crate) ends: Vec<(i32, i64)>,
     errors: Vec<(i32, String)>,
 }
 
-/// A consumer, and where it stands in each partition.
+/// A consumer and its position in each partition.
 struct Reader<'a> {
     context: &'a Context,
     consumer: u64,
-    client: Asked,
+    client: RpcClient,
     positions: BTreeMap<i32, i64>,
     is_final: bool,
 }
@@ -48,37 +49,38 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn start(context: &'a Context, consumer: u64, is_final: bool) -> Result<Self, String> {
         let client =
-            Asked::start(&context.python, &format!("consumer-{consumer}"), &config(&context.bootstrap, consumer))
-                .map_err(|error| format!("a consumer does not start: {error}"))?;
+            RpcClient::start(&context.python, &format!("consumer-{consumer}"), &config(&context.bootstrap, consumer))
+                .map_err(|error| format!("cannot start consumer {consumer}: {error}"))?;
         let positions = (0..context.partitions).filter_map(|it| Some((i32::try_from(it).ok()?, 0))).collect();
         Ok(Self { context, consumer, client, positions, is_final })
     }
 
-    /// Reads on from `positions`: as a new assignment, or as a seek of its own.
-    fn assign(&mut self, anew: bool) -> Result<(), String> {
+    /// Resumes from `positions`. The history records this as a new assignment if `reassign` is set, otherwise as a
+    /// seek.
+    fn assign(&mut self, reassign: bool) -> Result<(), String> {
         for (&partition, &offset) in &self.positions {
             let (consumer, topic) = (self.consumer, self.context.topic.clone());
-            let op = match anew {
+            let op = match reassign {
                 true => Op::Assign { consumer, topic, partition },
                 false => Op::Seek { consumer, topic, partition, offset },
             };
             self.context.recorder.instant(Process(self.consumer), op);
         }
         let list: Vec<(i32, i64)> = self.positions.iter().map(|(&partition, &offset)| (partition, offset)).collect();
-        let asked = json!({"assign": list, "topic": self.context.topic});
-        self.client.ask(&asked, Duration::from_secs(10))?.map(drop)
+        let request = json!({"assign": list, "topic": self.context.topic});
+        self.client.request(&request, Duration::from_secs(10))?.map(drop)
     }
 
-    /// Polls once; gives the partitions whose end was reached, and where that was.
+    /// Polls once. Returns the partitions whose end was reached, with their end offsets.
     fn poll(&mut self) -> Result<Vec<(i32, i64)>, String> {
-        let ask = |(&partition, &from_offset): (&i32, &i64)| {
+        let invoke = |(&partition, &from_offset): (&i32, &i64)| {
             let (consumer, topic, is_final) = (self.consumer, self.context.topic.clone(), self.is_final);
             let poll = Poll { consumer, topic, partition, from_offset, is_final };
             (partition, self.context.recorder.invoke(Process(consumer), Op::Poll(poll)))
         };
-        let ids: BTreeMap<i32, OpId> = self.positions.iter().map(ask).collect();
-        let answer = match self.client.ask(&json!({"poll": POLL_RECORDS}), POLL_WAIT)? {
-            Ok(answer) => answer,
+        let ids: BTreeMap<i32, OpId> = self.positions.iter().map(invoke).collect();
+        let response = match self.client.request(&json!({"poll": POLL_RECORDS}), POLL_WAIT)? {
+            Ok(response) => response,
             Err(error) => {
                 for id in ids.into_values() {
                     self.context.recorder.complete(id, Outcome::Unknown { error: error.clone() });
@@ -86,32 +88,32 @@ impl<'a> Reader<'a> {
                 return Ok(Vec::new());
             }
         };
-        let answer: Answer = serde_json::from_value(answer)
-            .map_err(|error| format!("a client says what nobody understands: {error}"))?;
+        let response: PollResponse = serde_json::from_value(response)
+            .map_err(|error| format!("invalid poll response from a client process: {error}"))?;
         let mut read: BTreeMap<i32, Vec<Seen>> = BTreeMap::new();
-        for told in answer.records {
+        for record in response.records {
             let seen = Seen {
-                offset: told.offset,
-                value: told.payload.number(),
-                digest: told.payload.digest(),
-                timestamp: told.payload.timestamp,
+                offset: record.offset,
+                value: record.payload.number(),
+                digest: record.payload.digest(),
+                timestamp: record.payload.timestamp,
             };
-            read.entry(told.partition).or_default().push(seen);
+            read.entry(record.partition).or_default().push(seen);
         }
         for (partition, id) in ids {
             let records = read.remove(&partition).unwrap_or_default();
             let position = self.positions.entry(partition).or_insert(0);
             let after = records.last().map_or(*position, |last| last.offset.saturating_add(1));
-            let ends = answer.ends.iter().filter(|(at, _)| *at == partition).map(|(_, end)| *end);
+            let ends = response.ends.iter().filter(|(at, _)| *at == partition).map(|(_, end)| *end);
             *position = ends.fold(after, i64::max);
             self.context.recorder.complete(id, Outcome::Polled { records, next: *position });
         }
-        let lost = answer.errors.iter().any(|(_, error)| POSITION_LOST.iter().any(|name| error.starts_with(name)));
+        let lost = response.errors.iter().any(|(_, error)| POSITION_LOST.iter().any(|name| error.starts_with(name)));
         if lost {
             self.context.note(|notes| notes.positions_lost += 1);
             self.assign(false)?;
         }
-        Ok(answer.ends)
+        Ok(response.ends)
     }
 }
 
@@ -133,13 +135,19 @@ fn config(bootstrap: &str, consumer: u64) -> Value {
     })
 }
 
-/// Starts a client that only asks.
-pub fn asker(context: &Context, name: &str) -> Result<Asked, String> {
-    Asked::start(&context.python, name, &config(&context.bootstrap, 0))
-        .map_err(|error| format!("a client does not start: {error}"))
+/// Starts a client for metadata, offset and admin requests, which logs to `{name}.log`.
+pub fn query_client(context: &Context, name: &str) -> Result<RpcClient, String> {
+    RpcClient::start(&context.python, name, &config(&context.bootstrap, 0))
+        .map_err(|error| format!("cannot start client {name}: {error}"))
 }
 
-/// Reads all partitions from the beginning, and on as they grow.
+#[doc(hidden)]
+#[deprecated(note = "use `query_client`")]
+pub fn asker(context: &Context, name: &str) -> Result<RpcClient, String> {
+    query_client(context, name)
+}
+
+/// Consumes all partitions from the beginning until the run stops.
 pub fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     let mut reader = Reader::start(context, consumer, false)?;
     reader.assign(true)?;
@@ -149,7 +157,8 @@ pub fn follow(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads all partitions, and now and then goes back to where it was before, in a new assignment or by a seek.
+/// Consumes all partitions until the run stops, periodically going back to an earlier offset by seeking or by
+/// reassigning.
 pub fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     let mut reader = Reader::start(context, consumer, false)?;
     let mut rng = Rng::new(context.seed, &format!("consumer {consumer}"));
@@ -159,7 +168,7 @@ pub fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
         reader.poll()?;
         if next <= Instant::now() {
             for position in reader.positions.values_mut() {
-                // Mostly a little, so that it keeps up; negative positions there are none.
+                // Usually go back only a little, so that the consumer keeps up.
                 let back = if rng.one_in(4) { *position } else { (*position).min(200) };
                 *position -= i64::try_from(rng.below(u64::try_from(back).unwrap_or(0) + 1)).unwrap_or(0);
             }
@@ -170,25 +179,27 @@ pub fn hop(context: &Arc<Context>, consumer: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads everything from the beginning to the end. Gives the partitions whose end was not reached, once nothing comes any more for as long as a cluster may
-/// take to answer.
+/// Reads every partition from beginning to end. Stops early if there is no progress for [`Context::patience`], and
+/// returns the partitions that were not read completely.
 pub fn read_all(context: &Context, consumer: u64) -> Result<Vec<i32>, String> {
     let mut deadline = Instant::now() + context.patience;
-    let mut asker = asker(context, "final-ends")?;
+    let mut client = query_client(context, "final-ends")?;
     let mut ends: BTreeMap<i32, i64> = BTreeMap::new();
     let all: BTreeSet<i32> = (0..context.partitions).filter_map(|it| i32::try_from(it).ok()).collect();
     while ends.len() < all.len() && Instant::now() < deadline {
         for &partition in all.iter().filter(|&partition| !ends.contains_key(partition)).collect::<Vec<_>>() {
-            let question = json!({"watermarks": partition, "topic": context.topic});
-            if let Some(high) = asker.ask(&question, Duration::from_secs(5))?.ok().and_then(|it| it["high"].as_i64()) {
+            let request = json!({"watermarks": partition, "topic": context.topic});
+            if let Some(high) =
+                client.request(&request, Duration::from_secs(5))?.ok().and_then(|it| it["high"].as_i64())
+            {
                 ends.insert(partition, high);
             }
         }
     }
     let mut reader = Reader::start(context, consumer, true)?;
     reader.assign(true)?;
-    let mut left = all;
-    while !left.is_empty() && Instant::now() < deadline {
+    let mut unfinished = all;
+    while !unfinished.is_empty() && Instant::now() < deadline {
         let before = reader.positions.clone();
         let ended = reader.poll()?;
         if reader.positions != before {
@@ -196,9 +207,9 @@ pub fn read_all(context: &Context, consumer: u64) -> Result<Vec<i32>, String> {
         }
         for (partition, end) in ended {
             if ends.get(&partition).is_some_and(|&known| known <= end) {
-                left.remove(&partition);
+                unfinished.remove(&partition);
             }
         }
     }
-    Ok(left.into_iter().collect())
+    Ok(unfinished.into_iter().collect())
 }

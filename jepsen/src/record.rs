@@ -1,10 +1,10 @@
-//! The history as it is made: many threads tell it what they ask and what they are told, on one clock.
+//! Records the operations of all client threads in one history, using one monotonic clock.
 //!
-//! Promises: an operation is invoked here before its request leaves for the client process, and ends here after the client said
-//! so, so that what the history calls earlier was earlier. Its clock is monotonic and starts with it.
+//! An operation is invoked before its request goes to the client process, and completed after the client reports the
+//! result. If one operation precedes another in the history, it therefore also did in real time.
 //!
-//! Of what one client does, the consumer is the exception: librdkafka fetches ahead, so that a record may have been read before
-//! the poll that returns it began. No checker builds on the beginning of a poll.
+//! Polls are the exception: librdkafka prefetches, so a record may have been fetched before the poll that returns it
+//! was invoked. No checker relies on a poll's invocation time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tidelog_properties::History;
 use tidelog_properties::history::{Op, OpId, Outcome, Process};
 
-/// A history that many threads write.
+/// A cloneable, thread-safe handle to a history.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     started: Instant,
@@ -23,7 +23,7 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Inner {
     history: History,
-    /// The last acknowledged write of each partition, by when it was told.
+    /// When each partition last acknowledged a write.
     acknowledged: BTreeMap<i32, Duration>,
 }
 
@@ -34,24 +34,24 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// Since the recorder was made.
+    /// Returns the time since the recorder was created.
     pub fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// `process` asks for `op` now.
+    /// Records that `process` starts `op`.
     pub fn invoke(&self, process: Process, op: Op) -> OpId {
         let mut inner = self.lock();
         inner.history.invoke(process, self.micros(), op)
     }
 
-    /// The client of `id` may have sent it again.
+    /// Records that the client may have retried operation `id`.
     pub fn retry(&self, id: OpId) {
         let mut inner = self.lock();
         inner.history.retry(id, self.micros());
     }
 
-    /// `id` ends now.
+    /// Records the outcome of operation `id`.
     pub fn complete(&self, id: OpId, outcome: Outcome) {
         let mut inner = self.lock();
         let now = self.now();
@@ -62,18 +62,18 @@ impl Recorder {
         inner.history.complete(id, self.micros(), outcome);
     }
 
-    /// An operation that takes no time.
+    /// Records an operation that completes immediately.
     pub fn instant(&self, process: Process, op: Op) {
         let id = self.invoke(process, op);
         self.complete(id, Outcome::Done);
     }
 
-    /// When each partition last acknowledged a write.
+    /// Returns when each partition last acknowledged a write.
     pub fn acknowledged(&self) -> BTreeMap<i32, Duration> {
         self.lock().acknowledged.clone()
     }
 
-    /// All of it so far.
+    /// Returns a copy of the history so far.
     pub fn history(&self) -> History {
         self.lock().history.clone()
     }
@@ -83,7 +83,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A thread that panicked while it held the lock left a history that is whole up to its last event.
+        // The history is still consistent if a thread panicked while holding the lock.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

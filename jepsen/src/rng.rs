@@ -1,11 +1,12 @@
-//! Random numbers that follow from a seed (SplitMix64): the same seed gives the same plan of faults, on every machine.
+//! A seeded random number generator (SplitMix64). A seed gives the same fault plan on every machine.
 
 /// A stream of random numbers.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The stream of `seed`. Streams of different names are unrelated, so that one user does not shift another's.
+    /// Creates the stream `name` of `seed`. Streams with different names are independent, so drawing from one does not
+    /// affect another.
     pub fn new(seed: u64, name: &str) -> Self {
         let mut rng = Self(seed);
         for byte in name.bytes() {
@@ -15,7 +16,7 @@ impl Rng {
         rng
     }
 
-    /// The next number.
+    /// Returns the next number.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -24,22 +25,22 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`; 0 if there is none.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         if end == 0 { 0 } else { self.draw() % end }
     }
 
-    /// A number of `from..to`.
+    /// Returns a number in `from..to`.
     pub fn range(&mut self, from: u64, to: u64) -> u64 {
         from.saturating_add(self.below(to.saturating_sub(from)))
     }
 
-    /// True once in `n` times.
+    /// Returns true with probability `1 / n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// One of them; none of none.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         from.get(usize::try_from(self.below(from.len() as u64)).ok()?)
     }
@@ -50,7 +51,7 @@ mod tests {
     use super::Rng;
 
     #[test]
-    fn a_seed_and_a_name_make_a_stream() {
+    fn seed_and_name_determine_the_stream() {
         let first = |seed, name: &str| {
             let mut rng = Rng::new(seed, name);
             [rng.draw(), rng.draw()]

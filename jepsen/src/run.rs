@@ -1,7 +1,7 @@
-//! One run from the first process to the verdict.
+//! Executes one test run.
 //!
-//! Start; make a topic; load; break things for a while; end all faults; wait until every partition takes writes again; stop the
-//! load and wait for every outcome; read everything back; judge.
+//! A run starts the brokers, creates the topics, starts the clients and injects faults. It then ends all faults, waits
+//! until every partition accepts writes, flushes the producers, reads everything back and checks the history.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +17,8 @@ use tidelog_properties::history::{Op, Process};
 use crate::cluster::Cluster;
 use crate::context::{Context, Notes};
 use crate::java::Java;
-use crate::load::{Sort, produce};
+use crate::leaders::LeaderFinder;
+use crate::load::{ProducerKind, produce};
 use crate::members::{MEMBERS, Members};
 use crate::nemesis::Nemesis;
 use crate::options::Options;
@@ -28,64 +29,65 @@ use crate::probe::probe;
 use crate::python::Python;
 use crate::read;
 use crate::record::Recorder;
-use crate::scout::Scout;
 use crate::table::Table;
 use crate::verdict::Report;
 
 const TICK: Duration = Duration::from_millis(10);
-/// The numbers of the clients in a history.
+/// The process ids of the clients in the history.
 const ADMIN: u64 = 1;
-const PRODUCERS: [(u64, Sort); 3] = [(11, Sort::Idempotent), (12, Sort::Restarted), (13, Sort::Plain)];
+const PRODUCERS: [(u64, ProducerKind); 3] =
+    [(11, ProducerKind::Idempotent), (12, ProducerKind::Restarted), (13, ProducerKind::Plain)];
 const FOLLOWER: u64 = 21;
 const SEEKER: u64 = 22;
 const PROBE: u64 = 31;
 const FINAL: u64 = 41;
 
-/// Why there is no verdict.
+/// The reason why a run ended without a verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Stopped {
-    /// Something here is missing or broke; a sentence.
+    /// A requirement is missing or the harness failed. Holds the error message.
     Environment(String),
-    /// Somebody pressed Ctrl-C, or takes no more of what is printed.
+    /// The run received SIGINT or SIGTERM, or writing to stdout failed.
     Interrupted,
 }
 
 impl From<String> for Stopped {
-    fn from(sentence: String) -> Self {
-        Self::Environment(sentence)
+    fn from(message: String) -> Self {
+        Self::Environment(message)
     }
 }
 
-/// Runs. `directory` is there and empty, and everything that is left to look at is in it; `interrupted` ends the run early.
+/// Runs the test. `directory` must exist and be empty; it receives the logs, data and history. Setting `interrupted`
+/// aborts the run.
 pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicBool) -> Result<Report, Stopped> {
     let python = Python::find(&options.python, directory)?;
     let java = options.java.as_deref().map(|jars| Java::find(jars, directory)).transpose()?;
     let binary = binary(options)?;
     let kinds = kinds(options)?;
-    // Before the cluster, so that whatever happens it goes after it: a disk in use cannot be unmounted.
+    // Declared before the cluster so that it is dropped after it: a disk in use cannot be unmounted.
     let mut disks = Disks::none();
     let mut cluster =
-        Cluster::prepare(&binary, options.nodes, directory).map_err(failed("the cluster can not be prepared"))?;
+        Cluster::prepare(&binary, options.nodes, directory).map_err(failed("cannot prepare the cluster"))?;
     if kinds.contains(&Kind::Power) {
         disks = mount(options, &cluster, seed)?;
     }
     for id in cluster.ids() {
-        cluster.start(id).map_err(failed("a node does not start"))?;
+        cluster.start(id).map_err(failed("cannot start a node"))?;
     }
     let context = Arc::new(context(options, seed, python, java, cluster.bootstrap()));
-    let say = |text: String| {
+    let log = |text: String| {
         if !options.quiet {
-            out::say(format_args!("{:8.3} {text}", context.recorder.now().as_secs_f64()));
+            out::print(format_args!("{:8.3} {text}", context.recorder.now().as_secs_f64()));
         }
     };
     let mut stuck = Vec::new();
     let table = options.table.then(Table::default);
-    if let Err(sentence) = begin(&context, &mut cluster, options.nodes, table.as_ref(), interrupted)? {
-        return Ok(Report { stuck: vec![sentence], ..Report::default() });
+    if let Err(message) = prepare_topics(&context, &mut cluster, options.nodes, table.as_ref(), interrupted)? {
+        return Ok(Report { stuck: vec![message], ..Report::default() });
     }
-    say(format!("{} nodes are ready, topic {} is there", options.nodes, context.topic));
+    log(format!("{} nodes are ready; created topic {}", options.nodes, context.topic));
     if kinds.contains(&Kind::Power) && !disks.real() {
-        say("power: nothing can be mounted here, so that it is a kill of all nodes at once; the page cache survives"
+        log("power: cannot mount FUSE disks, so this fault only kills all nodes at once; the page cache survives"
             .to_owned());
     }
 
@@ -93,17 +95,17 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let load = Load::start(&context, members.as_ref(), table.as_ref())?;
     let extent = Extent { nodes: options.nodes, partitions: options.partitions, groups: options.groups };
     let plan = plan::draw(seed, options.time, extent, &kinds);
-    let mut scout = Scout::start(&context)?;
+    let mut leaders = LeaderFinder::start(&context)?;
     let mut nemesis = Nemesis::new(&plan);
-    let go_on = || check(interrupted, &load);
-    strike(options.time, &mut nemesis, &mut cluster, &mut disks, &mut scout, &go_on, &say)?;
-    stuck.extend(await_writes(&context, &cluster, &go_on, &say)?);
-    let left = load.stop(&context)?;
-    if left > 0 {
-        stuck.push(format!("{left} records of patient producers have no outcome, long after all faults had ended"));
+    let check_abort = || check(interrupted, &load);
+    inject_faults(options.time, &mut nemesis, &mut cluster, &mut disks, &mut leaders, &check_abort, &log)?;
+    stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
+    let unresolved = load.stop(&context)?;
+    if unresolved > 0 {
+        stuck.push(format!("{unresolved} records still had no outcome when the final flush timed out"));
     }
     check_interrupt(interrupted)?;
-    say("the load has stopped; reading everything back".to_owned());
+    log("clients stopped; reading everything back".to_owned());
     let unread = read::read_all(&context, FINAL)?;
     if !unread.is_empty() {
         stuck.push(format!("partitions {unread:?} could not be read to their end"));
@@ -114,8 +116,8 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     stuck.extend(cluster.panics());
     drop(cluster);
     if disks.real() {
-        say(format!("power: {} sectors and names were written and not synced when it was lost", disks.at_stake()));
-        disks.keep().map_err(failed("the data can not be kept"))?;
+        log(format!("power: {} sectors and metadata changes were unsynced at a power loss", disks.at_stake()));
+        disks.keep().map_err(failed("cannot save the simulated disks"))?;
     }
     let mut report = judge(options, directory, &context, &nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
@@ -128,12 +130,11 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     Ok(report)
 }
 
-/// The reason to stop when something here breaks.
-fn failed(what: &'static str) -> impl FnOnce(std::io::Error) -> Stopped {
-    move |error| Stopped::Environment(format!("{what}: {error}"))
+/// Wraps an I/O error as an environment failure.
+fn failed(action: &'static str) -> impl FnOnce(std::io::Error) -> Stopped {
+    move |error| Stopped::Environment(format!("{action}: {error}"))
 }
 
-/// What all clients share.
 fn context(options: &Options, seed: u64, python: Python, java: Option<Java>, bootstrap: String) -> Context {
     Context {
         recorder: Recorder::default(),
@@ -152,103 +153,104 @@ fn context(options: &Options, seed: u64, python: Python, java: Option<Java>, boo
     }
 }
 
-/// Begins and ends the faults of the plan for as long as `time`, then ends all of them.
-fn strike(
+/// Executes the fault plan for `time`, then ends all faults.
+fn inject_faults(
     time: Duration,
     nemesis: &mut Nemesis,
     cluster: &mut Cluster,
     disks: &mut Disks,
-    scout: &mut Scout,
-    go_on: &dyn Fn() -> Result<(), Stopped>,
-    say: &dyn Fn(String),
+    leaders: &mut LeaderFinder,
+    check_abort: &dyn Fn() -> Result<(), Stopped>,
+    log: &dyn Fn(String),
 ) -> Result<(), Stopped> {
-    let began = Instant::now();
-    while began.elapsed() < time {
-        go_on()?;
+    let started = Instant::now();
+    while started.elapsed() < time {
+        check_abort()?;
         match nemesis.next() {
-            Some(at) if at <= began.elapsed() => {
-                let done = nemesis.step(cluster, disks, &mut |leads| scout.leader(leads));
-                done.map_err(failed("a node does not start"))?.into_iter().for_each(say);
+            Some(at) if at <= started.elapsed() => {
+                let done = nemesis.step(cluster, disks, &mut |leads| leaders.leader(leads));
+                done.map_err(failed("cannot restart a node"))?.into_iter().for_each(log);
             }
             Some(_) | None => std::thread::sleep(TICK),
         }
     }
-    nemesis.heal(cluster).map_err(failed("a node does not start"))?;
-    say("all faults have ended".to_owned());
+    nemesis.heal(cluster).map_err(failed("cannot restart a node"))?;
+    log("all faults have ended".to_owned());
     Ok(())
 }
 
-/// Waits until every partition takes writes again. Gives a sentence if some do not in time.
+/// Waits until every partition acknowledges a write again. Returns a message on timeout.
 fn await_writes(
     context: &Context,
     cluster: &Cluster,
-    go_on: &dyn Fn() -> Result<(), Stopped>,
-    say: &dyn Fn(String),
+    check_abort: &dyn Fn() -> Result<(), Stopped>,
+    log: &dyn Fn(String),
 ) -> Result<Option<String>, Stopped> {
     let healed = context.recorder.now();
     let deadline = Instant::now() + context.patience;
     let waiting = loop {
-        go_on()?;
+        check_abort()?;
         let acknowledged = context.recorder.acknowledged();
-        let silent: Vec<u32> = (0..context.partitions)
+        let unwritable: Vec<u32> = (0..context.partitions)
             .filter(|&it| i32::try_from(it).ok().and_then(|it| acknowledged.get(&it)).is_none_or(|&at| at < healed))
             .collect();
-        if silent.is_empty() || deadline <= Instant::now() {
-            break silent;
+        if unwritable.is_empty() || deadline <= Instant::now() {
+            break unwritable;
         }
         std::thread::sleep(TICK);
     };
     if waiting.is_empty() {
         let took = context.recorder.now().saturating_sub(healed);
-        say(format!("every partition takes writes again, {} ms later", took.as_millis()));
+        log(format!("every partition accepts writes again after {} ms", took.as_millis()));
         return Ok(None);
     }
-    let why: Vec<String> =
+    let status: Vec<String> =
         cluster.ids().into_iter().filter_map(|id| Some(format!("node {id}: {}", cluster.unready(id)?))).collect();
-    let why = if why.is_empty() { "all nodes say that they are ready".to_owned() } else { why.join("; ") };
+    let status = if status.is_empty() { "all nodes report that they are ready".to_owned() } else { status.join("; ") };
     Ok(Some(format!(
-        "partitions {waiting:?} took no write within {} s after all faults had ended; {why}",
+        "partitions {waiting:?} acknowledged no write within {} s after the faults ended; {status}",
         context.patience.as_secs()
     )))
 }
 
-/// Writes the history to `directory`, and judges it. `whole`: every partition was read to its end.
+/// Writes the history to `directory` and checks it. `fully_read` is whether the final read reached the end of every
+/// partition.
 fn judge(
     options: &Options,
     directory: &Path,
     context: &Context,
     nemesis: &Nemesis,
-    whole: bool,
+    fully_read: bool,
     stuck: Vec<String>,
 ) -> Result<Report, Stopped> {
     let history = context.recorder.history();
     let file = directory.join("history.jsonl");
-    fs::write(&file, history.to_json_lines()).map_err(failed("the history can not be written"))?;
-    let mut report = Report::judge(&history, whole);
+    fs::write(&file, history.to_json_lines()).map_err(failed("cannot write the history"))?;
+    let mut report = Report::judge(&history, fully_read);
     report.stuck = stuck;
     report.faults.clone_from(nemesis.counts());
     report.time = options.time;
-    if report.faults.values().all(|(_, struck)| *struck == 0) {
-        report.vacuous.push("no fault struck".to_owned());
+    if report.faults.values().all(|(_, effective)| *effective == 0) {
+        report.vacuous.push("no fault took effect".to_owned());
     }
-    report.noticed(context.notes.lock().unwrap_or_else(PoisonError::into_inner).clone());
+    report.add_notes(context.notes.lock().unwrap_or_else(PoisonError::into_inner).clone());
     Ok(report)
 }
 
-/// Disks that lose power, if they can be mounted.
+/// Mounts the simulated disks, falling back to the host's file system unless `--lying-disks` is set.
 fn mount(options: &Options, cluster: &Cluster, seed: u64) -> Result<Disks, Stopped> {
     let ids = cluster.ids();
     match Disks::mount(ids.iter().filter_map(|&id| cluster.data(id)), seed, options.lying_disks) {
         Ok(disks) => Ok(disks),
         Err(error) if options.lying_disks => Err(Stopped::Environment(format!(
-            "no disk that lies can be mounted here ({error}): it takes root and /dev/fuse"
+            "cannot mount the disks for --lying-disks: {error}; this needs root and /dev/fuse"
         ))),
         Err(_) => Ok(Disks::none()),
     }
 }
 
-/// Waits for the nodes, and makes the topics. The inner error: the cluster does not come to life.
-fn begin(
+/// Waits until the nodes are ready and creates the topics. The inner error means that the cluster did not come up.
+fn prepare_topics(
     context: &Context,
     cluster: &mut Cluster,
     nodes: u32,
@@ -258,8 +260,8 @@ fn begin(
     let deadline = Instant::now() + context.patience;
     loop {
         check_interrupt(interrupted)?;
-        if let Some(sentence) = cluster.deaths().first() {
-            return Err(Stopped::Environment(sentence.clone()));
+        if let Some(message) = cluster.deaths().first() {
+            return Err(Stopped::Environment(message.clone()));
         }
         let unready: Vec<String> =
             cluster.ids().into_iter().filter_map(|id| Some(format!("node {id}: {}", cluster.unready(id)?))).collect();
@@ -271,24 +273,26 @@ fn begin(
         }
         std::thread::sleep(TICK * 5);
     }
-    let mut admin = read::asker(context, "admin")?;
+    let mut admin = read::query_client(context, "admin")?;
     let (topic, partitions) = (context.topic.clone(), i32::try_from(context.partitions).unwrap_or(1));
     context.recorder.instant(Process(ADMIN), Op::CreateTopic { topic: topic.clone(), partitions, retention: false });
     loop {
         check_interrupt(interrupted)?;
-        let asked = json!({"create": topic, "partitions": partitions, "replicas": nodes.min(3)});
-        match admin.ask(&asked, Duration::from_secs(10))? {
+        let requested = json!({"create": topic, "partitions": partitions, "replicas": nodes.min(3)});
+        match admin.request(&requested, Duration::from_secs(10))? {
             Ok(_) => return Ok(table.map_or(Ok(()), |table| table.create(context, nodes.min(3)))),
-            Err(error) if deadline <= Instant::now() => return Ok(Err(format!("no topic can be made: {error}"))),
+            Err(error) if deadline <= Instant::now() => {
+                return Ok(Err(format!("cannot create topic {topic}: {error}")));
+            }
             Err(_) => std::thread::sleep(TICK * 20),
         }
     }
 }
 
-/// What a client that is no producer does, until it is told to end.
-type Work = fn(&Arc<Context>, u64) -> Result<(), String>;
+/// The body of a consumer or probe thread.
+type Workload = fn(&Arc<Context>, u64) -> Result<(), String>;
 
-/// The threads of clients.
+/// The client threads.
 struct Load {
     producers: Vec<JoinHandle<Result<u64, String>>>,
     others: Vec<JoinHandle<Result<(), String>>>,
@@ -298,20 +302,20 @@ struct Load {
 impl Load {
     fn start(context: &Arc<Context>, members: Option<&Members>, table: Option<&Table>) -> Result<Self, Stopped> {
         let mut load = Self { producers: Vec::new(), others: Vec::new(), context: Arc::clone(context) };
-        let failed = |error| Stopped::Environment(format!("no thread can be started: {error}"));
-        for (id, sort) in PRODUCERS {
+        let failed = |error| Stopped::Environment(format!("cannot start a thread: {error}"));
+        for (id, kind) in PRODUCERS {
             let context = Arc::clone(context);
-            let work = move || produce(&context, id, sort);
+            let work = move || produce(&context, id, kind);
             load.producers.push(std::thread::Builder::new().spawn(work).map_err(failed)?);
         }
-        let others: [(u64, Work); 3] = [(FOLLOWER, read::follow), (SEEKER, read::hop), (PROBE, probe)];
+        let others: [(u64, Workload); 3] = [(FOLLOWER, read::follow), (SEEKER, read::hop), (PROBE, probe)];
         for (id, work) in others {
             let context = Arc::clone(context);
             load.others.push(std::thread::Builder::new().spawn(move || work(&context, id)).map_err(failed)?);
         }
-        for (place, members) in (0..MEMBERS).zip(members.into_iter().cycle().cloned()) {
+        for (slot, members) in (0..MEMBERS).zip(members.into_iter().cycle().cloned()) {
             let context = Arc::clone(context);
-            let work = move || members.take_turns(&context, place);
+            let work = move || members.run_slot(&context, slot);
             load.others.push(std::thread::Builder::new().spawn(work).map_err(failed)?);
         }
         for (writes, table) in [true, false].into_iter().zip(table.into_iter().cycle().cloned()) {
@@ -322,24 +326,23 @@ impl Load {
         Ok(load)
     }
 
-    /// Whether all of them are at work.
-    fn runs(&self) -> bool {
+    fn all_running(&self) -> bool {
         !self.producers.iter().any(JoinHandle::is_finished) && !self.others.iter().any(JoinHandle::is_finished)
     }
 
-    /// Ends all of them, the producers after every outcome is known. Gives how many never were.
+    /// Flushes and stops the producers, then stops the other clients. Returns the number of records without an outcome.
     fn stop(mut self, context: &Context) -> Result<u64, Stopped> {
         let panicked = |_| "a thread panicked".to_owned();
         context.stop.store(true, Ordering::Relaxed);
-        let mut left = 0;
+        let mut unresolved = 0;
         for thread in self.producers.drain(..) {
-            left += thread.join().map_err(panicked)??;
+            unresolved += thread.join().map_err(panicked)??;
         }
         context.quiet.store(true, Ordering::Relaxed);
         for thread in self.others.drain(..) {
             thread.join().map_err(panicked)??;
         }
-        Ok(left)
+        Ok(unresolved)
     }
 }
 
@@ -352,10 +355,10 @@ impl Drop for Load {
 
 fn check(interrupted: &AtomicBool, load: &Load) -> Result<(), Stopped> {
     check_interrupt(interrupted)?;
-    if load.runs() {
+    if load.all_running() {
         Ok(())
     } else {
-        Err(Stopped::Environment("a client ended by itself; its log says why".to_owned()))
+        Err(Stopped::Environment("a client exited unexpectedly; see the client logs".to_owned()))
     }
 }
 
@@ -367,27 +370,25 @@ fn binary(options: &Options) -> Result<PathBuf, String> {
     let binary = match &options.binary {
         Some(binary) => binary.clone(),
         None => {
-            let own = std::env::current_exe().map_err(|error| format!("this program can not find itself: {error}"))?;
+            let own = std::env::current_exe()
+                .map_err(|error| format!("cannot locate this executable: {error}; pass --binary"))?;
             own.with_file_name("tidelog")
         }
     };
     if binary.is_file() {
         Ok(binary)
     } else {
-        Err(format!(
-            "there is no program {}: build it with `cargo build --release`, or name it with --binary",
-            binary.display()
-        ))
+        Err(format!("cannot find {}; build it with `cargo build --release`, or pass --binary", binary.display()))
     }
 }
 
 fn kinds(options: &Options) -> Result<BTreeSet<Kind>, String> {
     let possible = |kind: &Kind| options.nodes > 1 || !kind.needs_links();
-    let Some(asked) = &options.nemesis else {
+    let Some(requested) = &options.nemesis else {
         return Ok(Kind::ALL.into_iter().filter(possible).collect());
     };
-    match asked.iter().find(|kind| !possible(kind)) {
-        Some(kind) => Err(format!("one node has no links: {} needs --nodes 2 or more", kind.name())),
-        None => Ok(asked.iter().copied().collect()),
+    match requested.iter().find(|kind| !possible(kind)) {
+        Some(kind) => Err(format!("nemesis {} needs --nodes 2 or more", kind.name())),
+        None => Ok(requested.iter().copied().collect()),
     }
 }

@@ -1,5 +1,8 @@
-//! A compacted topic as a table: one producer writes key after key and deletes some, and a reader reads it from its start to its end, again and
-//! again. Whoever does so knows of each key at least what was acknowledged before he began ([`tidelog_properties::tables`]).
+//! The compacted topic workload (`--table`).
+//!
+//! One producer writes and deletes keys while a consumer repeatedly reads the topic from start to end. For each key, a
+//! full read must return a value at least as recent as the last one acknowledged before the read started.
+//! [`tidelog_properties::tables`] checks this.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,145 +13,147 @@ use serde_json::{Value, json};
 use tidelog_properties::{Tables, Violation};
 
 use crate::context::Context;
-use crate::load::Sort;
-use crate::python::Asked;
-use crate::read::{Answer, asker};
+use crate::load::ProducerKind;
+use crate::python::RpcClient;
+use crate::read::{PollResponse, query_client};
 use crate::rng::Rng;
 
 const TOPIC: &str = "jepsen-table";
 const KEYS: u64 = 300;
-/// How long tombstones stay, and so how long a read may take that is to know of each.
-const TOMBSTONES_STAY: Duration = Duration::from_secs(15);
+/// The topic's `delete.retention.ms`. Only a read that finishes within this time must see every tombstone.
+const DELETE_RETENTION: Duration = Duration::from_secs(15);
 const TICK: Duration = Duration::from_millis(20);
 const POLL: Duration = Duration::from_millis(300);
-/// The one reader.
+/// The id of the only reader.
 const READER: u64 = 0;
-/// Fewer reads of the whole topic in a minute prove nothing.
-const READS_A_MINUTE: f64 = 2.0;
+/// A run with fewer full reads is vacuous.
+const READS_PER_MINUTE_MIN: f64 = 2.0;
 
 #[derive(Clone, Debug, Default)]
-struct Ledger {
+struct State {
     tables: Tables,
-    /// Keys that were deleted go on under other names, mostly.
+    /// The current name suffix of each key. It usually changes when the key is deleted.
     names: Vec<u64>,
-    /// The keys of records without an outcome, by version.
-    under_way: BTreeMap<u64, String>,
+    /// The keys of the records without an outcome, by version.
+    in_flight: BTreeMap<u64, String>,
     written: u64,
     acknowledged: u64,
-    /// How many records the last reader met.
-    met: u64,
+    last_read_records: u64,
 }
 
-/// The table of a run.
+/// A shared handle to the compacted topic workload.
 #[derive(Clone, Debug, Default)]
-pub struct Table(Arc<Mutex<Ledger>>);
+pub struct Table(Arc<Mutex<State>>);
 
-/// What was counted.
+/// The results of the compacted topic workload.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    ledger: Ledger,
+    state: State,
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ledger { written, acknowledged, met, tables, .. } = &self.ledger;
+        let State { written, acknowledged, last_read_records, tables, .. } = &self.state;
         write!(
             f,
-            "table: {written} records written, {acknowledged} acknowledged, {met} left at the end, {} times read",
+            "table: {written} records written, {acknowledged} acknowledged, {last_read_records} remaining \
+                 after compaction, {} full reads",
             tables.reads()
         )
     }
 }
 
 impl Tally {
-    /// Promises broken.
+    /// Returns the violations found.
     pub fn violations(&self) -> Vec<Violation> {
-        self.ledger.tables.violations()
+        self.state.tables.violations()
     }
 
-    /// Why nothing is proved by a run of this length.
+    /// Returns the reasons, if any, why a run of this length is vacuous.
     pub fn vacuous(&self, time: Duration) -> Vec<String> {
-        let Ledger { acknowledged, met, tables, .. } = &self.ledger;
-        let least = ((time.as_secs_f64() / 60.0 * READS_A_MINUTE) as u64).max(1);
-        let few = (tables.reads() < least).then(|| format!("the table was read {} times, not {least}", tables.reads()));
-        let whole = (met * 2 > *acknowledged)
-            .then(|| format!("{met} of {acknowledged} records of the table were never compacted"));
+        let State { acknowledged, last_read_records, tables, .. } = &self.state;
+        let minimum = ((time.as_secs_f64() / 60.0 * READS_PER_MINUTE_MIN) as u64).max(1);
+        let few = (tables.reads() < minimum).then(|| {
+            format!("only {} full reads of {TOPIC}; a conclusive run needs at least {minimum}", tables.reads())
+        });
+        let whole = (last_read_records * 2 > *acknowledged)
+            .then(|| format!("{last_read_records} of {acknowledged} records of {TOPIC} were never compacted"));
         few.into_iter().chain(whole).collect()
     }
 }
 
 impl Table {
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What came of it.
+    /// Returns the results so far.
     pub fn tally(&self) -> Tally {
-        Tally { ledger: self.lock().clone() }
+        Tally { state: self.lock().clone() }
     }
 
-    /// Makes the topic.
+    /// Creates the compacted topic.
     ///
     /// # Errors
-    /// If it can not be made in time, in a sentence.
+    /// Fails if the topic cannot be created within [`Context::patience`].
     pub fn create(&self, context: &Context, replicas: u32) -> Result<(), String> {
         self.lock().names = vec![0; KEYS as usize];
         let configs = json!({
             "cleanup.policy": "compact",
             "segment.ms": "1000",
             "min.cleanable.dirty.ratio": "0.01",
-            "delete.retention.ms": TOMBSTONES_STAY.as_millis().to_string(),
+            "delete.retention.ms": DELETE_RETENTION.as_millis().to_string(),
         });
-        let mut admin = asker(context, "table-admin")?;
-        let question = json!({"create": TOPIC, "partitions": 1, "replicas": replicas, "configs": configs});
+        let mut admin = query_client(context, "table-admin")?;
+        let request = json!({"create": TOPIC, "partitions": 1, "replicas": replicas, "configs": configs});
         let deadline = Instant::now() + context.patience;
-        while let Err(error) = admin.ask(&question, Duration::from_secs(10))? {
+        while let Err(error) = admin.request(&request, Duration::from_secs(10))? {
             if deadline <= Instant::now() {
-                return Err(format!("no compacted topic can be made: {error}"));
+                return Err(format!("cannot create topic {TOPIC}: {error}"));
             }
         }
         Ok(())
     }
 
-    /// Writes until it is told to stop, then waits for all outcomes.
+    /// Produces until the run stops, then flushes.
     ///
     /// # Errors
-    /// If its client does not start, or ends by itself, in a sentence.
+    /// Fails if the client process cannot be started or exits unexpectedly.
     pub fn write(&self, context: &Arc<Context>) -> Result<(), String> {
-        let failed = |error| format!("the producer of the table is gone: {error}");
+        let failed = |error| format!("the producer process for {TOPIC} failed: {error}");
         let mut rng = Rng::new(context.seed, "table");
-        let mut client = Sort::Idempotent.client(context, "table-producer").map_err(failed)?;
-        let lines = client.lines().ok_or("the producer of the table says nothing")?;
+        let mut client = ProducerKind::Idempotent.client(context, "table-producer").map_err(failed)?;
+        let lines = client.lines().ok_or("the table producer has no stdout")?;
         let table = self.clone();
-        let hears = std::thread::Builder::new().spawn(move || table.hear(lines)).map_err(failed)?;
-        let mut owed = 0.0;
+        let reporter = std::thread::Builder::new().spawn(move || table.handle_reports(lines)).map_err(failed)?;
+        let mut due = 0.0;
         while !context.stopping() {
             std::thread::sleep(TICK);
-            owed += context.rate as f64 * TICK.as_secs_f64();
-            let records: Vec<Value> = (0..owed as u64).map(|_| self.record(&mut rng)).collect();
-            owed = owed.fract();
-            client.say(&json!({"topic": TOPIC, "send": records})).map_err(failed)?;
+            due += context.rate as f64 * TICK.as_secs_f64();
+            let records: Vec<Value> = (0..due as u64).map(|_| self.record(&mut rng)).collect();
+            due = due.fract();
+            client.send(&json!({"topic": TOPIC, "send": records})).map_err(failed)?;
         }
-        client.say(&json!({"flush": context.patience.as_secs_f64()})).map_err(failed)?;
-        let left = hears.join().map_err(|_| "a thread panicked")?;
-        if left != Some(0) {
-            context.fatal(0, "records of the table have no outcome", false);
+        client.send(&json!({"flush": context.patience.as_secs_f64()})).map_err(failed)?;
+        let unresolved = reporter.join().map_err(|_| "a thread panicked")?;
+        if unresolved != Some(0) {
+            context.fatal(0, "some records of the compacted topic have no outcome", false);
         }
         Ok(())
     }
 
-    /// The next record, or tombstone.
+    /// Generates the next record or tombstone.
     fn record(&self, rng: &mut Rng) -> Value {
-        let mut ledger = self.lock();
-        ledger.written += 1;
-        let version = ledger.written;
+        let mut state = self.lock();
+        state.written += 1;
+        let version = state.written;
         let key = rng.below(KEYS);
-        let name = format!("{key}.{}", ledger.names[key as usize]);
+        let name = format!("{key}.{}", state.names[key as usize]);
         let deletes = rng.one_in(10);
-        ledger.tables.sent(&name, version, deletes);
-        ledger.under_way.insert(version, name.clone());
-        // Most that are deleted stay so: only then is a tombstone missed.
-        ledger.names[key as usize] += u64::from(deletes && !rng.one_in(5));
+        state.tables.sent(&name, version, deletes);
+        state.in_flight.insert(version, name.clone());
+        // Most deleted keys are never written again, because a later value would hide a missing tombstone.
+        state.names[key as usize] += u64::from(deletes && !rng.one_in(5));
         let padding = "v".repeat(rng.below(400) as usize);
         json!({
             "id": version, "partition": 0, "key": name, "value": (!deletes).then_some(padding),
@@ -156,81 +161,83 @@ impl Table {
         })
     }
 
-    /// Notes what the producer says. Gives how many records it gave up, once it was flushed.
-    fn hear(&self, lines: impl Iterator<Item = Value>) -> Option<u64> {
+    /// Records delivery reports until the flush. Returns the number of records that still have no outcome.
+    fn handle_reports(&self, lines: impl Iterator<Item = Value>) -> Option<u64> {
         for line in lines {
             for report in line["reports"].as_array().into_iter().flatten() {
-                let mut ledger = self.lock();
-                let key = report["id"].as_u64().and_then(|version| ledger.under_way.remove_entry(&version));
+                let mut state = self.lock();
+                let key = report["id"].as_u64().and_then(|version| state.in_flight.remove_entry(&version));
                 if let (Some((version, key)), None) = (key, report["error"].as_str()) {
-                    ledger.acknowledged += 1;
-                    ledger.tables.acked(&key, version, None);
+                    state.acknowledged += 1;
+                    state.tables.acked(&key, version, None);
                 }
             }
-            if let Some(left) = line["flushed"].as_u64() {
-                return Some(left);
+            if let Some(unresolved) = line["flushed"].as_u64() {
+                return Some(unresolved);
             }
         }
         None
     }
 
-    /// Reads the topic again and again until everybody is to stop.
+    /// Reads the whole topic repeatedly until the run stops.
     ///
     /// # Errors
-    /// If its client does not start, or ends by itself, in a sentence.
+    /// Fails if the client process cannot be started or exits unexpectedly.
     pub fn read(&self, context: &Arc<Context>) -> Result<(), String> {
-        let mut client = asker(context, "table-reader")?;
+        let mut client = query_client(context, "table-reader")?;
         while !context.quieting() {
             self.read_once(&mut client, &|| context.quieting())?;
         }
         Ok(())
     }
 
-    /// After everything has healed and nothing is written any more: reads it a last time. Gives a sentence if that does not come to an end.
+    /// Reads the whole topic a final time, and returns a message if that times out. Call this after the faults and the
+    /// producer have stopped.
     ///
     /// # Errors
-    /// If its client does not start, or ends by itself, in a sentence.
+    /// Fails if the client process cannot be started or exits unexpectedly.
     pub fn finish(&self, context: &Context) -> Result<Option<String>, String> {
         let deadline = Instant::now() + context.patience;
-        let whole = self.read_once(&mut asker(context, "table-last")?, &|| deadline <= Instant::now())?;
-        Ok((!whole).then(|| "the table could not be read to its end".to_owned()))
+        let whole = self.read_once(&mut query_client(context, "table-last")?, &|| deadline <= Instant::now())?;
+        Ok((!whole).then(|| "the compacted topic could not be read to its end".to_owned()))
     }
 
-    /// Reads from the start to the end, unless it is to give up.
-    fn read_once(&self, client: &mut Asked, gives_up: &dyn Fn() -> bool) -> Result<bool, String> {
-        let ask_high = |client: &mut Asked| {
-            let answer = client.ask(&json!({"watermarks": 0, "topic": TOPIC}), Duration::from_secs(5))?;
-            Ok::<_, String>(answer.ok().and_then(|answer| answer["high"].as_i64()))
+    /// Reads the topic from start to end. Returns false if `should_stop` interrupted the read.
+    fn read_once(&self, client: &mut RpcClient, should_stop: &dyn Fn() -> bool) -> Result<bool, String> {
+        let fetch_end_offset = |client: &mut RpcClient| {
+            let response = client.request(&json!({"watermarks": 0, "topic": TOPIC}), Duration::from_secs(5))?;
+            Ok::<_, String>(response.ok().and_then(|response| response["high"].as_i64()))
         };
         self.lock().tables.read_begins(READER);
-        let (began, mut met) = (Instant::now(), 0);
+        let (started, mut last_read_records) = (Instant::now(), 0);
         let high = loop {
-            match ask_high(client)? {
+            match fetch_end_offset(client)? {
                 Some(high) => break high,
-                None if gives_up() => return Ok(false),
+                None if should_stop() => return Ok(false),
                 None => {}
             }
         };
         let mut assigned = false;
-        while !gives_up() {
+        while !should_stop() {
             if !assigned {
-                assigned = client.ask(&json!({"assign": [[0, 0]], "topic": TOPIC}), Duration::from_secs(10))?.is_ok();
+                assigned =
+                    client.request(&json!({"assign": [[0, 0]], "topic": TOPIC}), Duration::from_secs(10))?.is_ok();
                 continue;
             }
-            let Ok(answer) = client.ask(&json!({"poll": 500}), POLL)? else { continue };
-            let answer: Answer = serde_json::from_value(answer)
-                .map_err(|error| format!("a client says what nobody understands: {error}"))?;
-            let mut ledger = self.lock();
-            for record in &answer.records {
+            let Ok(response) = client.request(&json!({"poll": 500}), POLL)? else { continue };
+            let response: PollResponse = serde_json::from_value(response)
+                .map_err(|error| format!("invalid poll response from a client process: {error}"))?;
+            let mut state = self.lock();
+            for record in &response.records {
                 let version = record.payload.headers.iter().find(|(name, _)| name == "version");
                 let version = version.and_then(|(_, value)| value.as_deref()?.parse().ok()).unwrap_or(0);
-                ledger.tables.seen(READER, record.payload.key.as_deref().unwrap_or_default(), version, record.offset);
-                met += 1;
+                state.tables.seen(READER, record.payload.key.as_deref().unwrap_or_default(), version, record.offset);
+                last_read_records += 1;
             }
-            // What stood at the end when it was reached is the newest of each key.
-            if answer.ends.iter().any(|(_, end)| *end >= high) {
-                ledger.tables.read_ends(READER, began.elapsed() < TOMBSTONES_STAY);
-                ledger.met = met;
+            // Once the read passes the end offset fetched at its start, it has seen the latest value of each key.
+            if response.ends.iter().any(|(_, end)| *end >= high) {
+                state.tables.read_ends(READER, started.elapsed() < DELETE_RETENTION);
+                state.last_read_records = last_read_records;
                 return Ok(true);
             }
         }

@@ -1,4 +1,4 @@
-//! What a run comes to: a verdict, an exit code, and figures.
+//! The result of a run: statistics, violations, the verdict and its exit code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -13,26 +13,27 @@ use crate::members::Tally;
 use crate::plan::Kind;
 use crate::table;
 
-/// Fewer acknowledged records than this prove nothing.
+/// A run with fewer acknowledged records is vacuous.
 pub const ACKNOWLEDGED_MIN: u64 = 100;
 
-/// How a run ended, the worst first.
+/// The outcome of a run, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Verdict {
-    /// Something here was missing, or broke, and nothing is known of the cluster.
+    /// A requirement was missing or the harness failed, so the cluster was not tested.
     Environment,
-    /// A promise was broken.
+    /// A guarantee was violated.
     Violation,
-    /// The cluster did not come back after all faults had ended, or a node ended by itself (one whose data is damaged: a violation).
+    /// The cluster did not recover after the faults ended, or a node exited unexpectedly. An exit because of damaged
+    /// data is a [`Verdict::Violation`] instead.
     Liveness,
-    /// Too little happened to prove anything.
+    /// Too little happened for the run to be conclusive.
     Vacuous,
-    /// Every promise was kept.
+    /// All checks passed.
     Pass,
 }
 
 impl Verdict {
-    /// What the process ends with.
+    /// Returns the process exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Pass => 0,
@@ -62,33 +63,33 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// What was counted in a history.
+/// Statistics of a history.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Figures {
-    /// Records that were to be sent.
+    /// Records passed to a producer.
     pub sent: u64,
-    /// Of them, acknowledged.
+    /// Records that were acknowledged.
     pub acknowledged: u64,
-    /// Of them, refused for good.
+    /// Records that were definitely rejected.
     pub failed: u64,
-    /// Of them, with an unknown outcome.
+    /// Records with an unknown outcome.
     pub unknown: u64,
-    /// Producer processes.
+    /// Producer processes that sent a record.
     pub sessions: u64,
-    /// Polls that returned.
+    /// Completed polls.
     pub polls: u64,
-    /// Records that they returned.
+    /// Records returned by polls.
     pub read: u64,
-    /// Answers to ListOffsets.
+    /// ListOffsets responses.
     pub offsets: u64,
-    /// The longest time between two acknowledgements, and when it began, in microseconds.
+    /// The longest gap between two acknowledgements, as (length, start) in microseconds.
     pub pause: (u64, u64),
-    /// The same of one partition, the worst of them.
+    /// The longest such gap within a single partition.
     pub partition_pause: (u64, u64),
 }
 
 impl Figures {
-    /// Counts.
+    /// Computes the statistics of `history`.
     pub fn of(history: &History) -> Self {
         let mut figures = Self::default();
         let mut sessions = BTreeSet::new();
@@ -122,89 +123,89 @@ impl Figures {
     }
 }
 
-/// The longest pause between two of these moments, and when it began.
+/// Returns the longest gap between consecutive times, as (length, start).
 fn longest_pause(mut times: Vec<u64>) -> (u64, u64) {
     times.sort_unstable();
     let pauses = times.windows(2).map(|pair| (pair[1].saturating_sub(pair[0]), pair[0]));
     pauses.max().unwrap_or_default()
 }
 
-/// Everything there is to say about a run.
+/// The report of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// What was counted.
+    /// Statistics of the history.
     pub figures: Figures,
-    /// Promises broken.
+    /// Violated guarantees.
     pub violations: Vec<Violation>,
-    /// What did not come back, a sentence each.
+    /// A message for each liveness failure.
     pub stuck: Vec<String>,
-    /// Why nothing is proved.
+    /// The reasons, if any, why the run is vacuous.
     pub vacuous: Vec<String>,
-    /// For each kind of fault how often it began and how often it struck.
+    /// For each kind of fault, how many were started and how many were effective.
     pub faults: BTreeMap<Kind, (u64, u64)>,
-    /// What was noticed beside the history.
+    /// Observations that are not part of the history.
     pub notes: Notes,
-    /// How long faults were made.
+    /// How long faults were injected.
     pub time: Duration,
-    /// What members of a group did, if there was one.
+    /// The results of `--groups`.
     pub members: Option<Tally>,
-    /// What became of the compacted topic, if there was one.
+    /// The results of `--table`.
     pub table: Option<table::Tally>,
 }
 
 impl Report {
-    /// Judges a history. `whole`: whether the final reads came to the end; if not, what they did not see is not held against
-    /// anybody.
-    pub fn judge(history: &History, whole: bool) -> Self {
-        let violations = if whole { judge(history) } else { judge(&history.clone().without_end()) };
+    /// Checks a history. If `fully_read` is false, the final read did not finish, and records that it did not reach are
+    /// not reported as lost.
+    pub fn judge(history: &History, fully_read: bool) -> Self {
+        let violations = if fully_read { judge(history) } else { judge(&history.clone().without_end()) };
         let figures = Figures::of(history);
         let mut vacuous = Vec::new();
         if figures.acknowledged < ACKNOWLEDGED_MIN {
             vacuous.push(format!(
-                "{} records were acknowledged, and {ACKNOWLEDGED_MIN} are the least that proves anything",
+                "only {} records were acknowledged; a conclusive run needs at least {ACKNOWLEDGED_MIN}",
                 figures.acknowledged
             ));
         }
         Self { figures, violations, vacuous, ..Self::default() }
     }
 
-    /// Adds what was noticed beside the history.
-    pub fn noticed(&mut self, notes: Notes) {
-        for sentence in &notes.broken_sequences {
-            let evidence = vec!["the log of the producer has more of it".to_owned()];
-            self.violations.push(Violation { kind: "sequence-broken", sentence: sentence.clone(), evidence });
+    /// Adds the observations that are not part of the history.
+    pub fn add_notes(&mut self, notes: Notes) {
+        for message in &notes.broken_sequences {
+            let evidence = vec!["see the producer's log for details".to_owned()];
+            self.violations.push(Violation { kind: "sequence-broken", sentence: message.clone(), evidence });
         }
         self.stuck.extend(notes.fatal.iter().cloned());
         self.notes = notes;
     }
 
-    /// Adds the nodes that ended by themselves, a sentence each. One that finds its own data damaged may have lost what was
-    /// acknowledged, and nobody can ask it any more: a broken promise, since a disk that keeps what it synced gives no cause for it.
+    /// Adds a message for each node that exited unexpectedly. An exit because of damaged data is a violation: the node
+    /// may have lost acknowledged records, although the disk preserved every synced write.
     pub fn add_deaths(&mut self, deaths: Vec<String>) {
-        for sentence in deaths {
-            if sentence.contains("the data is damaged") {
-                self.violations.push(Violation { kind: "damaged", sentence, evidence: Vec::new() });
+        for message in deaths {
+            if message.contains("the data is damaged") {
+                self.violations.push(Violation { kind: "damaged", sentence: message, evidence: Vec::new() });
             } else {
-                self.stuck.push(sentence);
+                self.stuck.push(message);
             }
         }
     }
 
-    /// Adds what came of the members of a group.
+    /// Adds the results of the consumer group workload.
     pub fn add_members(&mut self, members: Tally) {
         self.violations.extend(members.violations().iter().cloned());
         self.vacuous.extend(members.vacuous(self.time));
         self.members = Some(members);
     }
 
-    /// Adds what became of the compacted topic.
+    /// Adds the results of the compacted topic workload.
     pub fn add_table(&mut self, table: table::Tally) {
         self.violations.extend(table.violations());
         self.vacuous.extend(table.vacuous(self.time));
         self.table = Some(table);
     }
 
-    /// What it comes to.
+    /// Returns the worst verdict that applies.
     pub fn verdict(&self) -> Verdict {
         match (self.violations.is_empty(), self.stuck.is_empty(), self.vacuous.is_empty()) {
             (false, _, _) => Verdict::Violation,
@@ -223,11 +224,11 @@ impl fmt::Display for Report {
             "records: {} sent in {} sessions, {} acknowledged, {} failed, {} unknown",
             it.sent, it.sessions, it.acknowledged, it.failed, it.unknown
         )?;
-        writeln!(f, "reads: {} records in {} polls, {} answers about offsets", it.read, it.polls, it.offsets)?;
+        writeln!(f, "reads: {} records in {} polls, {} ListOffsets responses", it.read, it.polls, it.offsets)?;
         let seconds = |micros: u64| format!("{}.{:03} s", micros / 1_000_000, micros / 1000 % 1000);
         writeln!(
             f,
-            "longest pause of acknowledged writes: {}, from {} on; of one partition: {}, from {} on",
+            "longest gap between acknowledgements: {} (at {}); in one partition: {} (at {})",
             seconds(it.pause.0),
             seconds(it.pause.1),
             seconds(it.partition_pause.0),
@@ -235,13 +236,13 @@ impl fmt::Display for Report {
         )?;
         if !self.faults.is_empty() {
             let mut line = String::new();
-            for (kind, (begun, struck)) in &self.faults {
-                write!(line, " {} {struck}/{begun}", kind.name())?;
+            for (kind, (started, effective)) in &self.faults {
+                write!(line, " {} {effective}/{started}", kind.name())?;
             }
-            writeln!(f, "faults that struck, of those that began:{line}")?;
+            writeln!(f, "faults (effective/started):{line}")?;
             writeln!(
                 f,
-                "leader changes seen: {}; consumers told that their position is not there: {}",
+                "leader changes seen: {}; consumer positions out of range: {}",
                 self.notes.leader_changes, self.notes.positions_lost
             )?;
         }
@@ -254,11 +255,11 @@ impl fmt::Display for Report {
         for violation in &self.violations {
             writeln!(f, "{violation}")?;
         }
-        for sentence in &self.stuck {
-            writeln!(f, "stuck: {sentence}")?;
+        for message in &self.stuck {
+            writeln!(f, "stuck: {message}")?;
         }
-        for sentence in &self.vacuous {
-            writeln!(f, "vacuous: {sentence}")?;
+        for message in &self.vacuous {
+            writeln!(f, "vacuous: {message}")?;
         }
         write!(f, "verdict: {}", self.verdict())
     }

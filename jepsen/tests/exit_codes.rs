@@ -1,4 +1,4 @@
-//! A good history passes, and one that was tampered with does not: the program's own exit codes, without a cluster.
+//! Tests the program's exit codes on valid and tampered histories, without a cluster.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -27,7 +27,7 @@ fn seen(value: u64) -> Seen {
     Seen { offset: value as i64, value: Some(value), digest: value, timestamp: 5 }
 }
 
-/// One producer, one final reader; `tamper` may change what the reader was told.
+/// Builds a history with one producer and a final read. `tamper` may alter the records that were read.
 fn history(tamper: impl FnOnce(&mut Vec<Seen>)) -> History {
     let mut history = History::new();
     for value in 0..RECORDS {
@@ -46,57 +46,57 @@ fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_tidelog-jepsen"))
 }
 
-fn judged(name: &str, history: &History) -> Output {
+fn checked(name: &str, history: &History) -> Output {
     let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.jsonl"));
     std::fs::write(&file, history.to_json_lines()).expect("the file can be written");
     program().arg("--judge").arg(file).output().expect("the program runs")
 }
 
-fn ends_with(output: &Output, code: i32, words: &str) {
+fn assert_exit(output: &Output, code: i32, expected: &str) {
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(code), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains(words), "{text}");
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]
 fn a_good_history_passes() {
-    ends_with(&judged("good", &history(|_| {})), 0, "verdict: pass");
+    assert_exit(&checked("good", &history(|_| {})), 0, "verdict: pass");
 }
 
 #[test]
-fn a_lost_value_is_3() {
+fn a_lost_value_exits_with_3() {
     let lose = |records: &mut Vec<Seen>| records.retain(|seen| seen.offset != 77);
-    ends_with(&judged("lost", &history(lose)), 3, "lost-write");
+    assert_exit(&checked("lost", &history(lose)), 3, "lost-write");
 }
 
 #[test]
-fn a_doubled_value_is_3() {
+fn a_duplicated_value_exits_with_3() {
     let double = |records: &mut Vec<Seen>| records[78] = Seen { offset: 78, ..records[77].clone() };
-    ends_with(&judged("doubled", &history(double)), 3, "duplicate");
+    assert_exit(&checked("doubled", &history(double)), 3, "duplicate");
 }
 
 #[test]
-fn two_values_the_wrong_way_round_are_3() {
+fn reordered_values_exit_with_3() {
     let swap = |records: &mut Vec<Seen>| {
         let (a, b) = (records[10].offset, records[11].offset);
         records.swap(10, 11);
         (records[10].offset, records[11].offset) = (a, b);
     };
-    ends_with(&judged("swapped", &history(swap)), 3, "verdict: violation");
+    assert_exit(&checked("swapped", &history(swap)), 3, "verdict: violation");
 }
 
 #[test]
-fn changed_bytes_are_3() {
-    ends_with(&judged("changed", &history(|records| records[5].digest ^= 1)), 3, "wrong-bytes");
+fn changed_bytes_exit_with_3() {
+    assert_exit(&checked("changed", &history(|records| records[5].digest ^= 1)), 3, "wrong-bytes");
 }
 
 #[test]
-fn a_history_in_which_nothing_happened_is_7() {
-    ends_with(&judged("empty", &History::new()), 7, "0 records were acknowledged");
+fn an_empty_history_exits_with_7() {
+    assert_exit(&checked("empty", &History::new()), 7, "0 records were acknowledged");
 }
 
 #[test]
-fn what_is_missing_is_1_and_one_sentence() {
+fn environment_errors_exit_with_1_and_one_line() {
     let cases: [&[&str]; 4] = [
         &["--judge", "/nonexistent/history"],
         &["--python", "/nonexistent/python"],
@@ -105,19 +105,22 @@ fn what_is_missing_is_1_and_one_sentence() {
     ];
     for arguments in cases {
         let output = program().args(arguments).output().expect("the program runs");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {said}");
-        assert_eq!(said.lines().count(), 1, "{arguments:?}: {said}");
-        assert!(said.contains("nonexistent") || said.contains("/bin/false") || said.contains("not empty"), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
+        assert_eq!(stderr.lines().count(), 1, "{arguments:?}: {stderr}");
+        assert!(
+            stderr.contains("nonexistent") || stderr.contains("/bin/false") || stderr.contains("not empty"),
+            "{stderr}"
+        );
     }
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn words_that_nobody_reads_are_no_panic_and_no_success() {
+fn unwritable_stdout_fails_without_panicking() {
     let lost = |full: bool| -> std::process::Stdio {
         if full {
-            return std::fs::File::options().write(true).open("/dev/full").expect("it is there").into();
+            return std::fs::File::options().write(true).open("/dev/full").expect("/dev/full exists").into();
         }
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
@@ -138,25 +141,25 @@ fn words_that_nobody_reads_are_no_panic_and_no_success() {
     for (full, code) in [(false, 141), (true, 1)] {
         let help = program().arg("--help").stdout(lost(full)).output().expect("the program runs");
         assert_eq!(help.status.code(), Some(code));
-        let judged = program().arg("--judge").arg(&good).stdout(lost(full)).output().expect("the program runs");
-        let said = String::from_utf8_lossy(&judged.stderr);
-        assert_eq!(judged.status.code(), Some(code), "{said}");
-        assert_eq!(said.contains("could not write to stdout"), full, "{said}");
-        // What is wrong is told by the exit code all the same.
-        let judged = program().arg("--judge").arg(&bad).stdout(lost(full)).output().expect("the program runs");
-        assert_eq!(judged.status.code(), Some(3));
+        let checked = program().arg("--judge").arg(&good).stdout(lost(full)).output().expect("the program runs");
+        let stderr = String::from_utf8_lossy(&checked.stderr);
+        assert_eq!(checked.status.code(), Some(code), "{stderr}");
+        assert_eq!(stderr.contains("could not write to stdout"), full, "{stderr}");
+        // A violation keeps its exit code even if the report cannot be printed.
+        let checked = program().arg("--judge").arg(&bad).stdout(lost(full)).output().expect("the program runs");
+        assert_eq!(checked.status.code(), Some(3));
     }
 }
 
 #[test]
-fn what_a_last_read_had_no_time_for_is_not_missing() {
+fn records_beyond_an_unfinished_final_read_are_not_lost() {
     let mut history = History::new();
     for value in 0..RECORDS {
         let id = history.invoke(Process(1), value, send(value, value / 100));
         history.complete(id, value, Outcome::Sent { offset: Some(value as i64) });
     }
-    let asked = Op::Offsets { topic: "t".to_owned(), partition: 0, which: Which::Latest };
-    let id = history.invoke(Process(3), RECORDS, asked);
+    let list_offsets = Op::Offsets { topic: "t".to_owned(), partition: 0, which: Which::Latest };
+    let id = history.invoke(Process(3), RECORDS, list_offsets);
     history.complete(id, RECORDS, Outcome::Offsets { offset: Some(RECORDS as i64), timestamp: None });
     let poll = Poll { consumer: 2, topic: "t".to_owned(), partition: 0, from_offset: 0, is_final: true };
     let id = history.invoke(Process(2), RECORDS, Op::Poll(poll));

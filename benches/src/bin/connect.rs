@@ -1,4 +1,5 @@
-//! What connectors cost: a file goes through a topic into another file, by our worker and by Java's, each beside a node of its own.
+//! Measures a Connect worker that copies a file through a topic into another file. `--java` repeats this with Apache
+//! Kafka's worker. Each worker gets its own tidelog broker.
 //!
 //! ```text
 //! cargo build --release --bin tidelog
@@ -6,8 +7,9 @@
 //! cargo run --release -p tidelog-benches --bin connect -- target/release/tidelog --idle 500
 //! ```
 //!
-//! DIR holds the jars of Apache Kafka's Connect (`connect-runtime`, `connect-file`, `connect-json` and what they need); Java's worker gets the memory
-//! that its start script gives it. With `--idle N` a worker has N sources and N sinks, whose files do not change.
+//! DIR holds the jars of Kafka Connect: `connect-runtime`, `connect-file`, `connect-json` and their dependencies. The
+//! Java worker gets the heap size of its standard start script. `--idle N` instead measures a worker with N sources and
+//! N sinks whose files do not change.
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -22,76 +24,74 @@ use clap::{Parser, ValueEnum};
 use tidelog_benches::figures::load;
 use tidelog_benches::node::{Node, Scratch, cpu, free_port, memory_mib};
 
-/// How long one worker may take.
-const PATIENCE: Duration = Duration::from_secs(1_800);
-/// After that time idle connectors have nothing left to do.
-const RESTS_AFTER: Duration = Duration::from_secs(20);
-/// Bytes of a line.
-const LINE: usize = 100;
+const TIMEOUT: Duration = Duration::from_secs(1_800);
+/// How long idle connectors get to finish their startup work.
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+const LINE_BYTES: usize = 100;
 
-/// Measures connectors.
+/// Measure the throughput and resource use of a Connect worker
 #[derive(Debug, Parser)]
 struct Args {
-    /// The program of node and worker.
+    /// Run the broker and the worker from this tidelog executable
     binary: PathBuf,
-    /// A directory with the jars of Kafka's Connect [default: only our worker]
+    /// Also measure Apache Kafka's worker, using the Kafka Connect jars in this directory
     #[arg(long, value_name = "DIR")]
     java: Option<PathBuf>,
-    /// How many MiB of lines of 100 bytes.
+    /// Copy this many MiB of 100-byte lines
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     mib: u64,
-    /// How values are written into records.
+    /// Convert keys and values to this format
     #[arg(long, value_enum, default_value_t = Format::Json)]
     format: Format,
-    /// Instead: how many sources and as many sinks have nothing to do.
+    /// Measure this many idle sources and as many idle sinks instead of copying a file
     #[arg(long, default_value_t = 0)]
     idle: usize,
-    /// Where to make the directories.
+    /// Create the data directories here
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Format {
-    /// With schemas.
+    /// Use JsonConverter, with schemas
     Json,
     String,
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args = Args::parse();
-    println!("{} at the start", load());
+    println!("start: {}", load());
     let scratch = Scratch::new(&args.dir, "connect")?;
     if args.idle > 0 {
         idle(&args, scratch.path())?;
     } else {
         let lines = write_lines(&scratch.path().join("in"), args.mib * 1024 * 1024)?;
         let ours = [args.binary.clone().into(), "connect".into(), "standalone".into()];
-        carry(&args, scratch.path(), "tidelog", &ours, lines)?;
+        copy_file(&args, scratch.path(), "tidelog", &ours, lines)?;
         if let Some(jars) = &args.java {
             let mut jars: OsString = jars.into();
             jars.push("/*");
             let class = "org.apache.kafka.connect.cli.ConnectStandalone";
             let java =
                 ["java", "-Xms256M", "-Xmx2G", "-cp"].map(OsString::from).into_iter().chain([jars, class.into()]);
-            carry(&args, scratch.path(), "java", &java.collect::<Vec<_>>(), lines)?;
+            copy_file(&args, scratch.path(), "java", &java.collect::<Vec<_>>(), lines)?;
         }
     }
-    println!("{} at the end", load());
+    println!("end: {}", load());
     Ok(())
 }
 
 fn write_lines(file: &Path, bytes: u64) -> io::Result<u64> {
     let mut file = BufWriter::new(File::create_new(file)?);
-    let lines = bytes / LINE as u64;
+    let lines = bytes / LINE_BYTES as u64;
     for number in 0..lines {
-        writeln!(file, "{number:010} {}", "x".repeat(LINE - 12))?;
+        writeln!(file, "{number:010} {}", "x".repeat(LINE_BYTES - 12))?;
     }
     file.flush()?;
     Ok(lines)
 }
 
-/// A worker that does not outlive this value.
+/// A worker process that is killed on drop.
 struct Worker(Child);
 
 impl Worker {
@@ -105,7 +105,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // Both fail if it has ended and was waited for.
+        // These fail only if the process was already reaped.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -123,7 +123,7 @@ fn worker_file(node: &Node, format: Format) -> String {
     )
 }
 
-fn carry(args: &Args, scratch: &Path, name: &str, command: &[OsString], lines: u64) -> Result<(), Box<dyn Error>> {
+fn copy_file(args: &Args, scratch: &Path, name: &str, command: &[OsString], lines: u64) -> Result<(), Box<dyn Error>> {
     let dir = scratch.join(name);
     fs::create_dir(&dir)?;
     let mut node = Node::start(&args.binary, &dir.join("data"), free_port()?)?;
@@ -131,32 +131,33 @@ fn carry(args: &Args, scratch: &Path, name: &str, command: &[OsString], lines: u
     fs::write(dir.join("worker"), worker_file(&node, args.format))?;
     fs::write(dir.join("source"), "name=source\nconnector.class=FileStreamSource\nfile=../in\ntopic=lines\n")?;
     fs::write(dir.join("sink"), "name=sink\nconnector.class=FileStreamSink\nfile=out\ntopics=lines\n")?;
-    let (out, whole) = (dir.join("out"), fs::metadata(scratch.join("in"))?.len());
-    let begun = Instant::now();
+    let (out, total) = (dir.join("out"), fs::metadata(scratch.join("in"))?.len());
+    let started = Instant::now();
     let mut worker = Worker::start(command, &dir, &["worker", "source", "sink"].map(str::to_owned))?;
     let mut first = None;
     loop {
         let length = fs::metadata(&out).map_or(0, |file| file.len());
         if length > 0 && first.is_none() {
-            first = Some(begun.elapsed());
+            first = Some(started.elapsed());
         }
-        if length >= whole {
+        if length >= total {
             break;
         }
         if let Some(status) = worker.0.try_wait()? {
-            return Err(format!("the worker ended with {status}: {}", fs::read_to_string(dir.join("log"))?).into());
+            return Err(format!("the worker exited with {status}: {}", fs::read_to_string(dir.join("log"))?).into());
         }
-        if begun.elapsed() > PATIENCE {
-            return Err(format!("{name}: {length} of {whole} bytes after {PATIENCE:?}").into());
+        if started.elapsed() > TIMEOUT {
+            return Err(format!("{name} copied only {length} of {total} bytes in {TIMEOUT:?}").into());
         }
         thread::sleep(Duration::from_millis(if first.is_none() { 2 } else { 50 }));
     }
-    let took = begun.elapsed().as_secs_f64();
+    let took = started.elapsed().as_secs_f64();
     let process = worker.0.id();
     println!(
-        "{name}: {:.1} s, {:.1} MB/s; {:.2} CPU seconds per million lines, {:.2} of the broker; {} MiB at most; first line after {} ms",
+        "{name}: {:.1} s, {:.1} MB/s; CPU-s per million lines: worker {:.2}, broker {:.2}; {} MiB peak; first \
+             line after {} ms",
         took,
-        whole as f64 / 1e6 / took,
+        total as f64 / 1e6 / took,
         cpu(process)?.as_secs_f64() * 1e6 / lines as f64,
         node.cpu()?.as_secs_f64() * 1e6 / lines as f64,
         memory_mib(process)?.1,
@@ -182,23 +183,23 @@ fn idle(args: &Args, dir: &Path) -> Result<(), Box<dyn Error>> {
             files.push(name);
         }
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let command = [args.binary.clone().into(), "connect".into(), "standalone".into()];
     let worker = Worker::start(&command, dir, &files)?;
     while (0..args.idle).any(|nth| fs::metadata(dir.join(format!("out{nth}"))).map_or(0, |file| file.len()) == 0) {
-        if begun.elapsed() > PATIENCE {
-            return Err("not every line came".into());
+        if started.elapsed() > TIMEOUT {
+            return Err("timed out waiting for every sink to write its line".into());
         }
         thread::sleep(Duration::from_millis(100));
     }
-    println!("{} lines went through as many topics within {:.1} s", args.idle, begun.elapsed().as_secs_f64());
-    thread::sleep(RESTS_AFTER);
+    println!("all {} sinks wrote their first line within {:.1} s", args.idle, started.elapsed().as_secs_f64());
+    thread::sleep(SETTLE_TIME);
     let before = (cpu(worker.0.id())?, node.cpu()?);
     let span = Duration::from_secs(30);
     thread::sleep(span);
     let percent = |busy: Duration| 100.0 * busy.as_secs_f64() / span.as_secs_f64();
     println!(
-        "{} idle sources and as many sinks: {:.1} % of a core, {} MiB; {:.1} % of a core for the broker",
+        "{} idle sources and as many sinks: worker {:.1} % of a core, {} MiB; broker {:.1} % of a core",
         args.idle,
         percent(cpu(worker.0.id())? - before.0),
         memory_mib(worker.0.id())?.0,

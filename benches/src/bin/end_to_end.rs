@@ -1,22 +1,25 @@
-//! What a real client gets from brokers, beside what the disk gives and what the client can: one run, in turns.
+//! Measures end-to-end throughput with a real client, against the limits of the disk and of the client.
 //!
-//! - *raw*: 1 MiB of noise appended to a new file, then `fdatasync`, again and again.
-//! - *null*: librdkafka against a broker that frames, decodes, acknowledges and forgets (see `sink`).
-//! - *one node*: librdkafka against `tidelog node`, alone.
-//! - *three nodes*: against three of them on this machine and this disk, each partition on all three.
-//! - *peer*: against any broker, if `--peer` says where.
+//! Each repeat measures these targets in turn:
 //!
-//! The client is confluent-kafka for Python: 1 KiB values of noise, `acks=all`, idempotent, no compression, everything else as
-//! librdkafka has it. Each repeat is on empty directories, until `--seconds` have passed or `--gib` are produced, whichever is
-//! first, and ends when all is acknowledged. Then the page cache lets go of the data (what the nodes themselves keep in memory
-//! stays), and the same client library reads all of it back. Then as much again is produced while another client reads what
-//! comes (*tailing*: until it has read all), and at `--rate` records a second it is measured how long after one client handed a
-//! record over another has it (*delay*; a record that was handed over late counts from when it was due). MB are 10^6 bytes of
-//! values.
+//! - *raw*: appends 1 MiB of random bytes to a file and calls `fdatasync`, in a loop.
+//! - *null*: librdkafka against a broker that decodes, acknowledges and discards requests (see `sink`).
+//! - *one node*: librdkafka against a single `tidelog node`.
+//! - *three nodes*: librdkafka against three nodes that share this machine and disk, with replication factor 3.
+//! - *peer*: librdkafka against the broker given with `--peer`.
 //!
-//! Of several nodes CPU, writes and syncs are added up. *Written* is what the system counts for the processes (`write_bytes`)
-//! until the last acknowledgement: what a node writes to its segments later is not in it, zeros written in advance are.
-//! *Syncs* are counted by the nodes (`GET /metrics`); a write with `O_DSYNC` is one.
+//! The client is confluent-kafka for Python, with random 1 KiB values, `acks=all`, idempotence, no compression, and
+//! otherwise librdkafka's defaults. Each broker target starts empty and goes through four phases:
+//!
+//! 1. *produce*: runs for `--seconds` or until `--gib` is reached, then waits for all acknowledgements.
+//! 2. *catch-up*: evicts the data from the page cache, but not from the brokers' memory, and reads it all back.
+//! 3. *tailing*: produces the same amount again while a consumer follows, until the consumer has read it all.
+//! 4. *delay*: produces `--rate` records per second and measures the time from producer to consumer. A record that is
+//!    sent late counts from its scheduled time.
+//!
+//! MB means 10^6 bytes of record values. CPU time, writes and syncs are summed over all nodes. *Written* is the
+//! kernel's `write_bytes` up to the last acknowledgement, so it includes zeros written for preallocation but not later
+//! segment writes. *Syncs* come from `GET /metrics`, where an `O_DSYNC` write counts as one.
 //!
 //! ```text
 //! cargo build --release --bin tidelog
@@ -40,46 +43,46 @@ use tidelog_benches::{requests, sink};
 const TOPIC: &str = "end-to-end";
 const RAW_WRITE_BYTES: usize = 1024 * 1024;
 const GIB: u64 = 1024 * 1024 * 1024;
-/// How many times what is produced must fit on the disk: three replicas, and the journals.
-const COPIES: u64 = 8;
-/// For how many seconds the delay is measured at most.
+/// The free space required, as a multiple of `--gib`. It covers three replicas and their journals.
+const SPACE_FACTOR: u64 = 8;
+/// The maximum duration of the delay phase.
 const DELAY_SECONDS: f64 = 10.0;
 
-/// Measures throughput from end to end.
+/// Measure end-to-end throughput and delay with librdkafka
 #[derive(Debug, Parser)]
 struct Args {
-    /// The node's program.
+    /// Benchmark this tidelog executable
     binary: PathBuf,
-    /// Where to make the data directories; on the disk to be measured.
+    /// Create the data directories here, on the disk to measure
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// For how many seconds each is measured at most.
+    /// Limit each produce phase to this many seconds
     #[arg(long, default_value_t = 30.0)]
     seconds: f64,
-    /// How much is produced at most, in GiB.
+    /// Limit each produce phase to this many GiB
     #[arg(long, default_value_t = 2.0)]
     gib: f64,
-    /// At how many records a second the delay from one client to another is measured.
+    /// Measure the producer-to-consumer delay at this many records per second
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// How often all of it is done.
+    /// Repeat all measurements this many times
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
-    /// Partitions of the topic.
+    /// Create the topic with this many partitions
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     partitions: u32,
-    /// A Python that has the package confluent_kafka.
+    /// Run clients with this Python interpreter, which needs the confluent-kafka package
     #[arg(long, default_value = "python3")]
     python: PathBuf,
-    /// Another broker to measure; a topic named end-to-end is created there, and deleted.
+    /// Also measure the broker at this address; a topic named end-to-end is created and deleted there
     #[arg(long, value_name = "HOST:PORT")]
     peer: Option<String>,
-    /// On how many of its brokers each partition is.
+    /// Use this replication factor on the peer
     #[arg(long, default_value_t = 1)]
     peer_replicas: u32,
 }
 
-/// What is measured of each; what one lacks is nothing.
+/// The results for one target. Metrics that do not apply are `None`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     produced: Option<f64>,
@@ -98,13 +101,13 @@ struct Sample {
     delay_p99: Option<f64>,
 }
 
-/// A line of the table: its name, and where it stands in a [`Sample`].
+/// A row of the result table: its label and the [`Sample`] field that it shows.
 type Row = (&'static str, fn(&Sample) -> Option<f64>);
 
 const ROWS: [Row; 14] = [
     ("produce MB/s", |sample| sample.produced),
-    ("  over raw", |sample| sample.over_raw),
-    ("  over null", |sample| sample.over_null),
+    ("  ratio to raw", |sample| sample.over_raw),
+    ("  ratio to null", |sample| sample.over_null),
     ("  client CPU-s/GB", |sample| sample.client_cpu),
     ("  broker CPU-s/GB", |sample| sample.broker_cpu),
     ("  syncs/s", |sample| sample.syncs),
@@ -118,30 +121,35 @@ const ROWS: [Row; 14] = [
     ("  99th percentile", |sample| sample.delay_p99),
 ];
 
-const SIDES: [&str; 5] = ["raw", "null", "one node", "three nodes", "peer"];
+const TARGETS: [&str; 5] = ["raw", "null", "one node", "three nodes", "peer"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args = Args::parse();
     let python = Python::find(args.python.clone())?;
     let space = rustix::fs::statvfs(&args.dir)?;
-    let (free, needed) = (space.f_bavail.saturating_mul(space.f_frsize), COPIES * args.bytes() + GIB);
+    let (free, needed) = (space.f_bavail.saturating_mul(space.f_frsize), SPACE_FACTOR * args.bytes() + GIB);
     if free < needed {
         let gib = |bytes| bytes as f64 / GIB as f64;
-        return Err(format!("{:.1} GiB are free, {:.1} are needed: a smaller --gib", gib(free), gib(needed)).into());
+        return Err(format!(
+            "{:.1} GiB of disk space is free, but {:.1} GiB is needed; use a smaller --gib",
+            gib(free),
+            gib(needed)
+        )
+        .into());
     }
     let sink = sink::start(i32::try_from(args.partitions)?)?;
-    println!("{} at the start", load());
-    let mut samples: [Vec<Sample>; SIDES.len()] = Default::default();
+    println!("start: {}", load());
+    let mut samples: [Vec<Sample>; TARGETS.len()] = Default::default();
     for nth in 1..=args.repeats {
-        let mut sides = vec![raw(&args)?, null(&args, &python, sink)?];
-        sides.push(nodes(&args, &python, 1)?);
-        sides.push(nodes(&args, &python, 3)?);
-        sides.extend(args.peer.as_deref().map(|peer| another(&args, &python, peer)).transpose()?);
-        let (raw, null) = (sides[0].produced, sides[1].produced);
-        for (samples, mut side) in samples.iter_mut().zip(sides) {
-            let over = |other: Option<f64>| side.produced.zip(other).map(|(this, other)| this / other);
-            (side.over_raw, side.over_null) = (over(raw), over(null));
-            samples.push(side);
+        let mut targets = vec![raw(&args)?, null(&args, &python, sink)?];
+        targets.push(nodes(&args, &python, 1)?);
+        targets.push(nodes(&args, &python, 3)?);
+        targets.extend(args.peer.as_deref().map(|peer| measure_peer(&args, &python, peer)).transpose()?);
+        let (raw, null) = (targets[0].produced, targets[1].produced);
+        for (samples, mut target) in samples.iter_mut().zip(targets) {
+            let over = |other: Option<f64>| target.produced.zip(other).map(|(this, other)| this / other);
+            (target.over_raw, target.over_null) = (over(raw), over(null));
+            samples.push(target);
         }
         println!("repeat {nth} of {} done; {}", args.repeats, load());
     }
@@ -157,23 +165,23 @@ impl Args {
 
 fn print(args: &Args, samples: &[Vec<Sample>]) {
     println!(
-        "at most {} s or {} GiB each, {} partitions; median of {}, least to most",
+        "up to {} s or {} GiB per phase, {} partitions; median (min-max) of {} repeats",
         args.seconds, args.gib, args.partitions, args.repeats
     );
-    let sides = || SIDES.iter().zip(samples).filter(|(_, samples)| !samples.is_empty());
+    let targets = || TARGETS.iter().zip(samples).filter(|(_, samples)| !samples.is_empty());
     print!("{:<22}", "");
-    sides().for_each(|(name, _)| print!("{name:>22}"));
+    targets().for_each(|(name, _)| print!("{name:>22}"));
     println!();
     for (name, of) in ROWS {
         print!("{name:<22}");
-        for (_, samples) in sides() {
+        for (_, samples) in targets() {
             print!("{:>22}", spread(samples.iter().filter_map(of).collect()));
         }
         println!();
     }
 }
 
-/// The median, and of several the least and the most.
+/// Formats the median, with the minimum and maximum if there are several values.
 fn spread(mut values: Vec<f64>) -> String {
     values.sort_unstable_by(f64::total_cmp);
     let short = |value: f64| if value < 10.0 { format!("{value:.2}") } else { format!("{value:.0}") };
@@ -192,13 +200,13 @@ fn megabytes(bytes: u64, took: Duration) -> f64 {
     bytes as f64 / 1e6 / took.as_secs_f64()
 }
 
-/// Seconds of CPU for each GB.
+/// Returns CPU seconds per GB.
 fn per_gb(busy: Duration, bytes: u64) -> f64 {
     busy.as_secs_f64() / (bytes as f64 / 1e9)
 }
 
-/// What others left to be written is written before the next is measured.
-fn settle(dir: &Path) -> io::Result<()> {
+/// Flushes the file system, so that earlier writes do not affect the next measurement.
+fn sync_disk(dir: &Path) -> io::Result<()> {
     Ok(syncfs(File::open(dir)?)?)
 }
 
@@ -206,20 +214,20 @@ fn raw(args: &Args) -> io::Result<Sample> {
     let scratch = Scratch::new(&args.dir, "end-to-end-raw")?;
     let mut file = File::create_new(scratch.path().join("raw"))?;
     let block = requests::value(1, 1, RAW_WRITE_BYTES);
-    settle(&args.dir)?;
-    let (begun, mut written) = (Instant::now(), 0);
-    while written < args.bytes() && begun.elapsed().as_secs_f64() < args.seconds {
+    sync_disk(&args.dir)?;
+    let (started, mut written) = (Instant::now(), 0);
+    while written < args.bytes() && started.elapsed().as_secs_f64() < args.seconds {
         file.write_all(&block)?;
         file.sync_data()?;
         written += block.len() as u64;
     }
-    Ok(Sample { produced: Some(megabytes(written, begun.elapsed())), ..Sample::default() })
+    Ok(Sample { produced: Some(megabytes(written, started.elapsed())), ..Sample::default() })
 }
 
 fn null(args: &Args, python: &Python, sink: SocketAddr) -> io::Result<Sample> {
     let own = std::process::id();
     let client = python.producer(&sink.to_string(), TOPIC, args.partitions, args.seconds, args.bytes())?;
-    settle(&args.dir)?;
+    sync_disk(&args.dir)?;
     let before = cpu(own)?;
     let done = client.go()?;
     let busy = cpu(own)?.saturating_sub(before);
@@ -234,12 +242,12 @@ fn produced(done: Done) -> Sample {
     }
 }
 
-fn another(args: &Args, python: &Python, peer: &str) -> io::Result<Sample> {
+fn measure_peer(args: &Args, python: &Python, peer: &str) -> io::Result<Sample> {
     python.create(peer, TOPIC, args.partitions, args.peer_replicas)?;
-    let sample = exchange(args, python, peer, || Ok(Counted::default()), || Ok(()));
+    let sample = measure_brokers(args, python, peer, || Ok(Counters::default()), || Ok(()));
     python.delete(peer, TOPIC)?;
     let unknown = |sample| Sample { broker_cpu: None, written: None, serving_cpu: None, ..sample };
-    // Its syncs are not counted either.
+    // The peer's sync counts are not available either.
     sample.map(|sample| Sample { syncs: None, journal_block: None, ..unknown(sample) })
 }
 
@@ -249,37 +257,40 @@ fn nodes(args: &Args, python: &Python, count: u32) -> io::Result<Sample> {
     let bootstrap: Vec<String> = nodes.0.iter().map(|(node, _)| node.address().to_string()).collect();
     let bootstrap = bootstrap.join(",");
     python.create(&bootstrap, TOPIC, args.partitions, count)?;
-    exchange(args, python, &bootstrap, || counted(&nodes), || forget(scratch.path()))
+    measure_brokers(args, python, &bootstrap, || counters(&nodes), || evict_page_cache(scratch.path()))
 }
 
-/// Produces, lets the page cache go, and reads back.
-fn exchange(
+/// Runs the produce, catch-up, tailing and delay phases.
+fn measure_brokers(
     args: &Args,
     python: &Python,
     bootstrap: &str,
-    counted: impl Fn() -> io::Result<Counted>,
-    forget: impl FnOnce() -> io::Result<()>,
+    counters: impl Fn() -> io::Result<Counters>,
+    evict_page_cache: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Sample> {
     let producer = python.producer(bootstrap, TOPIC, args.partitions, args.seconds, args.bytes())?;
-    settle(&args.dir)?;
-    let before = counted()?;
+    sync_disk(&args.dir)?;
+    let before = counters()?;
     let done = producer.go()?;
-    let brokers = counted()?.since(before);
+    let brokers = counters()?.since(before);
 
     let consumer = python.consumer(bootstrap, TOPIC, args.partitions)?;
-    forget()?;
-    let before = counted()?;
+    evict_page_cache()?;
+    let before = counters()?;
     let read = consumer.go()?;
-    let serving = counted()?.since(before);
+    let serving = counters()?.since(before);
     if read.bytes < done.bytes {
-        return Err(io::Error::other(format!("LOST: {} bytes were produced, {} are there", done.bytes, read.bytes)));
+        return Err(io::Error::other(format!(
+            "data loss: produced {} bytes, but read back {}",
+            done.bytes, read.bytes
+        )));
     }
     let tailed = tail(args, python, bootstrap)?;
-    let (half, most) = python.delay(bootstrap, TOPIC, args.partitions, args.seconds.min(DELAY_SECONDS), args.rate)?;
+    let (median, p99) = python.delay(bootstrap, TOPIC, args.partitions, args.seconds.min(DELAY_SECONDS), args.rate)?;
     Ok(Sample {
         tailed: Some(tailed),
-        delay_median: Some(half),
-        delay_p99: Some(most),
+        delay_median: Some(median),
+        delay_p99: Some(p99),
         broker_cpu: Some(per_gb(brokers.cpu, done.bytes)),
         syncs: Some(brokers.syncs as f64 / done.took.as_secs_f64()),
         journal_block: Some(brokers.journal_bytes as f64 / 1024.0 / brokers.journal_blocks as f64),
@@ -291,33 +302,33 @@ fn exchange(
     })
 }
 
-/// Produces while another client reads; MB/s until it has read all.
+/// Produces while a consumer follows. Returns MB/s up to the moment the consumer has read everything.
 fn tail(args: &Args, python: &Python, bootstrap: &str) -> io::Result<f64> {
-    // It has written a record to each partition before it says that it is ready.
+    // The producer writes one record to each partition before it reports that it is ready.
     let producer = python.producer(bootstrap, TOPIC, args.partitions, args.seconds, args.bytes())?;
     let mut follower = python.follower(bootstrap, TOPIC, args.partitions)?;
-    settle(&args.dir)?;
-    let begun = Instant::now();
+    sync_disk(&args.dir)?;
+    let started = Instant::now();
     follower.begin()?;
     let done = producer.go()?;
-    follower.tell(done.bytes)?;
+    follower.stop_after(done.bytes)?;
     let read = follower.done()?;
-    let took = begun.elapsed();
+    let took = started.elapsed();
     if read.bytes != done.bytes {
         let (read, done) = (read.bytes, done.bytes);
-        return Err(io::Error::other(format!("{done} bytes were produced, {read} came")));
+        return Err(io::Error::other(format!("produced {done} bytes, but the tailing consumer read {read}")));
     }
     Ok(megabytes(done.bytes, took))
 }
 
-/// Writes what is dirty, and tells the page cache that none of the files is wanted.
-fn forget(dir: &Path) -> io::Result<()> {
-    settle(dir)?;
+/// Flushes the nodes' files and evicts them from the page cache.
+fn evict_page_cache(dir: &Path) -> io::Result<()> {
+    sync_disk(dir)?;
     for data in std::fs::read_dir(dir)? {
         for file in std::fs::read_dir(data?.path())? {
             match File::open(file?.path()) {
                 Ok(file) => fadvise(&file, 0, None, Advice::DontNeed)?,
-                // Removed since it was listed.
+                // The file was removed after it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -326,9 +337,9 @@ fn forget(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What nodes did since they were started, added up.
+/// Counters since startup, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counted {
+struct Counters {
     cpu: Duration,
     written: u64,
     syncs: u64,
@@ -336,7 +347,7 @@ struct Counted {
     journal_bytes: u64,
 }
 
-impl Counted {
+impl Counters {
     fn since(self, before: Self) -> Self {
         Self {
             cpu: self.cpu.saturating_sub(before.cpu),
@@ -348,8 +359,8 @@ impl Counted {
     }
 }
 
-fn counted(nodes: &Nodes) -> io::Result<Counted> {
-    let mut sum = Counted::default();
+fn counters(nodes: &Nodes) -> io::Result<Counters> {
+    let mut sum = Counters::default();
     for (node, admin) in &nodes.0 {
         sum.cpu += node.cpu()?;
         sum.written += node.written()?;
@@ -364,12 +375,12 @@ fn counted(nodes: &Nodes) -> io::Result<Counted> {
 fn metrics(admin: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect(admin)?;
     stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 fn counter(metrics: &str, name: &str) -> io::Result<u64> {
     let found = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-    found.ok_or_else(|| io::Error::other(format!("no {name} in what a node tells")))
+    found.ok_or_else(|| io::Error::other(format!("metric {name} is missing from a node's /metrics")))
 }

@@ -1,8 +1,9 @@
-//! What a broker costs whose partitions are idle, one build beside another.
+//! Measures the cost of idle partitions, and compares builds.
 //!
-//! Each program in turn gets an empty directory and so many partitions without a record, or several of it make a cluster, with a replica of
-//! each partition on every broker; then nobody asks for anything. Printed are the CPU time a broker takes meanwhile, its memory, and how long
-//! it takes to be ready again after `kill -9` of all; of several the most. Of several programs also the ratio of each to the first.
+//! For each executable, the benchmark starts an empty broker or cluster, creates partitions with a replica on every
+//! broker, and then sends no requests. It prints a broker's CPU use and memory, and its time to become ready after all
+//! brokers are killed with SIGKILL. For a cluster it prints the maximum over the brokers. Each further executable is
+//! also shown as a ratio to the first.
 //!
 //! ```text
 //! cargo build --release
@@ -26,51 +27,51 @@ use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::time::Timestamp;
 
-/// The most partitions of one topic.
+/// The maximum partition count of one topic.
 const TOPIC_PARTITIONS: u32 = 1_000;
-/// Within that time after the last change a broker has nothing left to do.
-const RESTS_AFTER: Duration = Duration::from_secs(15);
+/// How long a broker gets to finish background work after the last change.
+const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-/// Measures brokers with idle partitions.
+/// Measure brokers with idle partitions
 #[derive(Debug, Parser)]
 struct Args {
-    /// Builds of `tidelog`.
+    /// Benchmark these tidelog executables, comparing each with the first
     #[arg(required = true)]
     programs: Vec<PathBuf>,
-    /// How many partitions.
+    /// Create this many partitions
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     partitions: u32,
-    /// How many brokers.
+    /// Start this many brokers
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=9))]
     brokers: u32,
-    /// Each partition has a record, whose age retention looks at.
+    /// Write one record to each partition, so that retention has something to check
     #[arg(long)]
     records: bool,
-    /// A setting of the brokers.
+    /// Pass this setting to the brokers
     #[arg(long, value_name = "KEY=VALUE")]
     config: Vec<String>,
-    /// How long to look at it.
+    /// Measure for this many seconds
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Where to make the data directories.
+    /// Create the data directories here
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
 }
 
-/// What one broker costs.
+/// The resource use of one broker.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     /// Percent of a core.
     core: f64,
-    /// MiB.
+    /// Resident memory in MiB.
     memory: f64,
-    /// Seconds.
-    back: f64,
+    /// Seconds from restart to ready.
+    restart: f64,
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args = Args::parse();
-    println!("{} at the start", load());
+    println!("start: {}", load());
     let mut first = None;
     for program in &args.programs {
         let cost = measure(&args, program).map_err(|error| format!("{}: {error}", program.display()))?;
@@ -79,17 +80,17 @@ fn main() -> Result<(), Box<dyn Error>> {
             program.display(),
             cost.core,
             cost.memory,
-            cost.back
+            cost.restart
         );
         let Some(before) = first.replace(first.unwrap_or(cost)) else { continue };
         println!(
-            "  over the first: CPU {:.3}, memory {:.2}, ready {:.2}",
+            "  ratio to the first: CPU {:.3}, memory {:.2}, ready {:.2}",
             cost.core / before.core,
             cost.memory / before.memory,
-            cost.back / before.back
+            cost.restart / before.restart
         );
     }
-    println!("{} at the end", load());
+    println!("end: {}", load());
     Ok(())
 }
 
@@ -98,50 +99,50 @@ fn measure(args: &Args, program: &Path) -> io::Result<Cost> {
     let flags: Vec<String> = args.config.iter().flat_map(|config| ["--config".to_owned(), config.clone()]).collect();
     let Nodes(nodes) = Nodes::start(program, scratch.path(), args.brokers, &flags)?;
     let mut client = Client::connect(nodes[0].0.address())?;
-    let mut left = args.partitions;
-    while left > 0 {
-        let some = left.min(TOPIC_PARTITIONS);
-        let topic = format!("idle-{left}");
-        client.create_topic(&topic, some.cast_signed(), args.brokers as i16)?;
+    let mut remaining = args.partitions;
+    while remaining > 0 {
+        let count = remaining.min(TOPIC_PARTITIONS);
+        let topic = format!("idle-{remaining}");
+        client.create_topic(&topic, count.cast_signed(), args.brokers as i16)?;
         if args.records {
-            write(&mut client, &topic, some)?;
+            write(&mut client, &topic, count)?;
         }
-        left -= some;
+        remaining -= count;
     }
     drop(client);
-    thread::sleep(RESTS_AFTER);
+    thread::sleep(SETTLE_TIME);
     let before: Vec<Duration> = nodes.iter().map(|(node, _)| node.cpu()).collect::<io::Result<_>>()?;
     thread::sleep(Duration::from_secs(args.seconds));
-    let mut cost = Cost { core: 0.0, memory: 0.0, back: 0.0 };
+    let mut cost = Cost { core: 0.0, memory: 0.0, restart: 0.0 };
     for ((node, _), before) in nodes.iter().zip(before) {
         let busy = node.cpu()?.saturating_sub(before);
         cost.core = cost.core.max(busy.as_secs_f64() * 100.0 / args.seconds as f64);
         cost.memory = cost.memory.max(node.memory_mib()?.0 as f64);
     }
-    let mut again = Vec::new();
+    let mut restarted = Vec::new();
     for (node, _) in nodes {
-        again.push(node.start_again()?);
+        restarted.push(node.start_again()?);
     }
-    for node in &mut again {
-        cost.back = cost.back.max(node.ready()?.as_secs_f64());
+    for node in &mut restarted {
+        cost.restart = cost.restart.max(node.ready()?.as_secs_f64());
     }
-    for node in again {
+    for node in restarted {
         node.stop()?;
     }
     Ok(cost)
 }
 
-/// Writes a record of now to each partition.
+/// Writes one record with the current timestamp to each partition.
 fn write(client: &mut Client, topic: &str, partitions: u32) -> io::Result<()> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_err(io::Error::other)?;
     let mut batch = Builder::new();
     batch.push(Timestamp(now.as_millis() as i64), None, Some(b"idle"), &[]);
     let batch = batch.build();
-    let ResponseBody::Produce(answer) =
-        client.ask(&requests::produce_each(topic, (0..partitions).map(|_| batch.clone())))?
+    let ResponseBody::Produce(response) =
+        client.call(&requests::produce_each(topic, (0..partitions).map(|_| batch.clone())))?
     else {
-        return Err(io::Error::other("an answer to another question"));
+        return Err(io::Error::other("unexpected response type"));
     };
-    let refused = answer.responses.iter().flat_map(|topic| &topic.partition_responses).find(|it| it.error_code != 0);
-    refused.map_or(Ok(()), |refused| Err(io::Error::other(format!("not produced: {refused:?}"))))
+    let rejected = response.responses.iter().flat_map(|topic| &topic.partition_responses).find(|it| it.error_code != 0);
+    rejected.map_or(Ok(()), |rejected| Err(io::Error::other(format!("produce failed: {rejected:?}"))))
 }

@@ -1,17 +1,17 @@
-//! How long a produce takes, beside how long the disk takes for the same: one run, in turns.
+//! Measures produce latency against the latency of a durable write to the same disk.
 //!
-//! - *raw, cached*: 4 KiB written to the next place of a file that was filled with zeros before, then `fdatasync`.
-//! - *raw, direct*: the same in one write with `O_DIRECT` and `O_DSYNC`, which is how the node writes its journal.
-//! - *produce*: a request with one batch of one 1 KiB record, `acks=all`, no linger, one connection, until its answer was read.
+//! - *raw, cached*: a sequential 4 KiB write into a zero-filled file, followed by `fdatasync`.
+//! - *raw, direct*: the same write with `O_DIRECT` and `O_DSYNC`, which is how a node writes its journal.
+//! - *produce*: the round trip of a request with one 1 KiB record, `acks=all` and no linger, on one connection.
 //!
-//! A produce is begun by a schedule (`--rate` a second) that does not wait for what was begun before, and its span counts from
-//! the moment it was due: a stall counts for everything that was due in it. *sending late* is how much of that had passed when
-//! it was sent: the clock, the scheduler and a full socket. A raw write is begun at the same rate if the disk keeps up, else as
-//! soon as the one before is done, and its span counts from its beginning: that flatters the disk. They take turns in
-//! `--slices` slices, because the disk changes from one minute to the next.
+//! Produce requests are sent open-loop at `--rate` per second, and latency counts from the scheduled send time, so a
+//! stall counts against every request scheduled during it. *sending late* is the part that passed before the request
+//! was sent, because of timers, the scheduler or a full socket. Raw writes follow the same schedule but wait for the
+//! previous write and count from their actual start, which favours the disk. Disk speed drifts, so the three
+//! measurements alternate in `--slices` slices.
 //!
-//! Also: from starting the process to its greeting (which it gives once it is ready), on an empty directory and again after
-//! the run; resident memory; and with `--idle` what the node takes while nothing is asked of its `--partitions`.
+//! The benchmark also reports resident memory and the time from process start to ready, both on an empty directory and
+//! after the run. With `--idle`, it reports the node's CPU use while there are no requests.
 //!
 //! ```text
 //! cargo build --release --bin tidelog
@@ -39,34 +39,34 @@ const RECORD_BYTES: usize = 1024;
 const RAW_WRITE_BYTES: usize = 4096;
 const RAW_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Measures the latency of produces beside that of the disk.
+/// Measure produce latency against the disk's write latency
 #[derive(Debug, Parser)]
 struct Args {
-    /// The node's program.
+    /// Benchmark this tidelog executable
     binary: PathBuf,
-    /// Where to make the data directory; on the disk to be measured.
+    /// Create the data directory here, on the disk to measure
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// For how many seconds each of the two is measured.
+    /// Run each of the three measurements for this many seconds
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// How many are begun a second.
+    /// Start this many requests or writes per second
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// In how many slices they take turns.
+    /// Split each measurement into this many alternating slices
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..))]
     slices: u32,
-    /// Partitions of the topic, produced to in turn.
+    /// Produce to this many partitions, round-robin
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     partitions: i32,
-    /// Seconds without any request before the run, after which memory is read.
+    /// Stay idle for this many seconds first, and report CPU use and memory
     #[arg(long, default_value_t = 0)]
     idle: u64,
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
     let args = Args::parse();
-    println!("{} at the start", load());
+    println!("start: {}", load());
     let scratch = Scratch::new(&args.dir, "latency")?;
     let data = scratch.path().join("data");
     let mut node = Node::start(&args.binary, &data, free_port()?)?;
@@ -79,8 +79,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     if args.seconds > 0 {
         measure(&mut client, scratch.path(), &args)?;
-        let (now, most) = node.memory_mib()?;
-        println!("memory after the run: {now} MiB resident, {most} at most");
+        let (now, peak) = node.memory_mib()?;
+        println!("memory after the run: {now} MiB resident, {peak} MiB peak");
     }
     drop(client);
     let address = node.address();
@@ -88,7 +88,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut node = Node::start(&args.binary, &data, address)?;
     println!("start to ready, after a clean stop: {} ms", millis(node.ready()?));
     node.stop()?;
-    println!("{} at the end", load());
+    println!("end: {}", load());
     Ok(())
 }
 
@@ -96,9 +96,9 @@ fn idle(node: &Node, args: &Args) -> io::Result<()> {
     let before = node.cpu()?;
     thread::sleep(Duration::from_secs(args.idle));
     let busy = node.cpu()?.saturating_sub(before);
-    let (now, most) = node.memory_mib()?;
+    let (now, peak) = node.memory_mib()?;
     println!(
-        "{} partitions, {} s idle: {now} MiB resident, {most} at most; {:.2} % of a core",
+        "{} partitions, {} s idle: {now} MiB resident, {peak} MiB peak; {:.2} % of a core",
         args.partitions,
         args.idle,
         100.0 * ratio(busy, Duration::from_secs(args.idle))
@@ -106,7 +106,7 @@ fn idle(node: &Node, args: &Args) -> io::Result<()> {
     Ok(())
 }
 
-/// When what is due.
+/// A schedule of `count` operations at `rate` per second.
 #[derive(Clone, Copy, Debug)]
 struct Schedule {
     begin: Instant,
@@ -145,18 +145,18 @@ fn measure(client: &mut Client, dir: &Path, args: &Args) -> io::Result<()> {
         raw_direct.extend(raw_slice(slice, schedule(), |at, block| direct.write_all_at(block, at))?);
         let Schedule { begin, rate, count } = schedule();
         let steady = steady::produce(client, &frames, begin, rate, |nth| nth < count)?;
-        produced.extend(steady.answered);
+        produced.extend(steady.latencies);
         late.extend(steady.late);
     }
     let (cached, direct) = (raw_cached.summary(), raw_direct.summary());
     let (produced, late) = (produced.summary(), late.summary());
-    println!("{} s each at up to {} a second in {} slices, in ms; {}", args.seconds, args.rate, args.slices, load());
+    println!("latency in ms, {} s each at up to {}/s in {} slices; {}", args.seconds, args.rate, args.slices, load());
     println!("                       {SUMMARY_HEAD}");
     println!("raw, cached            {cached}");
     println!("raw, direct            {direct}");
     println!("produce, acks=all      {produced}");
     println!("  sending late         {late}");
-    for (name, raw) in [("produce over cached", cached), ("produce over direct", direct)] {
+    for (name, raw) in [("produce / cached   ", cached), ("produce / direct   ", direct)] {
         println!(
             "{name}             {:>9.2} {:>9.2} {:>9.2} {:>9.2} {:>9.2}",
             ratio(produced.mean, raw.mean),
@@ -169,7 +169,7 @@ fn measure(client: &mut Client, dir: &Path, args: &Args) -> io::Result<()> {
     Ok(())
 }
 
-/// Every write past the page cache, and durable when it is done.
+/// Open flags for writes that bypass the page cache and are durable on completion.
 const DIRECT: i32 = OFlags::DIRECT.union(OFlags::DSYNC).bits().cast_signed();
 
 fn fill(path: &Path) -> io::Result<()> {
@@ -182,7 +182,7 @@ fn fill(path: &Path) -> io::Result<()> {
 }
 
 fn raw_slice(slice: Duration, schedule: Schedule, write: impl Fn(u64, &[u8]) -> io::Result<()>) -> io::Result<Spans> {
-    // Twice as much as is written, for a part of it that begins where O_DIRECT wants it to.
+    // Allocate twice the size, to get a block with the alignment that O_DIRECT requires.
     let memory = vec![0x5a; 2 * RAW_WRITE_BYTES];
     let skip = memory.as_ptr().align_offset(RAW_WRITE_BYTES);
     let block = &memory[skip..skip + RAW_WRITE_BYTES];
@@ -192,9 +192,9 @@ fn raw_slice(slice: Duration, schedule: Schedule, write: impl Fn(u64, &[u8]) -> 
         if schedule.begin.elapsed() > slice {
             break;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         write(u64::from(nth) * RAW_WRITE_BYTES as u64 % RAW_FILE_BYTES, block)?;
-        spans.add(begun.elapsed());
+        spans.add(started.elapsed());
     }
     Ok(spans)
 }

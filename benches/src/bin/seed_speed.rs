@@ -1,10 +1,10 @@
-//! How much faster or slower one simulator is than another, on the same saved runs.
+//! Compares the speed of two simulator builds on the same saved runs.
 //!
-//! OLD and NEW are two builds of `tidelog-sim`. Each replays every file of `--draw`, in one thread, one after the other: a file by
-//! the one, the same file by the other. Which of them is first changes from file to file and from round to round, so that what
-//! else the machine does falls on both. A round is all files by both. Printed are the ratios NEW / OLD, median and extremes over
-//! the rounds: of the CPU time (user and system, in ticks of 10 ms: good to a thousandth or so over a round), and of the wall
-//! time. The steps are those brokers took: a version that takes more of them for the same run may be slower for that alone.
+//! In each round, OLD and NEW replay every file in `--draw` on one thread. They alternate file by file, and swap the
+//! order each time, so that background load affects both equally. The output is the median, minimum and maximum over
+//! the rounds of NEW / OLD for CPU time, wall time and broker steps. CPU time is user plus system time in 10 ms ticks,
+//! which is accurate to about 0.1 % over a round. A build that takes more steps for the same run may be slower for that
+//! reason alone.
 //!
 //! ```text
 //! cargo build --release -p tidelog-sim
@@ -20,34 +20,34 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use tidelog_benches::figures::load;
 
-/// What the kernel counts CPU time in.
+/// The unit of CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Compares the speed of two simulators on saved runs.
+/// Compare the speed of two simulator builds on saved runs
 #[derive(Debug, Parser)]
 struct Args {
-    /// The build to compare with.
+    /// Use this tidelog-sim executable as the baseline
     old: PathBuf,
-    /// The build that is compared.
+    /// Compare this tidelog-sim executable with the baseline
     new: PathBuf,
-    /// The folder with the saved runs.
+    /// Replay the saved runs in this directory
     #[arg(long, default_value = "sim/draws/v1")]
     draw: PathBuf,
-    /// How many rounds.
+    /// Run this many rounds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// How many of the files, in the order of their names; all without it.
+    /// Replay only this many files, in name order [default: all]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     files: Option<u32>,
 }
 
-/// What one build took for a round.
+/// The totals of one build for a replay or a round.
 #[derive(Clone, Copy, Debug, Default)]
-struct Spent {
+struct Usage {
     cpu: Duration,
     wall: Duration,
     steps: u64,
-    /// Records that were acknowledged, and judged.
+    /// Acknowledged records that were checked.
     acked: u64,
 }
 
@@ -70,65 +70,66 @@ fn compare(args: &Args) -> Result<(), Box<dyn Error>> {
     files.sort();
     files.truncate(args.files.map_or(usize::MAX, |files| files as usize));
     let Some(first) = files.first() else {
-        return Err(format!("{} holds no saved run (*.txt)", args.draw.display()).into());
+        return Err(format!("{} contains no saved runs (*.txt)", args.draw.display()).into());
     };
-    println!("{} at the start; {} files, {} rounds", load(), files.len(), args.rounds);
-    // Both programs are in the page cache before anything counts.
+    println!("start: {}; {} files, {} rounds", load(), files.len(), args.rounds);
+    // Warm the page cache with both executables.
     for program in [&args.old, &args.new] {
         replay(program, first)?;
     }
-    let mut rounds: Vec<[Spent; 2]> = Vec::new();
+    let mut rounds: Vec<[Usage; 2]> = Vec::new();
     for round in 0..args.rounds as usize {
-        let mut spent = [Spent::default(); 2];
+        let mut usage = [Usage::default(); 2];
         for (nth, file) in files.iter().enumerate() {
             let first = (nth + round) % 2;
             for which in [first, 1 - first] {
                 let took = replay([&args.old, &args.new][which], file)?;
-                spent[which].cpu += took.cpu;
-                spent[which].wall += took.wall;
-                spent[which].steps += took.steps;
-                spent[which].acked += took.acked;
+                usage[which].cpu += took.cpu;
+                usage[which].wall += took.wall;
+                usage[which].steps += took.steps;
+                usage[which].acked += took.acked;
             }
         }
-        let [old, new] = spent;
+        let [old, new] = usage;
         let seconds = |span: Duration| span.as_secs_f64();
         println!(
-            "round {}: old {:.2} s of CPU, {:.2} s; new {:.2} s of CPU, {:.2} s",
+            "round {}: old {:.2} s CPU, {:.2} s wall; new {:.2} s CPU, {:.2} s wall",
             round + 1,
             seconds(old.cpu),
             seconds(old.wall),
             seconds(new.cpu),
             seconds(new.wall)
         );
-        rounds.push(spent);
+        rounds.push(usage);
     }
-    println!("NEW / OLD          median     least      most");
-    show("CPU time", &rounds, |spent| spent.cpu.as_secs_f64());
-    show("wall time", &rounds, |spent| spent.wall.as_secs_f64());
-    show("steps", &rounds, |spent| spent.steps as f64);
+    println!("NEW / OLD          median       min       max");
+    print_ratios("CPU time", &rounds, |usage| usage.cpu.as_secs_f64());
+    print_ratios("wall time", &rounds, |usage| usage.wall.as_secs_f64());
+    print_ratios("steps", &rounds, |usage| usage.steps as f64);
     for (which, name) in ["old", "new"].into_iter().enumerate() {
-        let cpu: f64 = rounds.iter().map(|spent| spent[which].cpu.as_secs_f64()).sum();
-        let acked: u64 = rounds.iter().map(|spent| spent[which].acked).sum();
+        let cpu: f64 = rounds.iter().map(|usage| usage[which].cpu.as_secs_f64()).sum();
+        let acked: u64 = rounds.iter().map(|usage| usage[which].acked).sum();
         let (seeds, acked) = ((rounds.len() * files.len() * 60) as f64 / cpu, acked as f64 / cpu);
         println!(
-            "{name}: {seeds:.1} seeds a minute on one core, {acked:.0} acknowledged records judged per CPU-second"
+            "{name}: {seeds:.1} seeds per minute on one core, {acked:.0} acknowledged records checked per \
+                 CPU-second"
         );
     }
-    println!("{} at the end", load());
+    println!("end: {}", load());
     Ok(())
 }
 
-fn show(what: &str, rounds: &[[Spent; 2]], of: impl Fn(&Spent) -> f64) {
+fn print_ratios(label: &str, rounds: &[[Usage; 2]], of: impl Fn(&Usage) -> f64) {
     let mut ratios: Vec<f64> = rounds.iter().map(|[old, new]| of(new) / of(old)).collect();
     ratios.sort_by(f64::total_cmp);
     let median = (ratios[(ratios.len() - 1) / 2] + ratios[ratios.len() / 2]) / 2.0;
-    println!("  {what:<15} {median:>7.4}   {:>7.4}   {:>7.4}", ratios[0], ratios[ratios.len() - 1]);
+    println!("  {label:<15} {median:>7.4}   {:>7.4}   {:>7.4}", ratios[0], ratios[ratios.len() - 1]);
 }
 
-/// Replays a file, which must pass: a run that ends early is no measure.
-fn replay(program: &Path, file: &Path) -> Result<Spent, Box<dyn Error>> {
-    let before = children()?;
-    let begun = Instant::now();
+/// Replays a saved run. It must pass, because a run that ends early would distort the timing.
+fn replay(program: &Path, file: &Path) -> Result<Usage, Box<dyn Error>> {
+    let before = children_cpu_time()?;
+    let started = Instant::now();
     let output = Command::new(program)
         .arg("replay")
         .arg(file)
@@ -136,26 +137,26 @@ fn replay(program: &Path, file: &Path) -> Result<Spent, Box<dyn Error>> {
         .stderr(Stdio::inherit())
         .output()
         .map_err(|error| format!("{}: {error}", program.display()))?;
-    let wall = begun.elapsed();
-    let cpu = children()?.saturating_sub(before);
-    let said = String::from_utf8_lossy(&output.stdout);
+    let wall = started.elapsed();
+    let cpu = children_cpu_time()?.saturating_sub(before);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     if !output.status.success() {
-        return Err(format!("{} replay {}: {}\n{said}", program.display(), file.display(), output.status).into());
+        return Err(format!("{} replay {}: {}\n{stdout}", program.display(), file.display(), output.status).into());
     }
-    let words: Vec<&str> = said.split_whitespace().collect();
-    let count = |what: &str| {
-        let pair = words.windows(2).find(|pair| pair[1].trim_end_matches(',') == what);
+    let words: Vec<&str> = stdout.split_whitespace().collect();
+    let count = |label: &str| {
+        let pair = words.windows(2).find(|pair| pair[1].trim_end_matches(',') == label);
         let count = pair.and_then(|pair| pair[0].parse().ok());
-        count.ok_or_else(|| format!("{} does not count its {what}: {said}", program.display()))
+        count.ok_or_else(|| format!("the output of {} has no count of {label}: {stdout}", program.display()))
     };
-    Ok(Spent { cpu, wall, steps: count("steps")?, acked: count("records")? })
+    Ok(Usage { cpu, wall, steps: count("steps")?, acked: count("records")? })
 }
 
-/// The CPU time of all children that have ended: fields 16 and 17 of `/proc/self/stat` (proc(5)).
-fn children() -> Result<Duration, Box<dyn Error>> {
+/// Returns the CPU time of all reaped children: fields 16 and 17 of `/proc/self/stat` (proc(5)).
+fn children_cpu_time() -> Result<Duration, Box<dyn Error>> {
     let stat = fs::read_to_string("/proc/self/stat")?;
-    // The second field is a name, which may hold spaces.
-    let (_, fields) = stat.rsplit_once(')').ok_or("/proc/self/stat has no name")?;
+    // The second field is the command name, which may contain spaces.
+    let (_, fields) = stat.rsplit_once(')').ok_or("cannot parse /proc/self/stat")?;
     let ticks = fields.split_whitespace().skip(13).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?;
     Ok(TICK * ticks)
 }

@@ -1,56 +1,56 @@
-//! The files of one disk, in memory: what was written, and what of it would be there after the power is lost.
+//! An in-memory file system that tracks which writes would survive a power loss.
 //!
-//! A write goes to a cache. Syncing a file makes its bytes and its length durable; syncing the directory makes durable which names
-//! there are. When the power is lost, every cached sector may or may not have reached the disk, a new length may or may not, and of
-//! the changes of names a first part, as of a journal.
+//! Writes go to a cache. Syncing a file makes its data and length durable, and syncing the directory makes the file
+//! names durable. On power loss, each cached sector and each unsynced length may or may not persist. A prefix of the
+//! unsynced directory changes persists, as in a journaling file system. Synced state always survives.
 //!
-//! Promises: what was synced is there. One directory, no links; offsets and lengths in bytes. Not known here: FUSE.
+//! There is a single directory and there are no links. Offsets and lengths are in bytes. This module is independent of
+//! FUSE.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::rng::Rng;
 
-/// A page of a file.
 const PAGE: usize = 4096;
-/// What a disk writes whole or not at all.
+/// The unit of atomic writes.
 const SECTOR: usize = 512;
-/// No file is longer: a length beyond it is a mistake.
+/// The maximum file length. A larger one indicates a bug in the caller.
 const LENGTH_MAX: u64 = 1 << 40;
 
-/// How many pages a disk that lies has only promised.
-const PROMISED_MAX: usize = 512;
+/// How many pages a lying disk keeps volatile after acknowledging them as durable.
+const FALSELY_ACKED_PAGES_MAX: usize = 512;
 
-/// Names a file for as long as it is somewhere; never used again.
+/// An inode number. Numbers are never reused.
 pub(super) type Ino = u64;
 
 type Page = Box<[u8; PAGE]>;
 
-/// A file: what is durable, and what hides it until it is, too. A page that is missing is zero.
+/// A file's durable pages, overlaid by its cached pages. Missing pages read as zeros.
 #[derive(Debug, Default)]
 struct File {
     durable: BTreeMap<u64, Page>,
     durable_length: u64,
-    /// `None`: zero.
+    /// `None` is a page of zeros.
     cached: BTreeMap<u64, Option<Page>>,
     length: u64,
 }
 
-/// A change of names that is not durable yet.
+/// A directory change that is not durable yet.
 #[derive(Clone, Debug)]
 enum Change {
-    Made(Vec<u8>, Ino),
+    Created(Vec<u8>, Ino),
     Removed(Vec<u8>),
     Renamed(Vec<u8>, Vec<u8>),
 }
 
-/// Why something cannot be done.
+/// The error of a file operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Refused {
-    /// There is no such file.
+    /// The file does not exist.
     Missing,
-    /// There is one already.
+    /// The file already exists.
     Exists,
-    /// It would be too long.
+    /// The file would exceed the maximum length.
     TooLong,
 }
 
@@ -63,15 +63,15 @@ pub(super) struct Files {
     changes: Vec<Change>,
     open: BTreeMap<u64, Ino>,
     next: u64,
-    /// The last durable writes, if the disk lies: they are not.
-    promised: Option<VecDeque<(Ino, u64)>>,
+    /// On a lying disk, the most recent pages that were acknowledged as durable but are not. Otherwise `None`.
+    falsely_acked: Option<VecDeque<(Ino, u64)>>,
 }
 
 impl Files {
-    /// An empty disk. One that `lies` answers a durable write before it is one, as a disk does that takes no notice of FUA: the
-    /// last of them are lost with the power. It syncs in truth if it is asked to.
+    /// Creates an empty disk. With `lies`, it behaves like a disk that ignores FUA: it acknowledges durable writes
+    /// early and loses the most recent ones on power loss. Explicit syncs still work.
     pub(super) fn new(lies: bool) -> Self {
-        // 1 is the directory's, as FUSE has it.
+        // FUSE reserves inode 1 for the root directory.
         Self {
             files: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -79,83 +79,81 @@ impl Files {
             changes: Vec::new(),
             open: BTreeMap::new(),
             next: 2,
-            promised: lies.then(VecDeque::new),
+            falsely_acked: lies.then(VecDeque::new),
         }
     }
 
-    /// The file of that name.
+    /// Looks up a file by name.
     pub(super) fn find(&self, name: &[u8]) -> Option<Ino> {
         self.names.get(name).copied()
     }
 
-    /// All names, and their files.
+    /// Lists the directory.
     pub(super) fn names(&self) -> impl Iterator<Item = (&[u8], Ino)> {
         self.names.iter().map(|(name, &ino)| (name.as_slice(), ino))
     }
 
-    /// How long a file is.
     pub(super) fn length(&self, ino: Ino) -> Option<u64> {
         self.files.get(&ino).map(|file| file.length)
     }
 
-    /// Makes an empty file.
+    /// Creates an empty file.
     pub(super) fn create(&mut self, name: &[u8]) -> Result<Ino, Refused> {
         if self.names.contains_key(name) {
             return Err(Refused::Exists);
         }
-        let ino = self.number();
+        let ino = self.next_id();
         self.files.insert(ino, File::default());
-        self.change(Change::Made(name.to_owned(), ino));
+        self.change(Change::Created(name.to_owned(), ino));
         Ok(ino)
     }
 
-    /// Opens a file: it stays until it is closed, whatever becomes of its name.
+    /// Returns a handle that keeps the file alive until it is closed, even if the file is removed.
     pub(super) fn open(&mut self, ino: Ino) -> Result<u64, Refused> {
         self.length(ino).ok_or(Refused::Missing)?;
-        let handle = self.number();
+        let handle = self.next_id();
         self.open.insert(handle, ino);
         Ok(handle)
     }
 
-    /// Closes a file; nothing if it is not open.
+    /// Closes a handle. Unknown handles are ignored.
     pub(super) fn close(&mut self, handle: u64) {
         self.open.remove(&handle);
-        self.forget();
+        self.drop_unreachable();
     }
 
-    /// Removes a name.
     pub(super) fn remove(&mut self, name: &[u8]) -> Result<(), Refused> {
         self.find(name).ok_or(Refused::Missing)?;
         self.change(Change::Removed(name.to_owned()));
-        self.forget();
+        self.drop_unreachable();
         Ok(())
     }
 
-    /// Gives a file another name, and takes that name from the file that had it.
+    /// Renames a file, replacing any file named `to`.
     pub(super) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), Refused> {
         self.find(from).ok_or(Refused::Missing)?;
         self.change(Change::Renamed(from.to_owned(), to.to_owned()));
-        self.forget();
+        self.drop_unreachable();
         Ok(())
     }
 
-    /// Makes all names durable.
+    /// Makes all directory changes durable.
     pub(super) fn sync_names(&mut self) {
         self.changes.clear();
         self.durable_names.clone_from(&self.names);
-        self.forget();
+        self.drop_unreachable();
     }
 
-    /// Reads at most so many bytes from `at`.
+    /// Reads up to `count` bytes at offset `at`.
     pub(super) fn read(&self, ino: Ino, at: u64, count: u64) -> Result<Vec<u8>, Refused> {
         let file = self.files.get(&ino).ok_or(Refused::Missing)?;
         let end = at.saturating_add(count).min(file.length);
         let mut bytes = Vec::new();
         let mut at = at;
         while at < end {
-            let (page, from, to) = part(at, end);
+            let (page, from, to) = page_span(at, end);
             match file.page(page) {
-                Some(there) => bytes.extend_from_slice(&there[from..to]),
+                Some(existing) => bytes.extend_from_slice(&existing[from..to]),
                 None => bytes.resize(bytes.len() + (to - from), 0),
             }
             at += (to - from) as u64;
@@ -163,22 +161,22 @@ impl Files {
         Ok(bytes)
     }
 
-    /// Writes; `durable`: these bytes, and the length if it grew, are durable at once.
+    /// Writes at offset `at`. With `durable`, the bytes and any increase in length become durable immediately.
     pub(super) fn write(&mut self, ino: Ino, at: u64, bytes: &[u8], durable: bool) -> Result<(), Refused> {
         let end = at.checked_add(bytes.len() as u64).filter(|&end| end <= LENGTH_MAX).ok_or(Refused::TooLong)?;
         let file = self.files.get_mut(&ino).ok_or(Refused::Missing)?;
         let (mut at, mut rest) = (at, bytes);
         while !rest.is_empty() {
-            let (page, from, to) = part(at, end);
+            let (page, from, to) = page_span(at, end);
             let (now, later) = rest.split_at(to - from);
             let mut copy = match file.page(page) {
-                Some(there) => there.clone(),
+                Some(existing) => existing.clone(),
                 None => Box::new([0; PAGE]),
             };
             copy[from..to].copy_from_slice(now);
             file.cached.insert(page, copy.iter().any(|&byte| byte != 0).then_some(copy));
-            match &mut self.promised {
-                Some(promised) if durable => promised.push_back((ino, page)),
+            match &mut self.falsely_acked {
+                Some(falsely_acked) if durable => falsely_acked.push_back((ino, page)),
                 None if durable => file.sync_page(page),
                 Some(_) | None => {}
             }
@@ -189,7 +187,7 @@ impl Files {
             file.durable_length = file.durable_length.max(end);
         }
         while let Some((ino, page)) =
-            self.promised.as_mut().filter(|it| it.len() > PROMISED_MAX).and_then(VecDeque::pop_front)
+            self.falsely_acked.as_mut().filter(|it| it.len() > FALSELY_ACKED_PAGES_MAX).and_then(VecDeque::pop_front)
         {
             if let Some(file) = self.files.get_mut(&ino) {
                 file.sync_page(page);
@@ -198,16 +196,16 @@ impl Files {
         Ok(())
     }
 
-    /// Makes a file so long; what is new is zero.
+    /// Truncates the file, or extends it with zeros.
     pub(super) fn resize(&mut self, ino: Ino, length: u64) -> Result<(), Refused> {
         if length > LENGTH_MAX {
             return Err(Refused::TooLong);
         }
         let file = self.files.get_mut(&ino).ok_or(Refused::Missing)?;
         if length < file.length {
-            let (page, from, _) = part(length, length + 1);
-            if let Some(there) = file.page(page) {
-                let mut copy = there.clone();
+            let (page, from, _) = page_span(length, length + 1);
+            if let Some(existing) = file.page(page) {
+                let mut copy = existing.clone();
                 copy[from..].fill(0);
                 file.cached.insert(page, Some(copy));
             }
@@ -223,7 +221,7 @@ impl Files {
         Ok(())
     }
 
-    /// Makes a file durable, but not its name.
+    /// Makes a file's data and length durable, but not its name.
     pub(super) fn sync(&mut self, ino: Ino) -> Result<(), Refused> {
         let file = self.files.get_mut(&ino).ok_or(Refused::Missing)?;
         let pages: Vec<u64> = file.cached.keys().copied().collect();
@@ -232,9 +230,9 @@ impl Files {
         Ok(())
     }
 
-    /// The power is lost and comes back. Gives how much had been written and not been synced: sectors and names.
+    /// Simulates a power loss. Returns the number of sectors, lengths and directory changes that were unsynced.
     pub(super) fn lose_power(&mut self, rng: &mut Rng) -> u64 {
-        let mut at_stake = self.changes.len() as u64;
+        let mut unsynced = self.changes.len() as u64;
         let kept = usize::try_from(rng.below(self.changes.len() as u64 + 1)).unwrap_or(0);
         self.names.clone_from(&self.durable_names);
         for change in std::mem::take(&mut self.changes).into_iter().take(kept) {
@@ -242,17 +240,17 @@ impl Files {
         }
         self.durable_names.clone_from(&self.names);
         self.open.clear();
-        self.forget();
+        self.drop_unreachable();
         for file in self.files.values_mut() {
-            // All of it gone, all of it there, or every sector for itself.
-            let odds = if self.promised.is_some() { 0 } else { rng.below(3) };
-            at_stake += file.lose_power(odds, rng);
+            // 0: all unsynced sectors are lost. 1: all survive. 2: each survives independently.
+            let survival = if self.falsely_acked.is_some() { 0 } else { rng.below(3) };
+            unsynced += file.lose_power(survival, rng);
         }
-        self.promised.iter_mut().for_each(VecDeque::clear);
-        at_stake
+        self.falsely_acked.iter_mut().for_each(VecDeque::clear);
+        unsynced
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_id(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
@@ -262,10 +260,10 @@ impl Files {
         self.changes.push(change);
     }
 
-    /// Drops files that cannot be reached any more, not even after the power is lost.
-    fn forget(&mut self) {
-        let made = self.changes.iter().filter_map(|change| match change {
-            Change::Made(_, ino) => Some(*ino),
+    /// Drops files that are unreachable now and would also be unreachable after a power loss.
+    fn drop_unreachable(&mut self) {
+        let created = self.changes.iter().filter_map(|change| match change {
+            Change::Created(_, ino) => Some(*ino),
             Change::Removed(_) | Change::Renamed(..) => None,
         });
         let known: BTreeSet<Ino> = self
@@ -274,7 +272,7 @@ impl Files {
             .chain(self.durable_names.values())
             .chain(self.open.values())
             .copied()
-            .chain(made)
+            .chain(created)
             .collect();
         self.files.retain(|ino, _| known.contains(ino));
     }
@@ -283,7 +281,7 @@ impl Files {
 impl Change {
     fn apply(self, names: &mut BTreeMap<Vec<u8>, Ino>) {
         match self {
-            Self::Made(name, ino) => drop(names.insert(name, ino)),
+            Self::Created(name, ino) => drop(names.insert(name, ino)),
             Self::Removed(name) => drop(names.remove(&name)),
             Self::Renamed(from, to) => {
                 if let Some(ino) = names.remove(&from) {
@@ -295,7 +293,7 @@ impl Change {
 }
 
 impl File {
-    /// A page as it reads; `None` is zero.
+    /// Returns the current contents of a page, or `None` if it is all zeros.
     fn page(&self, at: u64) -> Option<&Page> {
         match self.cached.get(&at) {
             Some(cached) => cached.as_ref(),
@@ -311,15 +309,15 @@ impl File {
         }
     }
 
-    fn lose_power(&mut self, odds: u64, rng: &mut Rng) -> u64 {
-        let mut at_stake = 0;
+    fn lose_power(&mut self, survival: u64, rng: &mut Rng) -> u64 {
+        let mut unsynced = 0;
         for (at, cached) in std::mem::take(&mut self.cached) {
             let old = self.durable.remove(&at).unwrap_or_else(|| Box::new([0; PAGE]));
             let new = cached.unwrap_or_else(|| Box::new([0; PAGE]));
             let mut page = old;
             for from in (0..PAGE).step_by(SECTOR) {
-                at_stake += 1;
-                if odds == 1 || odds == 2 && rng.one_in(2) {
+                unsynced += 1;
+                if survival == 1 || survival == 2 && rng.one_in(2) {
                     page[from..from + SECTOR].copy_from_slice(&new[from..from + SECTOR]);
                 }
             }
@@ -328,24 +326,24 @@ impl File {
             }
         }
         if self.length != self.durable_length {
-            at_stake += 1;
-            if odds == 1 || odds == 2 && rng.one_in(2) {
+            unsynced += 1;
+            if survival == 1 || survival == 2 && rng.one_in(2) {
                 self.durable_length = self.length;
             }
         }
         self.length = self.durable_length;
-        // Beyond its end a file is zero.
-        let (last, from, _) = part(self.length, self.length + 1);
+        // Zero everything past the end, in case the file grows again.
+        let (last, from, _) = page_span(self.length, self.length + 1);
         drop(self.durable.split_off(&(last + 1)));
         if let Some(page) = self.durable.get_mut(&last) {
             page[from..].fill(0);
         }
-        at_stake
+        unsynced
     }
 }
 
-/// The page of `at`, and which of its bytes lie in `at..end`.
-fn part(at: u64, end: u64) -> (u64, usize, usize) {
+/// Returns the page that contains `at`, and the byte range within that page that `at..end` covers.
+fn page_span(at: u64, end: u64) -> (u64, usize, usize) {
     let size = PAGE as u64;
     let (page, from) = (at / size, at % size);
     let to = (from + (end - at)).min(size);
@@ -358,23 +356,23 @@ mod tests {
 
     fn disk(name: &[u8]) -> (Files, Ino) {
         let mut files = Files::new(false);
-        let ino = files.create(name).expect("it is new");
+        let ino = files.create(name).expect("create succeeds");
         files.sync_names();
         (files, ino)
     }
 
     fn all(files: &Files, ino: Ino) -> Vec<u8> {
-        files.read(ino, 0, LENGTH_MAX).expect("it is there")
+        files.read(ino, 0, LENGTH_MAX).expect("file exists")
     }
 
     #[test]
-    fn what_was_synced_survives_and_what_was_not_may() {
+    fn synced_data_survives_and_unsynced_data_may_be_lost_or_torn() {
         let mut outcomes = BTreeSet::new();
         for seed in 0..60 {
             let (mut files, ino) = disk(b"f");
-            files.write(ino, 0, &[1; 6000], false).expect("it fits");
-            files.sync(ino).expect("it is there");
-            files.write(ino, 1000, &[2; 2000], false).expect("it fits");
+            files.write(ino, 0, &[1; 6000], false).expect("write succeeds");
+            files.sync(ino).expect("file exists");
+            files.write(ino, 1000, &[2; 2000], false).expect("write succeeds");
             assert_eq!(all(&files, ino)[999..1001], [1, 2]);
             assert!(files.lose_power(&mut Rng::new(seed, "")) > 0);
             let now = all(&files, ino);
@@ -382,8 +380,8 @@ mod tests {
             assert!(now[..1000].iter().chain(&now[3000..]).all(|&byte| byte == 1));
             outcomes.insert(now);
         }
-        assert!(outcomes.contains(&vec![1; 6000]), "never lost");
-        assert!(outcomes.len() > 3, "never torn");
+        assert!(outcomes.contains(&vec![1; 6000]), "no seed lost the write");
+        assert!(outcomes.len() > 3, "no seed tore the write");
     }
 
     #[test]
@@ -391,8 +389,8 @@ mod tests {
         let mut lost = false;
         for seed in 0..30 {
             let (mut files, ino) = disk(b"f");
-            files.write(ino, 0, &[7; 4096], false).expect("it fits");
-            files.write(ino, 4096, &[8; 4096], true).expect("it fits");
+            files.write(ino, 0, &[7; 4096], false).expect("write succeeds");
+            files.write(ino, 4096, &[8; 4096], true).expect("write succeeds");
             files.lose_power(&mut Rng::new(seed, ""));
             let now = all(&files, ino);
             assert_eq!(now[4096..], [8; 4096]);
@@ -402,30 +400,30 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_durable_when_synced_and_what_comes_back_is_zero() {
+    fn regrown_range_reads_as_zeros_after_power_loss() {
         let (mut files, ino) = disk(b"f");
-        files.write(ino, 0, &[1; 10_000], true).expect("it fits");
-        files.resize(ino, 5000).expect("it is there");
-        files.resize(ino, 10_000).expect("it is there");
+        files.write(ino, 0, &[1; 10_000], true).expect("write succeeds");
+        files.resize(ino, 5000).expect("file exists");
+        files.resize(ino, 10_000).expect("file exists");
         assert_eq!(all(&files, ino), [vec![1; 5000], vec![0; 5000]].concat());
-        files.sync(ino).expect("it is there");
+        files.sync(ino).expect("file exists");
         files.lose_power(&mut Rng::new(1, ""));
         assert_eq!(all(&files, ino), [vec![1; 5000], vec![0; 5000]].concat());
     }
 
     #[test]
-    fn of_unsynced_names_a_first_part_survives() {
+    fn a_prefix_of_unsynced_directory_changes_survives() {
         let mut outcomes = BTreeSet::new();
         for seed in 0..60 {
             let (mut files, old) = disk(b"meta");
-            files.write(old, 0, b"old", true).expect("it fits");
-            let new = files.create(b"meta.new").expect("it is new");
-            files.write(new, 0, b"new", false).expect("it fits");
-            files.sync(new).expect("it is there");
-            files.rename(b"meta.new", b"meta").expect("it is there");
-            assert_eq!(all(&files, files.find(b"meta").expect("it is there")), b"new");
+            files.write(old, 0, b"old", true).expect("write succeeds");
+            let new = files.create(b"meta.new").expect("create succeeds");
+            files.write(new, 0, b"new", false).expect("write succeeds");
+            files.sync(new).expect("file exists");
+            files.rename(b"meta.new", b"meta").expect("file exists");
+            assert_eq!(all(&files, files.find(b"meta").expect("file exists")), b"new");
             files.lose_power(&mut Rng::new(seed, ""));
-            let meta = all(&files, files.find(b"meta").expect("old or new, never neither"));
+            let meta = all(&files, files.find(b"meta").expect("either the old or the new file exists"));
             outcomes.insert((meta, files.find(b"meta.new").is_some()));
         }
         let both: BTreeSet<(Vec<u8>, bool)> =
@@ -434,11 +432,11 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_file_is_read_by_those_who_have_it_open() {
+    fn a_removed_file_stays_readable_while_open() {
         let (mut files, ino) = disk(b"f");
-        files.write(ino, 0, b"x", true).expect("it fits");
-        let handle = files.open(ino).expect("it is there");
-        files.remove(b"f").expect("it is there");
+        files.write(ino, 0, b"x", true).expect("write succeeds");
+        let handle = files.open(ino).expect("file exists");
+        files.remove(b"f").expect("file exists");
         files.sync_names();
         assert_eq!(all(&files, ino), b"x");
         files.close(handle);
@@ -447,18 +445,18 @@ mod tests {
     }
 
     #[test]
-    fn a_lying_disk_loses_the_last_of_what_was_durable() {
+    fn a_lying_disk_loses_its_most_recent_durable_writes() {
         let mut files = Files::new(true);
-        let ino = files.create(b"f").expect("it is new");
+        let ino = files.create(b"f").expect("create succeeds");
         files.sync_names();
         for page in 0..1000 {
-            files.write(ino, page * 4096, &[1; 4096], true).expect("it fits");
+            files.write(ino, page * 4096, &[1; 4096], true).expect("write succeeds");
         }
         files.lose_power(&mut Rng::new(1, ""));
         let now = all(&files, ino);
-        assert_eq!(now.iter().filter(|&&byte| byte == 1).count(), (1000 - PROMISED_MAX) * 4096);
-        files.write(ino, 0, &[2; 4096], true).expect("it fits");
-        files.sync(ino).expect("it is there");
+        assert_eq!(now.iter().filter(|&&byte| byte == 1).count(), (1000 - FALSELY_ACKED_PAGES_MAX) * 4096);
+        files.write(ino, 0, &[2; 4096], true).expect("write succeeds");
+        files.sync(ino).expect("file exists");
         files.lose_power(&mut Rng::new(1, ""));
         assert_eq!(all(&files, ino)[..4096], [2; 4096]);
     }

@@ -1,13 +1,13 @@
-//! Disks that lose power with their nodes: a small file system in memory, mounted by FUSE where each node has its data.
+//! Simulates power loss with an in-memory file system, mounted through FUSE on each node's data directory.
 //!
-//! | file | story |
+//! | Module | Purpose |
 //! |---|---|
-//! | `files` | what was written, and what of it survives |
-//! | `wire` | FUSE as bytes |
-//! | `mount` | a mount, and the thread that answers for it |
+//! | `files` | The file system, and which writes survive |
+//! | `wire` | The FUSE wire protocol |
+//! | `mount` | A mount and the thread that serves it |
 //!
-//! Where nothing can be mounted (no `/dev/fuse`, no right to), losing power is no more than a kill of all nodes at once: the page
-//! cache of the machine survives that. [`Disks::real`] tells which of the two it is.
+//! Without `/dev/fuse` or the permission to mount, a power loss only kills all nodes at once, and the page cache
+//! survives. [`Disks::real`] distinguishes the two cases.
 
 mod files;
 mod mount;
@@ -28,46 +28,45 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// No disks but those of this machine.
+    /// Mounts nothing, so the nodes use the host's file system.
     pub fn none() -> Self {
         Self { disks: Vec::new(), rng: Rng::new(0, "disks"), at_stake: 0 }
     }
 
-    /// An empty disk on each of these directories. Disks that lie answer durable writes before they
-    /// are.
+    /// Mounts an empty disk on each directory. With `lies`, the disks acknowledge durable writes too early.
     pub fn mount<'a>(directories: impl Iterator<Item = &'a Path>, seed: u64, lies: bool) -> io::Result<Self> {
         let disks = directories.map(|directory| Disk::mount(directory, lies)).collect::<io::Result<_>>()?;
         Ok(Self { disks, rng: Rng::new(seed, "disks"), at_stake: 0 })
     }
 
-    /// Whether something is lost when the power is.
+    /// Returns whether simulated disks are mounted, so that a power loss can lose data.
     pub fn real(&self) -> bool {
         !self.disks.is_empty()
     }
 
-    /// How many sectors and names were written and not synced when the power was lost, all times together.
+    /// Returns the number of unsynced sectors and metadata changes, summed over all power losses.
     pub fn at_stake(&self) -> u64 {
         self.at_stake
     }
 
-    /// What is asked of any disk waits.
+    /// Blocks all requests to the disks.
     pub fn hold(&self) {
         self.disks.iter().for_each(Disk::hold);
     }
 
-    /// Requests that wait fail: the processes that sent them are to end.
+    /// Fails blocked and new requests, so that killed processes can exit.
     pub fn off(&self) {
         self.disks.iter().for_each(Disk::off);
     }
 
-    /// What was not synced goes, and the disks are on again.
+    /// Drops or tears unsynced writes, then resumes serving requests.
     pub fn lose_power(&mut self) {
         for disk in &self.disks {
             self.at_stake += disk.lose_power(&mut self.rng);
         }
     }
 
-    /// Unmounts them, and leaves their files where they were mounted.
+    /// Unmounts the disks and copies their files into the directories where they were mounted.
     pub fn keep(mut self) -> io::Result<()> {
         self.disks.drain(..).try_for_each(Disk::keep)
     }

@@ -1,6 +1,6 @@
-//! One disk as a directory: a FUSE mount, and the thread that answers for it.
+//! Mounts one simulated disk through FUSE and serves it on a thread.
 //!
-//! Promises: it is unmounted when it is dropped. While it is held nothing is answered; while it is off everything is an error.
+//! The disk is unmounted on drop.
 
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::files::{Files, Refused};
-use super::wire::{Answer, Asked, DIRECTORY, Request, WRITE_BYTES_MAX};
+use super::wire::{DIRECTORY, Message, Reply, Request, WRITE_BYTES_MAX};
 use crate::rng::Rng;
 
 const ENOENT: i32 = 2;
@@ -28,13 +28,13 @@ const EOPNOTSUPP: i32 = 95;
 /// FALLOC_FL_KEEP_SIZE
 const KEEP_SIZE: u32 = 1;
 
-/// Whether a disk answers.
+/// Whether a disk serves requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Power {
     On,
-    /// What is asked waits.
+    /// Requests block.
     Held,
-    /// What is asked fails.
+    /// Requests fail with `EIO`.
     Off,
 }
 
@@ -50,7 +50,7 @@ impl Shared {
     }
 }
 
-/// A disk that is mounted.
+/// A mounted disk.
 #[derive(Debug)]
 pub(super) struct Disk {
     shared: Arc<Shared>,
@@ -59,7 +59,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Mounts an empty disk on a directory, which is made if it is missing.
+    /// Mounts an empty disk on `directory`, creating the directory if needed.
     pub(super) fn mount(directory: &Path, lies: bool) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let device = OpenOptions::new().read(true).write(true).open("/dev/fuse")?;
@@ -73,21 +73,21 @@ impl Disk {
         Ok(disk)
     }
 
-    /// What is asked from now on waits.
+    /// Blocks all further requests.
     pub(super) fn hold(&self) {
         self.set(Power::Held);
     }
 
-    /// What waited, and what is asked from now on, fails.
+    /// Fails blocked and new requests.
     pub(super) fn off(&self) {
         self.set(Power::Off);
     }
 
-    /// What was not synced goes, and the disk answers again. Gives how much was at stake.
+    /// Drops or tears unsynced writes, then resumes serving requests. Returns the number of unsynced items.
     pub(super) fn lose_power(&self, rng: &mut Rng) -> u64 {
-        let at_stake = self.shared.lock().1.lose_power(rng);
+        let unsynced = self.shared.lock().1.lose_power(rng);
         self.set(Power::On);
-        at_stake
+        unsynced
     }
 
     fn set(&self, power: Power) {
@@ -95,7 +95,7 @@ impl Disk {
         self.shared.changed.notify_all();
     }
 
-    /// Unmounts it, and leaves its files in the directory.
+    /// Unmounts the disk and copies its files into the directory.
     pub(super) fn keep(mut self) -> io::Result<()> {
         self.unmount();
         let state = self.shared.lock();
@@ -117,9 +117,10 @@ impl Disk {
     fn unmount(&mut self) {
         let Some(thread) = self.thread.take() else { return };
         self.set(Power::On);
-        // Processes that still use it get errors. Fails if another process unmounted it: then the thread has ended as well.
+        // Processes that still use the mount get errors. This fails if another process has unmounted it, in which case
+        // the thread has already exited.
         let _ = unmount(&self.directory, UnmountFlags::FORCE | UnmountFlags::DETACH);
-        // A panic of the thread was told on stderr.
+        // A panic in the thread has already been printed to stderr.
         let _ = thread.join();
     }
 }
@@ -130,7 +131,7 @@ impl Drop for Disk {
     }
 }
 
-/// Answers until it is unmounted.
+/// Serves requests until the disk is unmounted.
 fn serve(mut device: File, shared: &Shared) {
     let mut buffer = vec![0; WRITE_BYTES_MAX + 64 * 1024];
     loop {
@@ -142,42 +143,42 @@ fn serve(mut device: File, shared: &Shared) {
             }
             Err(_) => return,
         };
-        let Some(asked) = Asked::parse(&buffer[..count]) else { continue };
+        let Some(message) = Message::parse(&buffer[..count]) else { continue };
         let mut state = shared.lock();
         while state.0 == Power::Held {
             state = shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        let Some(answer) = respond(&asked, &mut state) else { continue };
+        let Some(reply) = respond(&message, &mut state) else { continue };
         drop(state);
-        // Fails if the process that asked was killed; it needs no answer then.
-        let _ = device.write(&answer);
+        // Fails if the requesting process was killed, in which case no reply is needed.
+        let _ = device.write(&reply);
     }
 }
 
-fn respond(asked: &Asked<'_>, state: &mut (Power, Files)) -> Option<Vec<u8>> {
+fn respond(message: &Message<'_>, state: &mut (Power, Files)) -> Option<Vec<u8>> {
     let (power, files) = state;
-    let fine = Answer::default();
-    let result = match &asked.request {
-        Request::Silent => return None,
-        Request::Init { major } if *major >= 7 => Ok(fine.init()),
+    let empty = Reply::default();
+    let result = match &message.request {
+        Request::NoReply => return None,
+        Request::Init { major } if *major >= 7 => Ok(empty.init()),
         Request::Init { .. } => Err(EINVAL),
         Request::Release { handle } => {
             files.close(*handle);
-            Ok(fine)
+            Ok(empty)
         }
-        Request::Fine => Ok(fine),
-        Request::Statfs => Ok(fine.statfs()),
+        Request::NoOp => Ok(empty),
+        Request::Statfs => Ok(empty.statfs()),
         _ if *power == Power::Off => Err(EIO),
-        request => change(request, asked.inode, files),
+        request => execute(request, message.inode, files),
     };
     Some(match result {
-        Ok(answer) => answer.done(asked.unique),
-        Err(number) => Answer::error(asked.unique, number),
+        Ok(reply) => reply.done(message.unique),
+        Err(errno) => Reply::error(message.unique, errno),
     })
 }
 
-fn change(request: &Request<'_>, inode: u64, files: &mut Files) -> Result<Answer, i32> {
-    let fine = Answer::default();
+fn execute(request: &Request<'_>, inode: u64, files: &mut Files) -> Result<Reply, i32> {
+    let empty = Reply::default();
     let length = |files: &Files, inode: u64| match inode {
         DIRECTORY => Ok(0),
         inode => files.length(inode).ok_or(ENOENT),
@@ -185,62 +186,62 @@ fn change(request: &Request<'_>, inode: u64, files: &mut Files) -> Result<Answer
     match request {
         Request::Lookup { name } => {
             let found = files.find(name).ok_or(ENOENT)?;
-            Ok(fine.entry(found, length(files, found)?))
+            Ok(empty.entry(found, length(files, found)?))
         }
-        Request::Attributes => Ok(fine.attributes(inode, length(files, inode)?)),
+        Request::Attributes => Ok(empty.attributes(inode, length(files, inode)?)),
         Request::Resize { length: wanted } => {
             if let Some(wanted) = wanted {
-                files.resize(inode, *wanted).map_err(number)?;
+                files.resize(inode, *wanted).map_err(errno)?;
             }
-            Ok(fine.attributes(inode, length(files, inode)?))
+            Ok(empty.attributes(inode, length(files, inode)?))
         }
-        Request::Remove { name } => files.remove(name).map(|()| fine).map_err(number),
+        Request::Remove { name } => files.remove(name).map(|()| empty).map_err(errno),
         Request::Rename { flags: 1.., .. } => Err(EINVAL),
-        Request::Rename { from, to, flags: 0 } => files.rename(from, to).map(|()| fine).map_err(number),
-        Request::Open => Ok(fine.opened(files.open(inode).map_err(number)?, true)),
-        Request::OpenDirectory => Ok(fine.opened(0, false)),
+        Request::Rename { from, to, flags: 0 } => files.rename(from, to).map(|()| empty).map_err(errno),
+        Request::Open => Ok(empty.opened(files.open(inode).map_err(errno)?, true)),
+        Request::OpenDirectory => Ok(empty.opened(0, false)),
         Request::Create { name } => {
-            let made = files.create(name).map_err(number)?;
-            let handle = files.open(made).map_err(number)?;
-            Ok(fine.entry(made, 0).opened(handle, true))
+            let created = files.create(name).map_err(errno)?;
+            let handle = files.open(created).map_err(errno)?;
+            Ok(empty.entry(created, 0).opened(handle, true))
         }
-        Request::Read { at, count } => Ok(fine.bytes(&files.read(inode, *at, u64::from(*count)).map_err(number)?)),
+        Request::Read { at, count } => Ok(empty.bytes(&files.read(inode, *at, u64::from(*count)).map_err(errno)?)),
         Request::ReadDirectory { at, count } => {
-            let room = usize::try_from(*count).unwrap_or(0);
-            let mut answer = fine;
+            let capacity = usize::try_from(*count).unwrap_or(0);
+            let mut reply = empty;
             for (next, (name, inode)) in (1u64..).zip(files.names()).skip(usize::try_from(*at).unwrap_or(usize::MAX)) {
-                match answer.name(inode, next, name, room) {
-                    Ok(more) => answer = more,
+                match reply.name(inode, next, name, capacity) {
+                    Ok(more) => reply = more,
                     Err(full) => return Ok(full),
                 }
             }
-            Ok(answer)
+            Ok(reply)
         }
         Request::Write { at, bytes, durable } => {
-            files.write(inode, *at, bytes, *durable).map_err(number)?;
-            Ok(fine.u32(u32::try_from(bytes.len()).unwrap_or(0)).u32(0))
+            files.write(inode, *at, bytes, *durable).map_err(errno)?;
+            Ok(empty.u32(u32::try_from(bytes.len()).unwrap_or(0)).u32(0))
         }
         Request::Allocate { from, count, mode } => {
             let end = from.checked_add(*count).ok_or(EFBIG)?;
             match mode {
-                0 if length(files, inode)? < end => files.resize(inode, end).map(|()| fine).map_err(number),
-                0 | &KEEP_SIZE => Ok(fine),
+                0 if length(files, inode)? < end => files.resize(inode, end).map(|()| empty).map_err(errno),
+                0 | &KEEP_SIZE => Ok(empty),
                 _ => Err(EOPNOTSUPP),
             }
         }
-        Request::Sync => files.sync(inode).map(|()| fine).map_err(number),
+        Request::Sync => files.sync(inode).map(|()| empty).map_err(errno),
         Request::SyncDirectory => {
             files.sync_names();
-            Ok(fine)
+            Ok(empty)
         }
         Request::Unknown => Err(ENOSYS),
-        Request::Init { .. } | Request::Release { .. } | Request::Statfs | Request::Fine | Request::Silent => {
+        Request::Init { .. } | Request::Release { .. } | Request::Statfs | Request::NoOp | Request::NoReply => {
             Err(ENOSYS)
         }
     }
 }
 
-fn number(refused: Refused) -> i32 {
+fn errno(refused: Refused) -> i32 {
     match refused {
         Refused::Missing => ENOENT,
         Refused::Exists => EEXIST,

@@ -1,9 +1,8 @@
-//! FUSE as the kernel speaks it (protocol 7.31, `include/uapi/linux/fuse.h`): requests read, answers written, as little as one
-//! directory of plain files needs. Numbers are in the byte order of the machine.
+//! The subset of the FUSE protocol (7.31, `include/uapi/linux/fuse.h`) that one directory of regular files needs.
 //!
-//! Promises: what is shorter than it must be is no request and no panic.
+//! Integers are in native byte order. Truncated requests are rejected without panicking.
 
-/// What the kernel asks for.
+/// An operation requested by the kernel.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Request<'a> {
     Init {
@@ -53,56 +52,56 @@ pub(super) enum Request<'a> {
         handle: u64,
     },
     Statfs,
-    /// Nothing to do but to say so.
-    Fine,
-    /// Nothing to say, even.
-    Silent,
+    /// Needs only an empty reply.
+    NoOp,
+    /// Must not be replied to.
+    NoReply,
     Unknown,
 }
 
-/// A request: its number, the inode it is about, and what it wants.
+/// A request with the fields of its header.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct Message<'a> {
     pub(super) unique: u64,
     pub(super) inode: u64,
     pub(super) request: Request<'a>,
 }
 
-/// The most that one write carries.
+/// The maximum size of one write request.
 pub(super) const WRITE_BYTES_MAX: usize = 1 << 20;
 const HEADER: usize = 40;
 const O_DSYNC: u32 = 0o10000;
 const SET_SIZE: u32 = 1 << 3;
 /// FUSE_BIG_WRITES, FUSE_MAX_PAGES.
 const FEATURES: u32 = 1 << 5 | 1 << 22;
-/// FOPEN_DIRECT_IO: the kernel keeps no pages, so that all there is to lose is here.
+/// FOPEN_DIRECT_IO bypasses the page cache, so all unsynced data is in this process.
 const DIRECT: u32 = 1;
 pub(super) const DIRECTORY: u64 = 1;
 
-impl<'a> Asked<'a> {
-    /// Reads a request; `None` if it is none.
+impl<'a> Message<'a> {
+    /// Parses a request, or returns `None` if it is truncated.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (operation, unique, inode) = (u32_at(bytes, 4)?, u64_at(bytes, 8)?, u64_at(bytes, 16)?);
         let body = bytes.get(HEADER..)?;
         let request = match operation {
-            1 => Request::Lookup { name: words(body, 0)?.0 },
-            2 | 36 | 42 => Request::Silent,
+            1 => Request::Lookup { name: c_strings(body, 0)?.0 },
+            2 | 36 | 42 => Request::NoReply,
             3 => Request::Attributes,
             4 => Request::Resize {
                 length: if u32_at(body, 0)? & SET_SIZE == 0 { None } else { Some(u64_at(body, 16)?) },
             },
-            10 => Request::Remove { name: words(body, 0)?.0 },
+            10 => Request::Remove { name: c_strings(body, 0)?.0 },
             12 => {
-                let (from, to) = words(body, 8)?;
+                let (from, to) = c_strings(body, 8)?;
                 Request::Rename { from, to, flags: 0 }
             }
             45 => {
-                let (from, to) = words(body, 16)?;
+                let (from, to) = c_strings(body, 16)?;
                 Request::Rename { from, to, flags: u32_at(body, 8)? }
             }
             14 => Request::Open,
             27 => Request::OpenDirectory,
-            35 => Request::Create { name: words(body, 16)?.0 },
+            35 => Request::Create { name: c_strings(body, 16)?.0 },
             15 => Request::Read { at: u64_at(body, 8)?, count: u32_at(body, 16)? },
             28 => Request::ReadDirectory { at: u64_at(body, 8)?, count: u32_at(body, 16)? },
             16 => {
@@ -116,7 +115,7 @@ impl<'a> Asked<'a> {
             18 => Request::Release { handle: u64_at(body, 0)? },
             17 => Request::Statfs,
             // RELEASEDIR, FLUSH, ACCESS, DESTROY
-            29 | 25 | 34 | 38 => Request::Fine,
+            29 | 25 | 34 | 38 => Request::NoOp,
             26 => Request::Init { major: u32_at(body, 0)? },
             _ => Request::Unknown,
         };
@@ -132,27 +131,27 @@ fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_ne_bytes(bytes.get(at..)?.first_chunk().copied()?))
 }
 
-/// Two strings from `at`, each ended by a zero; the second may be missing.
-fn words(bytes: &[u8], at: usize) -> Option<(&[u8], &[u8])> {
+/// Reads two NUL-terminated strings at offset `at`. The second is empty if it is missing.
+fn c_strings(bytes: &[u8], at: usize) -> Option<(&[u8], &[u8])> {
     let mut parts = bytes.get(at..)?.split(|&byte| byte == 0);
     Some((parts.next()?, parts.next().unwrap_or_default()))
 }
 
-/// An answer under construction.
+/// A builder for a reply body.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answer(Vec<u8>);
+pub(super) struct Reply(Vec<u8>);
 
-impl Answer {
-    /// An answer, whole: the header and this body.
+impl Reply {
+    /// Prepends the header and returns the encoded reply.
     pub(super) fn done(self, unique: u64) -> Vec<u8> {
-        let mut whole = Answer::default().u32(u32::try_from(16 + self.0.len()).unwrap_or(u32::MAX)).u32(0).u64(unique);
-        whole.0.extend(self.0);
-        whole.0
+        let mut frame = Reply::default().u32(u32::try_from(16 + self.0.len()).unwrap_or(u32::MAX)).u32(0).u64(unique);
+        frame.0.extend(self.0);
+        frame.0
     }
 
-    /// An answer that it cannot be done.
-    pub(super) fn error(unique: u64, number: i32) -> Vec<u8> {
-        Answer::default().u32(16).u32(number.wrapping_neg().cast_unsigned()).u64(unique).0
+    /// Encodes an error reply.
+    pub(super) fn error(unique: u64, errno: i32) -> Vec<u8> {
+        Reply::default().u32(16).u32(errno.wrapping_neg().cast_unsigned()).u64(unique).0
     }
 
     pub(super) fn bytes(mut self, bytes: &[u8]) -> Self {
@@ -185,7 +184,7 @@ impl Answer {
         it.u32(mode).u32(links).bytes(&[0; 12]).u32(4096).u32(0)
     }
 
-    /// Valid for no time at all: the kernel asks every time.
+    /// The validity period is zero, so the kernel does not cache the attributes.
     pub(super) fn attributes(self, inode: u64, length: u64) -> Self {
         self.bytes(&[0; 16]).attributes_of(inode, length)
     }
@@ -198,10 +197,10 @@ impl Answer {
         self.u64(handle).u32(if direct { DIRECT } else { 0 }).u32(0)
     }
 
-    /// One name of a directory, if there is room; `next`: where the one after it is.
-    pub(super) fn name(self, inode: u64, next: u64, name: &[u8], room: usize) -> Result<Self, Self> {
+    /// Appends a directory entry, or returns `Err(self)` if it does not fit. `next` is the offset of the next entry.
+    pub(super) fn name(self, inode: u64, next: u64, name: &[u8], capacity: usize) -> Result<Self, Self> {
         let padded = (24 + name.len()).next_multiple_of(8);
-        if self.0.len() + padded > room {
+        if self.0.len() + padded > capacity {
             return Err(self);
         }
         // DT_REG
@@ -220,42 +219,43 @@ impl Answer {
 mod tests {
     use super::*;
 
-    fn asked(operation: u32, body: &[u8]) -> Vec<u8> {
-        let header = Answer::default().u32(0).u32(operation).u64(7).u64(9).bytes(&[0; 16]);
+    fn encode_request(operation: u32, body: &[u8]) -> Vec<u8> {
+        let header = Reply::default().u32(0).u32(operation).u64(7).u64(9).bytes(&[0; 16]);
         header.bytes(body).0
     }
 
     #[test]
-    fn answers_have_the_sizes_of_the_kernel() {
-        let size = |answer: Answer| answer.done(1).len() - 16;
-        assert_eq!(size(Answer::default().init()), 64);
-        assert_eq!(size(Answer::default().attributes(1, 0)), 104);
-        assert_eq!(size(Answer::default().entry(2, 5)), 128);
-        assert_eq!(size(Answer::default().opened(1, true)), 16);
-        assert_eq!(size(Answer::default().statfs()), 80);
-        assert_eq!(Answer::error(3, 2).len(), 16);
-        let one = Answer::default().name(2, 1, b"name", 32).expect("it fits");
+    fn reply_sizes_match_the_kernel_structs() {
+        let size = |reply: Reply| reply.done(1).len() - 16;
+        assert_eq!(size(Reply::default().init()), 64);
+        assert_eq!(size(Reply::default().attributes(1, 0)), 104);
+        assert_eq!(size(Reply::default().entry(2, 5)), 128);
+        assert_eq!(size(Reply::default().opened(1, true)), 16);
+        assert_eq!(size(Reply::default().statfs()), 80);
+        assert_eq!(Reply::error(3, 2).len(), 16);
+        let one = Reply::default().name(2, 1, b"name", 32).expect("entry fits");
         assert!(one.name(3, 2, b"more", 63).is_err());
     }
 
     #[test]
-    fn requests_are_read() {
-        let rename = asked(12, b"\0\0\0\0\0\0\0\0old\0new\0");
-        let asked_for = Asked::parse(&rename).expect("it is whole");
-        assert_eq!((asked_for.unique, asked_for.inode), (7, 9));
-        assert_eq!(asked_for.request, Request::Rename { from: b"old", to: b"new", flags: 0 });
-        let write = Answer::default().u64(1).u64(4096).u32(3).u32(0).u64(0).u32(O_DSYNC).u32(0).bytes(b"abc").0;
-        let request = asked(16, &write);
+    fn requests_are_parsed() {
+        let rename = encode_request(12, b"\0\0\0\0\0\0\0\0old\0new\0");
+        let parsed = Message::parse(&rename).expect("request is complete");
+        assert_eq!((parsed.unique, parsed.inode), (7, 9));
+        assert_eq!(parsed.request, Request::Rename { from: b"old", to: b"new", flags: 0 });
+        let write = Reply::default().u64(1).u64(4096).u32(3).u32(0).u64(0).u32(O_DSYNC).u32(0).bytes(b"abc").0;
+        let request = encode_request(16, &write);
         let expected = Request::Write { at: 4096, bytes: b"abc", durable: true };
-        assert_eq!(Asked::parse(&request).map(|it| it.request), Some(expected));
+        assert_eq!(Message::parse(&request).map(|it| it.request), Some(expected));
     }
 
     #[test]
-    fn what_is_cut_short_is_no_request() {
-        let write = asked(16, &Answer::default().u64(1).u64(0).u32(3).u32(0).u64(0).u32(0).u32(0).bytes(b"abc").0);
+    fn truncated_requests_are_rejected() {
+        let write =
+            encode_request(16, &Reply::default().u64(1).u64(0).u32(3).u32(0).u64(0).u32(0).u32(0).bytes(b"abc").0);
         for length in 0..write.len() {
-            assert_eq!(Asked::parse(&write[..length]), None, "{length}");
+            assert_eq!(Message::parse(&write[..length]), None, "{length}");
         }
-        assert_eq!(Asked::parse(&asked(4711, b"")).map(|it| it.request), Some(Request::Unknown));
+        assert_eq!(Message::parse(&encode_request(4711, b"")).map(|it| it.request), Some(Request::Unknown));
     }
 }

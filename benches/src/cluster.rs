@@ -1,7 +1,7 @@
-//! Runs brokers in this thread: instant disks in memory, an instant network, time that moves when told.
+//! Runs a cluster in the current thread, with instant in-memory disks, an instant network and a manual clock.
 //!
-//! Everything passes as bytes, through the functions a host calls. Nothing is checked, printed or lost. A step counts as a
-//! change if it gave an effect or an event; both, and the time spent inside [`Broker::step`], are counted.
+//! Messages are encoded and decoded as in a real host. There are no faults or checks. The cluster counts steps, steps
+//! that emit an effect or event, and the time spent inside [`Broker::step`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time;
@@ -20,7 +20,7 @@ use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 use crate::requests;
 
-/// A disk that does everything at once and forgets nothing.
+/// An in-memory disk that completes commands instantly.
 #[derive(Debug, Default)]
 struct Disk {
     files: BTreeMap<FileId, Vec<u8>>,
@@ -63,53 +63,53 @@ impl Disk {
 }
 
 #[derive(Debug)]
-struct Home {
+struct Node {
     broker: Broker,
     disk: Disk,
     wake_at: Option<Instant>,
     next_request: u64,
 }
 
-/// What was counted.
+/// Counters for all brokers together.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
-    /// Steps of any broker.
+    /// Calls to [`Broker::step`].
     pub steps: u64,
-    /// Those that gave an effect or an event.
+    /// Steps that emitted an effect or event.
     pub changes: u64,
     /// Time spent inside [`Broker::step`].
     pub inside: time::Duration,
-    /// Requests answered.
-    pub answers: u64,
+    /// Responses sent to the client.
+    pub responses: u64,
 }
 
-/// Brokers 1, 2, ... of one cluster.
+/// A cluster of in-memory brokers with ids starting at 1.
 #[derive(Debug)]
-pub struct House {
+pub struct InMemoryCluster {
     now: Now,
-    homes: BTreeMap<NodeId, Home>,
+    nodes: BTreeMap<NodeId, Node>,
     inputs: VecDeque<(NodeId, Input)>,
     out: Effects,
     counts: Counts,
-    last_answer: Option<ResponseBody>,
+    last_response: Option<ResponseBody>,
 }
 
-/// The one connection to each broker.
+/// The single client connection to each broker.
 const CONN: ConnId = ConnId(1);
 
-impl House {
-    /// So many brokers, every one ready, with a connection to each.
+impl InMemoryCluster {
+    /// Starts the brokers, opens a connection to each, and runs until all are ready.
     ///
     /// Panics if they do not become ready.
     pub fn new(brokers: u32, settings: &Settings) -> Self {
         let voters: Vec<NodeId> = (1..=brokers).map(NodeId).collect();
-        let mut house = Self {
+        let mut cluster = Self {
             now: Now { mono: Instant(1_000_000), wall: Timestamp(1_700_000_000_000) },
-            homes: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             inputs: VecDeque::new(),
             out: Effects::default(),
             counts: Counts::default(),
-            last_answer: None,
+            last_response: None,
         };
         for &node in &voters {
             let config = Config {
@@ -126,68 +126,68 @@ impl House {
                 mutants: Mutants::default(),
             };
             let boot = Boot { counter: 1, seed: u64::from(node.0) };
-            let home =
-                Home { broker: Broker::new(config, boot), disk: Disk::default(), wake_at: None, next_request: 1 };
-            house.homes.insert(node, home);
-            house.inputs.push_back((node, Input::Wake));
+            let node_state =
+                Node { broker: Broker::new(config, boot), disk: Disk::default(), wake_at: None, next_request: 1 };
+            cluster.nodes.insert(node, node_state);
+            cluster.inputs.push_back((node, Input::Wake));
             let peer = "bench".to_owned();
-            house.inputs.push_back((node, Input::Opened { conn: CONN, peer }));
+            cluster.inputs.push_back((node, Input::Opened { conn: CONN, peer }));
         }
-        let ready = |house: &Self| house.homes.values().all(|home| home.broker.status().ready);
-        house.pass_until(ready, "the brokers become ready");
-        house
+        let ready = |cluster: &Self| cluster.nodes.values().all(|node_state| node_state.broker.status().ready);
+        cluster.run_until(ready, "the brokers did not become ready");
+        cluster
     }
 
-    /// Creates a topic on all brokers, and gives the leader of each of its partitions from then on.
+    /// Creates a topic with a replica on every broker. Waits for the preferred leaders, and returns them by partition.
     ///
-    /// Panics if it cannot be had.
+    /// Panics if that fails.
     pub fn create_topic(&mut self, topic: &str, partitions: i32) -> Vec<NodeId> {
-        let factor = self.homes.len() as i16;
-        let ResponseBody::CreateTopics(created) = self.ask(NodeId(1), &requests::create(topic, partitions, factor))
+        let factor = self.nodes.len() as i16;
+        let ResponseBody::CreateTopics(created) = self.call(NodeId(1), &requests::create(topic, partitions, factor))
         else {
-            panic!("an answer to another question");
+            panic!("unexpected response type");
         };
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
         for _ in 0..10_000 {
             self.pass(Duration::from_millis(10));
-            let ResponseBody::Metadata(answer) = self.ask(NodeId(1), &requests::metadata(topic)) else {
-                panic!("an answer to another question");
+            let ResponseBody::Metadata(response) = self.call(NodeId(1), &requests::metadata(topic)) else {
+                panic!("unexpected response type");
             };
-            let partitions = &answer.topics[0].partitions;
+            let partitions = &response.topics[0].partitions;
             let leaders = partitions.iter().map(|partition| u32::try_from(partition.leader_id));
             let leaders: Result<Vec<u32>, _> = leaders.collect();
-            // Once the first replica leads, leadership stays where it is.
-            let stays = |partition: &MetadataResponsePartition| {
+            // Leadership is stable once the preferred replica leads.
+            let has_preferred_leader = |partition: &MetadataResponsePartition| {
                 partition.error_code == 0 && partition.replica_nodes.first() == Some(&partition.leader_id)
             };
             if let Ok(leaders) = leaders
-                && partitions.iter().all(stays)
+                && partitions.iter().all(has_preferred_leader)
             {
                 return leaders.into_iter().map(NodeId).collect();
             }
         }
-        panic!("the partitions get leaders");
+        panic!("the preferred replicas did not become leaders");
     }
 
-    /// Gives a broker a request: a frame, its length left off. It is decoded now, and taken by the next [`House::settle`].
+    /// Decodes a request frame without its length prefix, and queues it for the next [`InMemoryCluster::settle`].
     ///
-    /// Panics if it is no request.
+    /// Panics if the frame is invalid.
     pub fn send(&mut self, node: NodeId, frame: Bytes) {
-        let home = self.homes.get_mut(&node).expect("it lives");
-        let id = RequestId(home.next_request);
-        home.next_request += 1;
-        let request = decode_request(frame).expect("a request");
+        let node_state = self.nodes.get_mut(&node).expect("node exists");
+        let id = RequestId(node_state.next_request);
+        node_state.next_request += 1;
+        let request = decode_request(frame).expect("valid request");
         self.inputs.push_back((node, Input::Request { conn: CONN, id, request }));
     }
 
-    fn ask(&mut self, node: NodeId, body: &RequestBody) -> ResponseBody {
-        self.last_answer = None;
+    fn call(&mut self, node: NodeId, body: &RequestBody) -> ResponseBody {
+        self.last_response = None;
         self.send(node, Bytes::from(requests::frame(body, 1)).slice(4..));
-        self.pass_until(|house| house.last_answer.is_some(), "a request is answered");
-        self.last_answer.take().expect("it was answered")
+        self.run_until(|cluster| cluster.last_response.is_some(), "a request got no response");
+        self.last_response.take().expect("a response arrived")
     }
 
-    fn pass_until(&mut self, done: impl Fn(&Self) -> bool, what: &str) {
+    fn run_until(&mut self, done: impl Fn(&Self) -> bool, failure: &str) {
         for _ in 0..10_000 {
             self.settle();
             if done(self) {
@@ -195,82 +195,82 @@ impl House {
             }
             self.pass(Duration::from_millis(1));
         }
-        panic!("{what}");
+        panic!("{failure}");
     }
 
-    /// What was counted since the last time.
+    /// Returns the counters and resets them.
     pub fn take_counts(&mut self) -> Counts {
         std::mem::take(&mut self.counts)
     }
 
-    /// The last answer any broker gave.
-    pub fn last_answer(&self) -> Option<&ResponseBody> {
-        self.last_answer.as_ref()
+    /// Returns the most recent response from any broker.
+    pub fn last_response(&self) -> Option<&ResponseBody> {
+        self.last_response.as_ref()
     }
 
-    /// Carries everything out until nothing is left to do at this moment.
+    /// Processes inputs and effects until none are left, without advancing time.
     pub fn settle(&mut self) {
         let mut out = std::mem::take(&mut self.out);
         while let Some((node, input)) = self.inputs.pop_front() {
-            let home = self.homes.get_mut(&node).expect("it lives");
-            let begun = time::Instant::now();
-            home.broker.step(self.now, input, &mut out);
-            self.counts.inside += begun.elapsed();
+            let node_state = self.nodes.get_mut(&node).expect("node exists");
+            let started = time::Instant::now();
+            node_state.broker.step(self.now, input, &mut out);
+            self.counts.inside += started.elapsed();
             self.counts.steps += 1;
             self.counts.changes += u64::from(!out.effects.is_empty() || !out.events.is_empty());
             out.events.clear();
             for effect in out.effects.drain(..) {
-                self.carry_out(node, effect);
+                self.execute(node, effect);
             }
         }
         self.out = out;
     }
 
-    fn carry_out(&mut self, node: NodeId, effect: Effect) {
-        let home = self.homes.get_mut(&node).expect("it lives");
+    fn execute(&mut self, node: NodeId, effect: Effect) {
+        let node_state = self.nodes.get_mut(&node).expect("node exists");
         let input = match effect {
             Effect::Respond { response, .. } => {
-                // Encoded as for a client, and not sent.
+                // Include the cost of encoding, although the bytes are not sent.
                 std::hint::black_box(response.encode());
-                self.last_answer = Some(response.body);
-                self.counts.answers += 1;
+                self.last_response = Some(response.body);
+                self.counts.responses += 1;
                 return;
             }
             Effect::Send { to, envelope } => {
                 let mut frame = BytesMut::new();
                 envelope.encode().iter().for_each(|slice| frame.extend_from_slice(slice));
                 let envelope =
-                    Envelope::decode(frame.split_off(4).freeze(), FeatureLevel::NEWEST).expect("an envelope");
+                    Envelope::decode(frame.split_off(4).freeze(), FeatureLevel::NEWEST).expect("valid envelope");
                 self.inputs.push_back((to, Input::Peer { from: node, envelope }));
                 return;
             }
             Effect::WakeAt(at) => {
-                home.wake_at = Some(at);
+                node_state.wake_at = Some(at);
                 return;
             }
             Effect::Mute { .. } | Effect::Unmute { .. } => return,
             Effect::Disk { op, command } => {
-                let result = home.disk.run(command);
+                let result = node_state.disk.run(command);
                 Input::DiskDone { op, result }
             }
             Effect::Flush { conn } => Input::Flushed { conn },
             Effect::Compute { job, job_input } => Input::Computed { job, output: job_input.run() },
-            Effect::Close { reason, .. } => panic!("a connection closes: {reason}"),
-            Effect::Halt(why) => panic!("a broker halts: {why:?}"),
+            Effect::Close { reason, .. } => panic!("a broker closed the connection: {reason}"),
+            Effect::Halt(reason) => panic!("a broker halted: {reason:?}"),
         };
         self.inputs.push_back((node, input));
     }
 
-    /// Lets time pass, and wakes the brokers that asked for it.
+    /// Advances time by `span`, firing the brokers' timers.
     pub fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         loop {
-            let due = self.homes.iter().filter_map(|(node, home)| Some((home.wake_at?, *node)));
+            let due = self.nodes.iter().filter_map(|(node, node_state)| Some((node_state.wake_at?, *node)));
             let Some((at, node)) = due.min().filter(|(at, _)| *at <= end) else {
                 break;
             };
             self.advance(at);
-            self.homes.get_mut(&node).expect("it lives").wake_at = None;
+            self.nodes.get_mut(&node).expect("node exists").wake_at = None;
             self.inputs.push_back((node, Input::Wake));
             self.settle();
         }
