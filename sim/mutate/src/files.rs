@@ -1,40 +1,41 @@
-//! Reading and writing whole files, with errors that name them.
+//! Whole-file I/O with errors that include the path.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Refuses a device: it may never end.
+/// Reads a regular file. Devices are rejected because reading one may never end.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     if path.exists() && !path.is_file() {
-        return Err(format!("{} is no regular file: name one", path.display()));
+        return Err(format!("{} is not a regular file", path.display()));
     }
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Refuses a directory that is not tidelog's workspace.
+/// Checks that `path` is the root of the tidelog workspace.
 pub(crate) fn workspace(path: &Path) -> Result<(), String> {
     if path.join("core/src/lib.rs").is_file() {
         return Ok(());
     }
-    Err(format!("{} is not the workspace of tidelog: name that with --from", path.display()))
+    Err(format!("{} is not the tidelog workspace; pass its path with --from", path.display()))
 }
 
-/// Keeps other processes that ask so from a file, as long as what it gives is kept. The lock is beside the file, for [`write()`] replaces that.
+/// Takes an advisory lock on `path` until the returned file is dropped. The lock is on a separate file, because
+/// [`write()`] replaces `path`.
 pub(crate) fn lock(path: &Path) -> Result<fs::File, String> {
-    let lock = fs::File::create(beside(path, ".lock")).map_err(|error| format!("{}: {error}", path.display()))?;
+    let lock = fs::File::create(with_suffix(path, ".lock")).map_err(|error| format!("{}: {error}", path.display()))?;
     lock.try_lock().map_err(|error| format!("{}: {error}; another process may be writing it", path.display()))?;
     Ok(lock)
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
 }
 
-/// Replaces a file in one piece: a kill or a full disk leaves what stood there.
+/// Replaces a file atomically, so that a kill or a full disk leaves the old contents.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
-    let new = beside(path, ".new");
+    let new = with_suffix(path, ".new");
     let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
-    written.map_err(|error| format!("{} could not be written, and is as it was: {error}", path.display()))
+    written.map_err(|error| format!("cannot write {}: {error}; the file is unchanged", path.display()))
 }

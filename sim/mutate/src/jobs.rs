@@ -1,8 +1,9 @@
-//! Work on several threads.
+//! A parallel map.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Gives each item to one of `jobs` threads, and returns the results in the order of the items. The first error ends all.
+/// Applies `work` to the items on `jobs` threads and returns the results in input order. After an error, no more items
+/// are started.
 pub(crate) fn map<T: Sync, R: Send>(
     items: &[T],
     jobs: u8,

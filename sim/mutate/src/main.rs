@@ -1,5 +1,5 @@
-//! Mutation testing of the broker: a sample of changes that a machine makes to the core, each judged by the core's tests and by the
-//! simulator. What neither notices is a hole in one of them, or changes nothing.
+//! Mutation testing of the broker. A random sample of small source changes is run against the core's tests and the
+//! simulator. A mutation that survives both either reveals a gap in the testing or is equivalent to the original code.
 //!
 //! ```text
 //! cargo run --release -p tidelog-mutate -- build --dir /tmp/mutated
@@ -23,11 +23,11 @@ use std::sync::Mutex;
 
 use clap::{Parser, Subcommand};
 use judge::Judges;
-use schemata::{Copy, Mutation};
+use schemata::{MutatedCopy, Mutation};
 use table::{Judged, Name, Table};
 use twox_hash::XxHash64;
 
-/// Mutates the broker, and tells what notices.
+/// Measure how many mutations of the broker the tests and the simulator catch
 #[derive(Debug, Parser)]
 struct Args {
     #[command(subcommand)]
@@ -36,98 +36,98 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Makes a copy of the broker with all mutations, and the judges: a quarter of an hour.
+    /// Build a copy of the workspace with all mutations compiled in, and record baselines (about 15 minutes)
     Build(Build),
-    /// Judges a sample of mutations. What the table holds already is not judged again.
+    /// Test a random sample of mutations and write the results to a table; an existing table is resumed
     Judge(Judge),
-    /// Tells how many of a table each judge caught.
+    /// Show how many mutations in a table were caught, by module
     Score(Score),
-    /// Lists all mutations: number, place, how many tests and how many seeds meet it, change.
+    /// List all mutations: number, location, how many tests and seeds reach it, and the change
     List {
-        /// Where the copy and the judges are.
+        /// Use the copy that `build` created in this directory
         #[arg(long)]
         dir: PathBuf,
     },
-    /// Judges the mutations of these numbers.
+    /// Test individual mutations
     Try(Try),
-    /// Looks for a mutation that the seeds catch, and that escapes them all without an oracle or a kind of fault.
+    /// Find a mutation that the simulator catches only with a given oracle or kind of fault
     Ablate(Ablate),
 }
 
 #[derive(Debug, clap::Args)]
 struct Build {
-    /// Where to make the copy: some GB.
+    /// Create the copy in this directory; it needs several GB
     #[arg(long)]
     dir: PathBuf,
-    /// The workspace.
+    /// Copy the workspace at this path
     #[arg(long, default_value = ".")]
     from: PathBuf,
-    /// The budget of each mutation: so many seeds from 1 on. Forty take about a minute of one core.
+    /// Test mutations with seeds 1 to this number; 40 seeds take about one CPU-minute
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     seeds: u64,
-    /// How many run at the same time.
+    /// Run this many tests or seeds in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
 }
 
 #[derive(Debug, clap::Args)]
 struct Judge {
-    /// Where the copy and the judges are.
+    /// Use the copy that `build` created in this directory
     #[arg(long)]
     dir: PathBuf,
-    /// Where what was judged is written, a line for each.
+    /// Write the results to this file, one line per mutation
     #[arg(long)]
     table: PathBuf,
-    /// How many mutations.
+    /// Test this many mutations
     #[arg(long, default_value_t = 400)]
     sample: usize,
-    /// What draws the sample: the same draw of the same sources is the same run.
+    /// Select the sample with this seed string; the same string and sources give the same sample
     #[arg(long, default_value = "1")]
     draw: String,
-    /// How many are judged at the same time.
+    /// Test this many mutations in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
-    /// Only each N-th of the sample, from the I-th on; the first is 0.
+    /// Test only every Nth mutation of the sample, starting at index I (from 0)
     #[arg(long, value_name = "I/N", default_value = "0/1", value_parser = shard)]
     shard: (usize, usize),
-    /// Gives up after so many of the seeds that meet a mutation. The same command with more goes on from there.
+    /// Stop after this many seeds per mutation; rerun with a higher number to continue
     #[arg(long)]
     tries: Option<usize>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Try {
-    /// Where the copy and the judges are.
+    /// Use the copy that `build` created in this directory
     #[arg(long)]
     dir: PathBuf,
-    /// As `list` and `judge` tell them.
+    /// Test the mutations with these numbers, as printed by `list` and `judge`
     #[arg(required = true)]
     numbers: Vec<usize>,
-    /// Gives up after so many of the seeds that meet a mutation.
+    /// Stop after this many seeds per mutation
     #[arg(long)]
     tries: Option<usize>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Ablate {
-    /// Where the copy and the judges are.
+    /// Use the copy that `build` created in this directory
     #[arg(long)]
     dir: PathBuf,
-    /// The oracle or the kind of fault, as the simulator's `--without` takes it.
+    /// Disable this oracle or kind of fault, named as for `tidelog-sim run --without`
     name: String,
-    /// The mutations to look at. Without any, those that no seed meets without the fault: first what most seeds meet with it.
+    /// Consider these mutations [default: those that no seed reaches without the fault, most often reached first]
     numbers: Vec<usize>,
-    /// How many seeds run at the same time, to learn what they meet.
+    /// Run this many seeds in parallel while recording baselines
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
 }
 
 #[derive(Debug, clap::Args)]
 struct Score {
-    /// What `judge` wrote: one table, or its shards.
+    /// Score this table written by `judge`, or all shards of one sample
     #[arg(required = true)]
     tables: Vec<PathBuf>,
-    /// The workspace, which lists the equivalent mutations in sim/mutate/equivalent.tsv.
+    /// Read the equivalent mutations from sim/mutate/equivalent.tsv in this workspace
     #[arg(long, default_value = ".")]
     from: PathBuf,
 }
@@ -136,18 +136,18 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
     let numbers = text.split_once('/').and_then(|(nth, of)| Some((nth.parse().ok()?, of.parse().ok()?)));
     numbers
         .filter(|(nth, of)| nth < of)
-        .ok_or_else(|| format!("there is no shard `{text}`; those of four are 0/4 to 3/4"))
+        .ok_or_else(|| format!("`{text}` is not a valid shard; use I/N with I < N, such as 0/4"))
 }
 
 fn main() -> ExitCode {
     let done = match Args::parse().command {
         Command::Build(build) => {
-            Copy::make(&build.from, &build.dir).and_then(|copy| Judges::build(copy, build.seeds, build.jobs))
+            MutatedCopy::create(&build.from, &build.dir).and_then(|copy| Judges::build(copy, build.seeds, build.jobs))
         }
         Command::Judge(judge) => sample(&judge),
-        Command::Score(score) => tell(&score),
+        Command::Score(score) => print_score(&score),
         Command::List { dir } => Judges::load(&dir).and_then(|judges| list(&judges)),
-        Command::Try(args) => try_some(&args),
+        Command::Try(args) => try_mutations(&args),
         Command::Ablate(args) => ablate(&args),
     };
     if let Err(error) = done {
@@ -157,21 +157,22 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn say(text: &str) -> Result<(), String> {
-    std::io::stdout().write_all(text.as_bytes()).map_err(|error| format!("standard output: {error}"))
+fn print(text: &str) -> Result<(), String> {
+    std::io::stdout().write_all(text.as_bytes()).map_err(|error| format!("cannot write to stdout: {error}"))
 }
 
-fn say_judged(Mutation { number, line, name }: &Mutation, judged: &Judged) -> Result<(), String> {
-    let (tests, simulator) = (judged.tests.word(), judged.simulator.word());
-    say(&format!("{number}\t{}:{line}\t{tests}\t{simulator}\t{}\n", name.file, name.change))
+fn print_result(Mutation { number, line, name }: &Mutation, judged: &Judged) -> Result<(), String> {
+    let (tests, simulator) = (judged.tests.label(), judged.simulator.label());
+    print(&format!("{number}\t{}:{line}\t{tests}\t{simulator}\t{}\n", name.file, name.change))
 }
 
-/// Where a mutation stands in a draw. An edit elsewhere does not move it, so a sample stays mostly the same from commit to commit.
+/// Returns a mutation's sort key in a sample. Edits to other lines do not change it, so a sample stays mostly stable
+/// across commits.
 fn rank(draw: &str, Name { file, change, nth, code }: &Name) -> u64 {
     XxHash64::oneshot(0, format!("{draw}\n{file}\n{change}\n{nth}\n{code}").as_bytes())
 }
 
-/// Judges what was drawn, as far as the table does not hold it yet.
+/// Tests the sampled mutations that the table does not cover yet.
 fn sample(args: &Judge) -> Result<(), String> {
     let judges = Judges::load(&args.dir)?;
     let mut drawn: Vec<&Mutation> = judges.mutations.iter().collect();
@@ -182,7 +183,10 @@ fn sample(args: &Judge) -> Result<(), String> {
     let (Judge { draw, sample, shard: (nth, of), .. }, build) = (args, judges.checksum()?);
     let head = format!("# --draw {draw} --sample {sample} --shard {nth}/{of}, by the build {build:016x}\n");
     if args.table.exists() && !files::read(&args.table)?.starts_with(&head) {
-        return Err(format!("{} is of another sample, or of another build: name a new table", args.table.display()));
+        return Err(format!(
+            "{} belongs to a different sample or build; pass a new file to --table",
+            args.table.display()
+        ));
     }
     let table = Mutex::new(known.clone());
     let judge = |mutation: &&Mutation| {
@@ -192,69 +196,76 @@ fn sample(args: &Judge) -> Result<(), String> {
         if before == Some(&judged) {
             return Ok(());
         }
-        let mut table = table.lock().map_err(|_| "another job ended badly")?;
+        let mut table = table.lock().map_err(|_| "another job panicked")?;
         table.insert(mutation.name.clone(), judged.clone());
         files::write(&args.table, &(head.clone() + &table::print(&table)))?;
-        say_judged(mutation, &judged)
+        print_result(mutation, &judged)
     };
     jobs::map(&drawn, args.jobs, judge).map(drop)
 }
 
 fn numbered<'a>(judges: &'a Judges, numbers: &[usize]) -> Result<Vec<&'a Mutation>, String> {
-    let unknown =
-        |number| format!("there is no mutation {number} among the {}; `list` tells them", judges.mutations.len());
+    let unknown = |number| {
+        format!("mutation {number} does not exist; this build has {}, shown by `list`", judges.mutations.len())
+    };
     numbers.iter().map(|number| judges.mutations.get(*number).ok_or_else(|| unknown(number))).collect()
 }
 
-fn try_some(args: &Try) -> Result<(), String> {
+fn try_mutations(args: &Try) -> Result<(), String> {
     let judges = Judges::load(&args.dir)?;
     for mutation in numbered(&judges, &args.numbers)? {
         let mut judged = judges.test(mutation.number)?;
         judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX))?;
-        say_judged(mutation, &judged)?;
+        print_result(mutation, &judged)?;
     }
     Ok(())
 }
 
-/// Tells of the first mutation that needs what is left out: where it is, how many seeds meet it with and without, and what catches it.
+/// Prints the first mutation that escapes when the oracle or fault is disabled: its location, how many seeds reach it
+/// with and without, and what catches it.
 fn ablate(args: &Ablate) -> Result<(), String> {
     let judges = Judges::load(&args.dir)?;
     let mut candidates = numbered(&judges, &args.numbers)?;
     let without = judges.without(&args.name, args.jobs)?;
-    let met = |mutation: &Mutation| [&judges, &without].map(|judges| judges.meeting(mutation.number)[1]);
+    let reached = |mutation: &Mutation| [&judges, &without].map(|judges| judges.reach_counts(mutation.number)[1]);
     if candidates.is_empty() {
-        candidates.extend(judges.mutations.iter().filter(|mutation| matches!(met(mutation), [with, 0] if with > 0)));
-        candidates.sort_by_cached_key(|mutation| Reverse(met(mutation)));
+        candidates
+            .extend(judges.mutations.iter().filter(|mutation| matches!(reached(mutation), [with, 0] if with > 0)));
+        candidates.sort_by_cached_key(|mutation| Reverse(reached(mutation)));
     }
     for mutation @ Mutation { number, line, name } in &candidates {
         let caught = judges.verdict(*number)?;
         if caught.caught() && !without.verdict(*number)?.caught() {
-            let ([with, without], by) = (met(mutation), caught.word());
-            return say(&format!(
+            let ([with, without], by) = (reached(mutation), caught.label());
+            return print(&format!(
                 "{}\t{number}\t{}:{line}\t{with}\t{without}\t{by}\t{}\n",
                 args.name, name.file, name.change
             ));
         }
     }
-    Err(format!("none of {} mutations needs `{}`; name others, or build with more seeds", candidates.len(), args.name))
+    Err(format!(
+        "none of {} mutations is caught only with `{}`; try other mutations, or build with more seeds",
+        candidates.len(),
+        args.name
+    ))
 }
 
 fn list(judges: &Judges) -> Result<(), String> {
     judges.mutations.iter().try_for_each(|Mutation { number, line, name }| {
-        let [tests, seeds] = judges.meeting(*number);
-        say(&format!("{number}\t{}:{line}\t{tests}\t{seeds}\t{}\n", name.file, name.change))
+        let [tests, seeds] = judges.reach_counts(*number);
+        print(&format!("{number}\t{}:{line}\t{tests}\t{seeds}\t{}\n", name.file, name.change))
     })
 }
 
-fn tell(args: &Score) -> Result<(), String> {
+fn print_score(args: &Score) -> Result<(), String> {
     let (all, drawn) = table::load_shards(&args.tables)?;
     if all.is_empty() {
-        return Err("nothing was judged in these tables; `judge` fills one".to_owned());
+        return Err("the tables contain no results; run `judge` first".to_owned());
     }
     let of = match drawn {
-        Some(drawn) if all.len() < drawn => format!(" of {drawn}: a shard is missing, cut or not at its end"),
+        Some(drawn) if all.len() < drawn => format!(" of {drawn}: a shard is missing, truncated or unfinished"),
         _ => String::new(),
     };
     files::workspace(&args.from)?;
-    say(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
+    print(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
 }

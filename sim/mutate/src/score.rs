@@ -1,11 +1,11 @@
-//! The score: how many mutations of each room each judge caught.
+//! Formats the mutation score by module.
 
 use std::collections::BTreeMap;
 
-use crate::schemata::ROOMS;
+use crate::schemata::MODULES;
 use crate::table::{Judged, Name, Table};
 
-/// How many mutations each judge caught.
+/// Mutation counts, by whether the tests, the simulator, both or neither caught them.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct Count {
     both: usize,
@@ -27,28 +27,29 @@ impl Count {
         *count += 1;
     }
 
-    fn line(&self, room: &str) -> String {
+    fn line(&self, module: &str) -> String {
         let Self { both, tests, simulator, neither, equivalent } = self;
         let all = both + tests + simulator + neither;
         let share = |part: usize| format!("{} %", (100 * part).checked_div(all).unwrap_or(0));
         let (either, simulated) = (share(all - neither), share(both + simulator));
         format!(
-            "{room:<11} {both:>5} {tests:>6} {simulator:>10} {neither:>8} {equivalent:>11} {either:>8} {simulated:>10}\n"
+            "{module:<11} {both:>5} {tests:>6} {simulator:>10} {neither:>8} {equivalent:>11} {either:>8} {simulated:>10}\n"
         )
     }
 }
 
-/// What was caught by whom, for each room. Equivalent mutations do not count, up to a tenth of the table; any more have escaped.
+/// Formats the score. Surviving equivalent mutations are excluded, up to a tenth of the table; any more count as
+/// escaped.
 pub(crate) fn score(table: &Table, equivalent: &BTreeMap<Name, String>) -> String {
-    let mut rooms: BTreeMap<&str, Count> = BTreeMap::new();
+    let mut modules: BTreeMap<&str, Count> = BTreeMap::new();
     let mut all = Count::default();
     for (name, judged) in table {
-        let excused = equivalent.contains_key(name) && all.equivalent < table.len() / 10;
-        rooms.entry(name.room()).or_default().add(judged, excused);
-        all.add(judged, excused);
+        let excluded = equivalent.contains_key(name) && all.equivalent < table.len() / 10;
+        modules.entry(name.module()).or_default().add(judged, excluded);
+        all.add(judged, excluded);
     }
     let mut text = "caught by:   both  tests  simulator  neither  equivalent   either  simulator\n".to_owned();
-    text.extend(ROOMS.iter().filter_map(|room| Some(rooms.get(room)?.line(room))));
+    text.extend(MODULES.iter().filter_map(|module| Some(modules.get(module)?.line(module))));
     text + &all.line("all")
 }
 
@@ -58,7 +59,7 @@ mod tests {
     use crate::table::Verdict;
 
     #[test]
-    fn no_more_than_a_tenth_is_excused() {
+    fn at_most_a_tenth_counts_as_equivalent() {
         let name = |nth| Name { file: "raft/a.rs".into(), change: String::new(), nth, code: String::new() };
         let verdict = |caught| if caught { Verdict::Caught("it".into()) } else { Verdict::Passed };
         let judged = |nth| Judged { tests: verdict(nth < 6), simulator: verdict(nth < 3), tries: 1 };

@@ -1,7 +1,7 @@
-//! Where a source file can be mutated, and how.
+//! Finds the sites in a source file that can be mutated.
 //!
-//! A site is a piece of code with text around it that asks, at run time, whether one of its mutations is selected. Text is only put in, on
-//! the same line: what panics in the copy names the line of the original.
+//! Each site is wrapped in code that checks at run time whether one of its mutations is selected. Patches never add
+//! lines, so panics in the copy report the original line numbers.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,54 +11,54 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{BinOp, Block, Expr, ImplItemFn, ItemFn, ReturnType, Signature, Stmt, TraitItemFn, Type};
 
-/// Traits that only tell what a value is.
-const TOLD: [&str; 3] = ["Debug", "Display", "Error"];
+/// Implementations of these traits are not mutated.
+const FORMATTING_TRAITS: [&str; 3] = ["Debug", "Display", "Error"];
 
-/// What the docstring of a function says if no broker runs it.
-const ASIDE: [&str; 3] = ["The planted bug", "Plants a bug", "For checks"];
+/// A function whose doc comment contains one of these does not run in a production broker and is not mutated.
+const EXEMPT_MARKERS: [&str; 3] = ["The planted bug", "Plants a bug", "For checks"];
 
-/// A text that goes in at an offset of the file; it may replace what stands there.
+/// Text that is inserted at an offset of the file, or that replaces a range.
 #[derive(Debug)]
 pub(crate) struct Patch {
     pub(crate) at: Range<usize>,
-    /// `$0` stands for the number of the site's first mutation, `$1` for that of the next.
+    /// `$0` is a placeholder for the number of the site's first mutation, `$1` for the second, and so on.
     pub(crate) text: String,
     pub(crate) side: Side,
 }
 
-/// Where a patch stands among others at the same offset.
+/// Orders patches at the same offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Side {
-    /// Behind code that ends here.
+    /// Follows code that ends here.
     Close,
-    /// Before code that begins here.
+    /// Precedes code that starts here.
     Open,
-    /// In the place of code.
+    /// Replaces code.
     Instead,
 }
 
-/// A place that can be mutated in one or several ways.
+/// A piece of code with one or more mutations.
 #[derive(Debug)]
 pub(crate) struct Site {
-    /// The code, as offsets of the file.
+    /// The code's byte range in the file.
     pub(crate) range: Range<usize>,
-    /// Its line, from 1.
+    /// The line where it starts, counted from 1.
     pub(crate) line: usize,
-    /// What each mutation does.
-    pub(crate) ways: Vec<String>,
+    /// A description of each mutation. These are part of a mutation's name in result tables, so they must not change.
+    pub(crate) changes: Vec<String>,
     pub(crate) patches: Vec<Patch>,
 }
 
-/// What was found in a file.
+/// The result of scanning a file.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// In the order of the file; what is inside of a site stands behind it.
+    /// In source order, with nested sites after the enclosing one.
     pub(crate) sites: Vec<Site>,
-    /// Modules of tests that stand in files of their own.
+    /// The test modules that are declared here and defined in separate files.
     pub(crate) tests: Vec<String>,
 }
 
-/// Finds the sites of a file. Fails if it is not Rust.
+/// Finds the sites of a file. Fails on a syntax error.
 pub(crate) fn find(text: &str) -> syn::Result<Found> {
     let file = syn::parse_file(text)?;
     let mut finder = Finder { text, found: Found::default(), fixed: BTreeMap::new(), condition: None };
@@ -69,9 +69,9 @@ pub(crate) fn find(text: &str) -> syn::Result<Found> {
 struct Finder<'a> {
     text: &'a str,
     found: Found,
-    /// Variables of this function that only say whether a bug is planted, and what they are without one.
+    /// Local variables that depend only on planted bugs, with their values in a normal build.
     fixed: BTreeMap<String, bool>,
-    /// The expression that a whole condition is: its negation is there already.
+    /// The range of the current branch condition, which already has a "negated" mutation.
     condition: Option<Range<usize>>,
 }
 
@@ -79,7 +79,7 @@ fn is(way: usize) -> String {
     format!("crate::mutation::is(${way})")
 }
 
-/// Whether a chain of conditions binds names.
+/// Returns whether a condition contains a `let`.
 fn binds(expr: &Expr) -> bool {
     match expr {
         Expr::Let(_) => true,
@@ -88,7 +88,7 @@ fn binds(expr: &Expr) -> bool {
     }
 }
 
-/// What else a function could give back, in short, and as an expression.
+/// Returns the replacement return values for a function, as (description, expression).
 fn defaults(output: &ReturnType) -> Vec<(&'static str, &'static str)> {
     let ReturnType::Type(_, output) = output else { return vec![("does nothing", "")] };
     let Type::Path(path) = &**output else { return Vec::new() };
@@ -107,7 +107,7 @@ impl Finder<'_> {
         &self.text[span.byte_range()]
     }
 
-    /// What a condition always is in a usual build, in which no bug is planted.
+    /// Returns the value of a condition if it is constant in a build without planted bugs.
     fn fixed(&self, expr: &Expr) -> Option<bool> {
         match expr {
             Expr::MethodCall(call) if call.method == "planted" => Some(false),
@@ -128,46 +128,48 @@ impl Finder<'_> {
         }
     }
 
-    /// What only says something to a test, or to a report: nobody misses it.
-    fn told(&self, span: Span) -> bool {
+    /// Returns whether the code only reports coverage or checks an invariant.
+    fn is_diagnostic(&self, span: Span) -> bool {
         let code = self.code(span);
         code.contains("Sometimes(") || code.contains(".check(") || code.contains(".check_")
     }
 
-    fn site(&mut self, span: Span, ways: &[&str], patches: Vec<Patch>) {
+    fn site(&mut self, span: Span, changes: &[&str], patches: Vec<Patch>) {
         let site = Site {
             range: span.byte_range(),
             line: span.start().line,
-            ways: ways.iter().map(|way| (*way).to_owned()).collect(),
+            changes: changes.iter().map(|way| (*way).to_owned()).collect(),
             patches,
         };
         self.found.sites.push(site);
     }
 
-    /// Puts text before and behind a piece of code.
-    fn wrap(&mut self, span: Span, ways: &[&str], open: String, close: String) {
+    /// Adds a site that inserts `open` before the code and `close` after it.
+    fn wrap(&mut self, span: Span, changes: &[&str], open: String, close: String) {
         let Range { start, end } = span.byte_range();
         let open = Patch { at: start..start, text: open, side: Side::Open };
         let close = Patch { at: end..end, text: close, side: Side::Close };
-        self.site(span, ways, vec![open, close]);
+        self.site(span, changes, vec![open, close]);
     }
 
     fn function(&mut self, attributes: &[syn::Attribute], signature: &Signature, body: &Block) {
-        // What asserts, and what a planted bug does, are no part of a broker.
-        let aside = |attribute: &syn::Attribute| ASIDE.iter().any(|words| self.code(attribute.span()).contains(words));
+        // Skip invariant checks and planted bugs.
+        let exempt = |attribute: &syn::Attribute| {
+            EXEMPT_MARKERS.iter().any(|marker| self.code(attribute.span()).contains(marker))
+        };
         let asserts = signature.ident == "check" || signature.ident.to_string().starts_with("check_");
-        if signature.constness.is_some() || asserts || attributes.iter().any(aside) {
+        if signature.constness.is_some() || asserts || attributes.iter().any(exempt) {
             return;
         }
         self.fixed.clear();
         let defaults = defaults(&signature.output);
         if !defaults.is_empty() && !body.stmts.is_empty() {
-            let ways: Vec<&str> = defaults.iter().map(|(way, _)| *way).collect();
+            let changes: Vec<&str> = defaults.iter().map(|(way, _)| *way).collect();
             let values = defaults.iter().map(|(_, value)| value).enumerate();
             let text = values.map(|(way, value)| format!(" if {} {{ return {value}; }}", is(way))).collect();
             let brace = body.brace_token.span.open();
             let end = brace.byte_range().end;
-            self.site(brace, &ways, vec![Patch { at: end..end, text, side: Side::Open }]);
+            self.site(brace, &changes, vec![Patch { at: end..end, text, side: Side::Open }]);
         }
         let unit = matches!(signature.output, ReturnType::Default);
         if let (true, Some(Stmt::Expr(last @ (Expr::Call(_) | Expr::MethodCall(_)), None))) = (unit, body.stmts.last())
@@ -178,12 +180,12 @@ impl Finder<'_> {
     }
 
     fn dropped(&mut self, span: Span) {
-        if !self.told(span) {
+        if !self.is_diagnostic(span) {
             self.wrap(span, &["left out"], format!("if !{} {{ ", is(0)), " }".to_owned());
         }
     }
 
-    /// The condition of a branch.
+    /// Mutates the condition of a branch.
     fn condition(&mut self, expr: &Expr) {
         if !binds(expr) && self.fixed(expr).is_none() {
             let open = "crate::mutation::condition($0, ".to_owned();
@@ -193,7 +195,7 @@ impl Finder<'_> {
         self.visit_expr(expr);
     }
 
-    /// `a && b` and `a || b`: each side counts.
+    /// Mutates `a && b` or `a || b` to ignore one operand.
     fn sides(&mut self, left: &Expr, right: &Expr, and: bool) {
         for (side, way) in [(left, "left side does not count"), (right, "right side does not count")] {
             if !binds(side) && self.fixed(side).is_none() {
@@ -213,17 +215,17 @@ impl Finder<'_> {
             BinOp::Eq(_) => "!=",
             _ => "==",
         };
-        let mut ways = vec![other];
+        let mut changes = vec![other];
         if !whole && negated != other {
-            ways.push(negated);
+            changes.push(negated);
         }
-        // A whole condition is negated as such.
+        // Skip a mutation that would duplicate the negation of the whole condition.
         if whole && negated == other {
             return;
         }
         let op = self.code(binary.op.span()).to_owned();
         let to = |op: &str| format!("*l__ {op} *r__");
-        let mutated = ways
+        let mutated = changes
             .iter()
             .enumerate()
             .fold(to(&op), |holds, (way, op)| format!("crate::mutation::instead(${way}, {}, {holds})", to(op)));
@@ -234,11 +236,11 @@ impl Finder<'_> {
             Patch { at: binary.op.span().byte_range(), text: "), &(".to_owned(), side: Side::Instead },
             Patch { at: end..end, text: close, side: Side::Close },
         ];
-        let ways: Vec<String> = ways.iter().map(|other| format!("{op} is {other}")).collect();
-        self.site(binary.span(), &ways.iter().map(String::as_str).collect::<Vec<_>>(), patches);
+        let changes: Vec<String> = changes.iter().map(|other| format!("{op} is {other}")).collect();
+        self.site(binary.span(), &changes.iter().map(String::as_str).collect::<Vec<_>>(), patches);
     }
 
-    /// A number is one more.
+    /// Mutates a number by adding one.
     fn number(&mut self, span: Span, more: &str) {
         let close = format!(" }} else {{ {} }})", self.code(span));
         let Range { start, end } = span.byte_range();
@@ -272,7 +274,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_item_impl(&mut self, item: &'ast syn::ItemImpl) {
         let last = item.trait_.as_ref().and_then(|(_, path, _)| path.segments.last());
-        if !last.is_some_and(|last| TOLD.iter().any(|told| last.ident == told)) {
+        if !last.is_some_and(|last| FORMATTING_TRAITS.iter().any(|name| last.ident == name)) {
             visit::visit_item_impl(self, item);
         }
     }
@@ -291,7 +293,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
         }
     }
 
-    // What is worked out by the compiler can not be chosen at run time.
+    // Code that is evaluated at compile time cannot be switched at run time.
     fn visit_item_const(&mut self, _: &'ast syn::ItemConst) {}
     fn visit_item_static(&mut self, _: &'ast syn::ItemStatic) {}
     fn visit_impl_item_const(&mut self, _: &'ast syn::ImplItemConst) {}
@@ -322,10 +324,10 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_if(&mut self, branch: &'ast syn::ExprIf) {
-        let only_told = matches!(&branch.then_branch.stmts[..], [told] if self.told(told.span()));
+        let only_diagnostic = matches!(&branch.then_branch.stmts[..], [only] if self.is_diagnostic(only.span()));
         let fixed = self.fixed(&branch.cond);
-        // Whether it is told matters to nobody.
-        if !only_told && fixed != Some(false) {
+        // Skip a branch that only reports coverage or checks an invariant.
+        if !only_diagnostic && fixed != Some(false) {
             self.condition(&branch.cond);
             self.visit_block(&branch.then_branch);
         }
@@ -343,7 +345,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
         };
     }
 
-    // How much room a buffer has at first decides nothing.
+    // A buffer's initial capacity does not affect behaviour.
     fn visit_expr_call(&mut self, call: &'ast syn::ExprCall) {
         if !self.code(call.func.span()).ends_with("::with_capacity") {
             visit::visit_expr_call(self, call);
@@ -416,38 +418,38 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 mod tests {
     use super::*;
 
-    fn ways(text: &str) -> Vec<String> {
-        let found = find(text).expect("it is Rust");
-        found.sites.into_iter().flat_map(|site| site.ways).collect()
+    fn changes(text: &str) -> Vec<String> {
+        let found = find(text).expect("valid Rust");
+        found.sites.into_iter().flat_map(|site| site.changes).collect()
     }
 
     #[test]
     fn conditions_relations_statements_and_numbers_are_mutated() {
         let text = "fn f(a: u8) { if a < 5 { g(); } }";
         let expected = ["does nothing", "negated", "always true", "always false", "< is <=", "one more", "left out"];
-        assert_eq!(ways(text), expected);
+        assert_eq!(changes(text), expected);
     }
 
     #[test]
-    fn what_the_compiler_works_out_and_what_is_planted_stays() {
-        assert_eq!(ways("const A: u8 = 5; const fn f() -> u8 { 5 }"), Vec::<String>::new());
-        assert_eq!(ways("fn f() -> u8 { match x { 5 => y, _ => z } }"), ["returns a default"]);
-        assert_eq!(ways("fn f() -> Self { if m.planted(X) { g(5); } }"), Vec::<String>::new());
-        assert_eq!(ways("fn check(&self) { g(5); } /// The planted bug.\nfn f() { g(5); }"), Vec::<String>::new());
-        assert_eq!(ways("fn f() -> Self { let m = a.planted(X); b || m }"), ["left side does not count"]);
+    fn constants_checks_and_planted_bugs_are_not_mutated() {
+        assert_eq!(changes("const A: u8 = 5; const fn f() -> u8 { 5 }"), Vec::<String>::new());
+        assert_eq!(changes("fn f() -> u8 { match x { 5 => y, _ => z } }"), ["returns a default"]);
+        assert_eq!(changes("fn f() -> Self { if m.planted(X) { g(5); } }"), Vec::<String>::new());
+        assert_eq!(changes("fn check(&self) { g(5); } /// The planted bug.\nfn f() { g(5); }"), Vec::<String>::new());
+        assert_eq!(changes("fn f() -> Self { let m = a.planted(X); b || m }"), ["left side does not count"]);
         assert_eq!(
-            ways("/// For checks.\nfn f() { g(5); } fn g() -> Self { Vec::with_capacity(5) }"),
+            changes("/// For checks.\nfn f() { g(5); } fn g() -> Self { Vec::with_capacity(5) }"),
             Vec::<String>::new()
         );
-        assert_eq!(ways("#[cfg(test)] mod tests { fn f() {  g(5); } }"), Vec::<String>::new());
+        assert_eq!(changes("#[cfg(test)] mod tests { fn f() {  g(5); } }"), Vec::<String>::new());
     }
 
     #[test]
-    fn what_stands_beside_a_planted_bug_is_mutated_like_all_else() {
-        let beside = ["negated", "always true", "always false", "left side does not count", "left out"];
-        assert_eq!(ways("fn f() -> Self { if a && !m.planted(X) { g(); } }"), beside);
-        assert_eq!(ways("fn f() -> Self { let p = m.planted(X); if p && a < b { g(); } else { 5 } }"), ["one more"]);
-        assert_eq!(ways("fn f() -> Self { if !m.planted(X) { 5 } else { g(); } }"), ["one more"]);
-        assert_eq!(ways("fn f() -> Self { match m.planted(X) { true => a < b, false => 5 } }"), ["one more"]);
+    fn code_next_to_a_planted_bug_is_mutated() {
+        let expected = ["negated", "always true", "always false", "left side does not count", "left out"];
+        assert_eq!(changes("fn f() -> Self { if a && !m.planted(X) { g(); } }"), expected);
+        assert_eq!(changes("fn f() -> Self { let p = m.planted(X); if p && a < b { g(); } else { 5 } }"), ["one more"]);
+        assert_eq!(changes("fn f() -> Self { if !m.planted(X) { 5 } else { g(); } }"), ["one more"]);
+        assert_eq!(changes("fn f() -> Self { match m.planted(X) { true => a < b, false => 5 } }"), ["one more"]);
     }
 }

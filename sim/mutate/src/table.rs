@@ -1,6 +1,7 @@
-//! The files that are committed: what the judges said of a sample, and which mutations are equivalent.
+//! Reads and writes result tables and the list of equivalent mutations.
 //!
-//! Both have a line for each mutation, with tabs between: file, change, which of several, what is said of it, and the line of code.
+//! Both have one tab-separated line per mutation: file, change, occurrence, the format's own columns, and the source
+//! line.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,36 +10,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::files;
 
-/// What tells a mutation from others, as long as its line stays what it is.
+/// Identifies a mutation across commits, as long as its source line is unchanged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct Name {
-    /// Below `core/src`.
+    /// The path relative to the broker crate's `src`.
     pub(crate) file: String,
-    /// What is done to what.
+    /// The mutated code and the kind of mutation.
     pub(crate) change: String,
-    /// Which of those that are the same otherwise, from 1.
+    /// Distinguishes otherwise identical mutations, counting from 1.
     pub(crate) nth: usize,
-    /// The whole line, without the space around it.
+    /// The source line, trimmed.
     pub(crate) code: String,
 }
 
 impl Name {
-    pub(crate) fn room(&self) -> &str {
+    pub(crate) fn module(&self) -> &str {
         self.file.split(['/', '.']).next().unwrap_or_default()
     }
 }
 
-/// What a judge says, from the least to the most.
+/// The outcome for a mutation, ordered from the weakest detection to the strongest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(crate) enum Verdict {
-    /// No run comes by where it would make a difference.
+    /// No run reaches the mutation.
     #[default]
     Unmet,
-    /// It makes a difference somewhere, but not to what is sent, written or told.
+    /// A run reaches it, but the trace is unchanged.
     Same,
-    /// Runs pass all the same.
+    /// Runs reach it and still pass.
     Passed,
-    /// By which test, or by which oracle at which seed.
+    /// Caught by the named test, or by the named oracle at the named seed.
     Caught(String),
 }
 
@@ -47,7 +48,7 @@ impl Verdict {
         matches!(self, Self::Caught(_))
     }
 
-    pub(crate) fn word(&self) -> &str {
+    pub(crate) fn label(&self) -> &str {
         match self {
             Self::Unmet => "- unmet",
             Self::Same => "- same",
@@ -56,20 +57,20 @@ impl Verdict {
         }
     }
 
-    fn read(word: &str) -> Option<Self> {
-        let escaped = [Self::Unmet, Self::Same, Self::Passed].into_iter().find(|verdict| verdict.word() == word);
-        // The path of a test, or an oracle and a seed. The first table does not say what hung.
-        let caught = word.contains("::") || word.contains(" at ") || word == "hangs";
-        escaped.or_else(|| caught.then(|| Self::Caught(word.to_owned())))
+    fn read(label: &str) -> Option<Self> {
+        let escaped = [Self::Unmet, Self::Same, Self::Passed].into_iter().find(|verdict| verdict.label() == label);
+        // A test path, or an oracle and a seed. Older tables record a hang without its seed.
+        let caught = label.contains("::") || label.contains(" at ") || label == "hangs";
+        escaped.or_else(|| caught.then(|| Self::Caught(label.to_owned())))
     }
 }
 
-/// What both judges said of a mutation.
+/// The verdicts of the tests and of the simulator for one mutation.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Judged {
     pub(crate) tests: Verdict,
     pub(crate) simulator: Verdict,
-    /// How many seeds were run with it.
+    /// The number of seeds run with the mutation.
     pub(crate) tries: usize,
 }
 
@@ -77,9 +78,9 @@ pub(crate) type Table = BTreeMap<Name, Judged>;
 
 pub(crate) fn print(table: &Table) -> String {
     let line = |(Name { file, change, nth, code }, Judged { tests, simulator, tries }): (&Name, &Judged)| {
-        format!("{file}\t{change}\t{nth}\t{}\t{}\t{tries}\t{code}\n", tests.word(), simulator.word())
+        format!("{file}\t{change}\t{nth}\t{}\t{}\t{tries}\t{code}\n", tests.label(), simulator.label())
     };
-    let head = "# file, change, which of several, tests, simulator, seeds tried, code\n".to_owned();
+    let head = "# file, change, occurrence, tests, simulator, seeds tried, code\n".to_owned();
     std::iter::once(head).chain(table.iter().map(line)).collect()
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn load(path: &Path) -> Result<Table, String> {
     parse(&files::read(path)?, judged).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// What one table holds, or the shards of a sample together, and how many mutations were drawn, if they say so.
+/// Loads one table or merges the shards of a sample. Also returns the sample size, if the header gives it.
 pub(crate) fn load_shards(paths: &[PathBuf]) -> Result<(Table, Option<usize>), String> {
     let texts = paths.iter().map(|path| Ok((path.as_path(), files::read(path)?)));
     join(&texts.collect::<Result<Vec<_>, String>>()?)
@@ -96,34 +97,34 @@ pub(crate) fn load_shards(paths: &[PathBuf]) -> Result<(Table, Option<usize>), S
 fn join(shards: &[(&Path, String)]) -> Result<(Table, Option<usize>), String> {
     let (mut all, first) = (Table::new(), shards.first().and_then(|(_, text)| sample(text)));
     for (path, text) in shards {
-        let wrong = |what: &str| format!("{}: {what}", path.display());
+        let invalid = |reason: &str| format!("{}: {reason}", path.display());
         if shards.len() > 1 && (first.is_none() || sample(text) != first) {
-            return Err(wrong("it is not of one sample and build with the others; score it by itself"));
+            return Err(invalid("belongs to a different sample or build than the other tables; score it separately"));
         }
-        for (name, said) in parse(text, judged).map_err(|error| wrong(&error))? {
-            if all.insert(name, said).is_some() {
-                return Err(wrong("a table before it has the same mutations; name each shard once"));
+        for (name, result) in parse(text, judged).map_err(|error| invalid(&error))? {
+            if all.insert(name, result).is_some() {
+                return Err(invalid("repeats mutations of an earlier table; pass each shard once"));
             }
         }
         if first.as_ref().is_some_and(|sample| all.len() > sample.size) {
-            return Err(wrong("there are more mutations than were drawn; score each sample by itself"));
+            return Err(invalid("the tables have more mutations than the sample; score each sample separately"));
         }
     }
     Ok((all, first.map(|sample| sample.size)))
 }
 
-/// The sample of which a table is the whole or a shard, and who judged it.
+/// The sample and build that a table or shard belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Sample {
     draw: String,
-    /// How many mutations it has.
+    /// The number of mutations in the sample.
     size: usize,
     build: String,
 }
 
-/// What the first line of a table says, if it says that.
+/// Parses a table's header line, if it has one.
 fn sample(text: &str) -> Option<Sample> {
-    let after = |word: &str| text.lines().next()?.split(' ').skip_while(|it| *it != word).nth(1).map(str::to_owned);
+    let after = |label: &str| text.lines().next()?.split(' ').skip_while(|it| *it != label).nth(1).map(str::to_owned);
     Some(Sample { draw: after("--draw")?, size: after("--sample")?.parse().ok()?, build: after("build")? })
 }
 
@@ -131,7 +132,7 @@ fn sample(text: &str) -> Option<Sample> {
 /// that are alike, another may be meant now.
 pub(crate) fn equivalent(workspace: &Path) -> Result<BTreeMap<Name, String>, String> {
     let path = workspace.join("sim/mutate/equivalent.tsv");
-    let excuse = |said: &[&str]| match said {
+    let excuse = |result: &[&str]| match result {
         [lines, reason] if !reason.is_empty() => Some((lines.parse::<usize>().ok()?, (*reason).to_owned())),
         _ => None,
     };
@@ -147,23 +148,23 @@ pub(crate) fn equivalent(workspace: &Path) -> Result<BTreeMap<Name, String>, Str
     Ok(all.into_iter().map(|(name, (_, reason))| (name, reason)).collect())
 }
 
-fn judged(said: &[&str]) -> Option<Judged> {
-    let [tests, simulator, tries] = said else { return None };
+fn judged(result: &[&str]) -> Option<Judged> {
+    let [tests, simulator, tries] = result else { return None };
     Some(Judged { tests: Verdict::read(tests)?, simulator: Verdict::read(simulator)?, tries: tries.parse().ok()? })
 }
 
 fn parse<T>(text: &str, read: impl Fn(&[&str]) -> Option<T>) -> Result<BTreeMap<Name, T>, String> {
     let entry = |line: &str| {
-        let words: Vec<&str> = line.strip_suffix('\n')?.split('\t').collect();
-        let [file, change, nth, said @ .., code] = &words[..] else { return None };
+        let columns: Vec<&str> = line.strip_suffix('\n')?.split('\t').collect();
+        let [file, change, nth, result @ .., code] = &columns[..] else { return None };
         let [file, change, code] = [*file, change, code].map(str::to_owned);
-        Some((Name { file, change, nth: nth.parse().ok()?, code }, read(said)?))
+        Some((Name { file, change, nth: nth.parse().ok()?, code }, read(result)?))
     };
     let mut all = BTreeMap::new();
     for (line, at) in text.split_inclusive('\n').zip(1..).filter(|(line, _)| !line.starts_with(['#', '\n'])) {
-        let (name, said) = entry(line).ok_or_else(|| format!("line {at} is cut or was edited; take it out"))?;
-        if all.insert(name, said).is_some() {
-            return Err(format!("line {at} is of a mutation that an earlier line has; take one out"));
+        let (name, result) = entry(line).ok_or_else(|| format!("line {at} is truncated or malformed; delete it"))?;
+        if all.insert(name, result).is_some() {
+            return Err(format!("line {at} repeats an earlier mutation; delete one of the two"));
         }
     }
     Ok(all)
@@ -174,14 +175,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_read_as_it_was_written_and_not_if_it_is_cut() {
+    fn tables_round_trip_and_corrupt_lines_are_rejected() {
         let name = Name { file: "raft/a.rs".into(), change: "a < b: < is <=".into(), nth: 1, code: "a < b".into() };
-        let said = Judged { tests: Verdict::Unmet, simulator: Verdict::Caught("stuck at 7".into()), tries: 3 };
-        let table = Table::from([(name, said)]);
+        let result = Judged { tests: Verdict::Unmet, simulator: Verdict::Caught("stuck at 7".into()), tries: 3 };
+        let table = Table::from([(name, result)]);
         let text = print(&table);
         assert_eq!(parse(&text, judged), Ok(table));
-        for wrong in [&text[..text.len() - 2], &text.replace("- unmet", "- met"), &text.replace("- unmet", "unmet")] {
-            assert!(parse(wrong, judged).unwrap_err().starts_with("line 2"));
+        for invalid in [&text[..text.len() - 2], &text.replace("- unmet", "- met"), &text.replace("- unmet", "unmet")] {
+            assert!(parse(invalid, judged).unwrap_err().starts_with("line 2"));
         }
     }
 
@@ -197,15 +198,15 @@ mod tests {
         };
         assert_eq!(joined(&[shard(head, &[1]), shard(&head.replace("1/2", "0/2"), &[2])]), Ok((2, Some(2))));
         assert_eq!(joined(&[shard("", &[1, 2, 3])]), Ok((3, None)));
-        for (texts, why) in [
-            (vec![shard(head, &[1]), shard(&head.replace(" a ", " b "), &[2])], "not of one sample"),
-            (vec![shard(head, &[1]), shard(&head.replace('7', "8"), &[2])], "not of one sample"),
-            (vec![shard("", &[1]), shard("", &[2])], "not of one sample"),
+        for (texts, expected) in [
+            (vec![shard(head, &[1]), shard(&head.replace(" a ", " b "), &[2])], "different sample"),
+            (vec![shard(head, &[1]), shard(&head.replace('7', "8"), &[2])], "different sample"),
+            (vec![shard("", &[1]), shard("", &[2])], "different sample"),
             (vec![shard(head, &[1]), shard(head, &[1])], "each shard once"),
             (vec![shard(head, &[1, 1])], "line 3"),
-            (vec![shard(head, &[1, 2, 3])], "more mutations than were drawn"),
+            (vec![shard(head, &[1, 2, 3])], "more mutations than the sample"),
         ] {
-            assert!(joined(&texts).is_err_and(|error| error.contains(why)), "{texts:?}");
+            assert!(joined(&texts).is_err_and(|error| error.contains(expected)), "{texts:?}");
         }
     }
 
