@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// The sources of the broker crate, relative to the workspace. All mutated modules are in this crate.
+pub(crate) const BROKER_SRC: &str = "core/broker/src";
+
 /// Reads a regular file. Devices are rejected because reading one may never end.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     if path.exists() && !path.is_file() {
@@ -13,7 +16,7 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 
 /// Checks that `path` is the root of the tidelog workspace.
 pub(crate) fn workspace(path: &Path) -> Result<(), String> {
-    if path.join("core/src/lib.rs").is_file() {
+    if path.join(BROKER_SRC).join("lib.rs").is_file() {
         return Ok(());
     }
     Err(format!("{} is not the tidelog workspace; pass its path with --from", path.display()))

@@ -126,29 +126,33 @@ impl Judges {
     /// Builds the tests and the simulator in the copy, then records and saves the baselines of all tests and of seeds
     /// `1..=seeds`.
     pub(crate) fn build(copy: MutatedCopy, seeds: u64, jobs: u8) -> Result<(), String> {
-        let run = |program: &PathBuf, flags: &str, name: &str| Run {
-            dir: copy.dir.join("core"),
+        let run = |package: &str, program: &PathBuf, flags: &str, name: &str| Run {
+            dir: copy.dir.join(package),
             program: program.clone(),
             flags: flags.to_owned(),
             name: name.to_owned(),
         };
-        // Unit tests need a separate build and run briefly, so they are not optimised.
-        let unit = "test --no-run -p tidelog-core --lib --config profile.release.package.tidelog-core.opt-level=0";
-        let mut programs = build(&copy.dir, unit)?;
+        // Unit tests need a separate build and run briefly, so they are not optimised. The protocol, client and Connect
+        // crates do not depend on the broker, so their unit tests cannot reach a mutation.
+        let unit = "test --no-run -p tidelog-broker --lib --config profile.release.package.tidelog-broker.opt-level=0";
+        let unit = build(&copy.dir, unit)?;
         // Build both in one command. Separate builds would enable different dependency features and recompile
         // everything.
-        programs.extend(build(&copy.dir, "build -p tidelog-core -p tidelog-sim --test core --bin tidelog-sim")?);
+        let mut programs = build(&copy.dir, "build -p tidelog-core -p tidelog-sim --test core --bin tidelog-sim")?;
         let simulator = programs.iter().position(|program| program.ends_with("tidelog-sim"));
         let simulator = &programs.remove(simulator.ok_or("cargo did not build tidelog-sim")?);
         let mut tests = Vec::new();
-        for program in &programs {
-            let listed = run(program, "--list --format", "terse").output("none", 60.0)?;
-            let listed = String::from_utf8_lossy(&listed.stdout);
-            tests.extend(listed.lines().filter_map(|line| Some(run(program, "--exact", line.strip_suffix(": test")?))));
+        for (package, programs) in [("core/broker", &unit), ("core", &programs)] {
+            for program in programs {
+                let listed = run(package, program, "--list --format", "terse").output("none", 60.0)?;
+                let listed = String::from_utf8_lossy(&listed.stdout);
+                let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+                tests.extend(names.map(|name| run(package, program, "--exact", name)));
+            }
         }
         let mut tests = passing(&tests, jobs)?;
         tests.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
-        let seeds = (1..=seeds).map(|seed| run(simulator, &seed_flags(""), &seed.to_string()));
+        let seeds = (1..=seeds).map(|seed| run("core", simulator, &seed_flags(""), &seed.to_string()));
         let seeds = passing(&seeds.collect::<Vec<_>>(), jobs)?;
         for (label, runs) in [("tests", &tests), ("seeds", &seeds)] {
             let seconds: f64 = runs.iter().map(|run| run.seconds).sum();

@@ -7,6 +7,7 @@
 //! cargo run --release -p tidelog-mutate -- score table.tsv
 //! ```
 
+mod equivalent;
 mod files;
 mod jobs;
 mod judge;
@@ -22,6 +23,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 
 use clap::{Parser, Subcommand};
+use equivalent::Equivalent;
 use judge::Judges;
 use schemata::{MutatedCopy, Mutation};
 use table::{Judged, Name, Table};
@@ -127,7 +129,7 @@ struct Score {
     /// Score this table written by `judge`, or all shards of one sample
     #[arg(required = true)]
     tables: Vec<PathBuf>,
-    /// Read the equivalent mutations from sim/mutate/equivalent.tsv in this workspace
+    /// Read the equivalent mutations from sim/mutate/equivalent.tsv in this workspace, unless the table has its own
     #[arg(long, default_value = ".")]
     from: PathBuf,
 }
@@ -266,6 +268,17 @@ fn print_score(args: &Score) -> Result<(), String> {
         Some(drawn) if all.len() < drawn => format!(" of {drawn}: a shard is missing, truncated or unfinished"),
         _ => String::new(),
     };
-    files::workspace(&args.from)?;
-    print(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &table::equivalent(&args.from)?)))
+    let Equivalent { valid, stale } = equivalent::load(&args.tables, &args.from)?;
+    for entry in &stale {
+        eprintln!("stale entry: {entry}");
+    }
+    print(&format!("{} mutations{of}\n{}", all.len(), score::score(&all, &valid)))?;
+    if !stale.is_empty() {
+        let (count, total) = (stale.len(), stale.len() + valid.len());
+        print(&format!(
+            "{count} of {total} entries in {} are stale and were not counted as equivalent; update or delete them\n",
+            equivalent::LIST
+        ))?;
+    }
+    Ok(())
 }

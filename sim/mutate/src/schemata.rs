@@ -1,7 +1,7 @@
 //! Creates a copy of the workspace with all mutations compiled in, each selected by its number at run time (mutant
 //! schemata: Untch, Offutt and Harrold 1993).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::files::{read, workspace, write};
+use crate::files::{BROKER_SRC, read, workspace, write};
 use crate::sites::{self, Site};
 use crate::table::Name;
 
@@ -24,7 +24,7 @@ const CHECK_FILES: [&str; 3] = ["check.rs", "audit.rs", "scrub.rs"];
 /// The environment variable that selects a mutation.
 pub(crate) const SELECT: &str = "TIDELOG_MUTATION";
 
-/// The top-level packages that are copied.
+/// The top-level packages that are copied. The crates inside `core` become members as its path dependencies.
 const PACKAGES: [&str; 3] = ["core", "properties", "sim"];
 
 /// The maximum number of rounds of removing mutations that do not compile.
@@ -62,13 +62,13 @@ impl MutatedCopy {
     pub(crate) fn create(from: &Path, dir: &Path) -> Result<Self, String> {
         copy_workspace(from, dir)?;
         let dir = &dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
-        let mut sources = sources(&from.join("core/src"))?;
-        let core = dir.join("core/src");
-        let lib = read(&core.join("lib.rs"))?;
-        write(&core.join("lib.rs"), &format!("{lib}\nmod mutation;\n"))?;
-        write(&core.join("mutation.rs"), SWITCH)?;
+        let mut sources = sources(&from.join(BROKER_SRC))?;
+        let src = dir.join(BROKER_SRC);
+        let lib = read(&src.join("lib.rs"))?;
+        write(&src.join("lib.rs"), &format!("{lib}\nmod mutation;\n"))?;
+        write(&src.join("mutation.rs"), SWITCH)?;
         for round in 1..=ROUNDS {
-            let mutations = write_sources(&mut sources, &core)?;
+            let mutations = write_sources(&mut sources, &src)?;
             let compile_errors = check(dir)?;
             if compile_errors.is_empty() {
                 return Ok(Self { dir: dir.to_owned(), mutations });
@@ -121,62 +121,62 @@ fn copy_workspace(from: &Path, dir: &Path) -> Result<(), String> {
             fs::copy(&file, &to).map_err(with_path)?;
         }
     }
-    let members = PACKAGES.map(|package| format!("\"{package}\"")).join(", ");
-    let line = |line: &str| match line.split_once(" = ") {
-        Some((key @ ("members" | "default-members"), _)) => format!("{key} = [{members}]\n"),
-        _ => format!("{line}\n"),
-    };
-    let manifest: String = read(&from.join("Cargo.toml"))?.lines().map(line).collect();
-    // With one codegen unit, compiling the instrumented broker alone would take about 15 minutes.
-    let manifest = manifest.replace("codegen-units = 1\n", "codegen-units = 16\n");
-    let manifest = manifest.replace("debug = \"line-tables-only\"\n", "");
-    write(&dir.join("Cargo.toml"), &manifest)?;
+    write(&dir.join("Cargo.toml"), &manifest(&read(&from.join("Cargo.toml"))?))?;
     write(&dir.join("Cargo.lock"), &read(&from.join("Cargo.lock"))?)
 }
 
-fn sources(core: &Path) -> Result<Vec<Source>, String> {
+/// Rewrites the workspace manifest for the copy.
+fn manifest(original: &str) -> String {
+    let members = PACKAGES.map(|package| format!("\"{package}\"")).join(", ");
+    let mut manifest = String::new();
+    let mut in_member_list = false;
+    for line in original.lines() {
+        if let Some((key @ ("members" | "default-members"), _)) = line.split_once(" = ") {
+            manifest += &format!("{key} = [{members}]\n");
+            in_member_list = true;
+        }
+        if in_member_list {
+            in_member_list = !line.contains(']');
+        } else {
+            manifest += &format!("{line}\n");
+        }
+    }
+    // With one codegen unit, compiling the instrumented broker alone would take about 15 minutes.
+    manifest.replace("codegen-units = 1\n", "codegen-units = 16\n").replace("debug = \"line-tables-only\"\n", "")
+}
+
+fn sources(src: &Path) -> Result<Vec<Source>, String> {
     let mut sources = Vec::new();
     let mut tests = BTreeSet::new();
     for module_name in MODULES {
-        let module = core.join(format!("{module_name}.rs"));
-        let paths = if module.exists() { vec![module] } else { files(&core.join(module_name))? };
+        let module = src.join(format!("{module_name}.rs"));
+        let paths = if module.exists() { vec![module] } else { files(&src.join(module_name))? };
         for path in paths.into_iter().filter(|path| !CHECK_FILES.iter().any(|check_file| path.ends_with(check_file))) {
             let text = read(&path)?;
             let found = sites::find(&text).map_err(|error| format!("{}: {error}", path.display()))?;
-            let parent = path.parent().unwrap_or(core);
+            let parent = path.parent().unwrap_or(src);
             tests.extend(found.tests.iter().map(|module| parent.join(format!("{module}.rs"))));
-            let file = path.strip_prefix(core).unwrap_or(&path).display().to_string();
+            let file = path.strip_prefix(src).unwrap_or(&path).display().to_string();
             sources.push(Source { file, text, sites: found.sites, spans: Vec::new() });
         }
     }
-    sources.retain(|source| !tests.contains(&core.join(&source.file)));
+    sources.retain(|source| !tests.contains(&src.join(&source.file)));
     Ok(sources)
 }
 
 /// Writes the instrumented files and numbers their mutations.
-fn write_sources(sources: &mut [Source], core: &Path) -> Result<Vec<Mutation>, String> {
+fn write_sources(sources: &mut [Source], src: &Path) -> Result<Vec<Mutation>, String> {
     let mut mutations = Vec::new();
     for source in sources {
-        let first = mutations.len() as u32;
-        let mut number = first;
         let mut numbers = Vec::new();
-        let mut occurrences = BTreeMap::new();
-        for site in &source.sites {
-            numbers.push(number);
-            for way in &site.changes {
-                let code = source.text.lines().nth(site.line - 1).unwrap_or_default().trim().to_owned();
-                let piece: String = source.text[site.range.clone()].split_whitespace().collect::<Vec<_>>().join(" ");
-                let piece = piece.chars().take(60).collect::<String>();
-                let change = format!("{piece}: {way}");
-                let file = source.file.clone();
-                let nth = *occurrences.entry((change.clone(), code.clone())).and_modify(|nth| *nth += 1).or_insert(1);
-                mutations.push(Mutation { number, line: site.line, name: Name { file, change, nth, code } });
-                number += 1;
-            }
+        for (site, names) in source.sites.iter().zip(sites::names(&source.file, &source.text, &source.sites)) {
+            let first = mutations.len() as u32;
+            numbers.push(first);
+            mutations.extend((first..).zip(names).map(|(number, name)| Mutation { number, line: site.line, name }));
         }
         let (text, spans) = patched(&source.text, &source.sites, &numbers);
         source.spans = spans;
-        write(&core.join(&source.file), &text)?;
+        write(&src.join(&source.file), &text)?;
     }
     Ok(mutations)
 }
@@ -217,7 +217,7 @@ type CompileError = Vec<(String, Range<usize>)>;
 
 fn check(dir: &Path) -> Result<Vec<CompileError>, String> {
     let mut cargo = Command::new("cargo");
-    cargo.args(["check", "--release", "--package", "tidelog-core", "--message-format", "json"]);
+    cargo.args(["check", "--release", "--package", "tidelog-broker", "--message-format", "json"]);
     cargo.current_dir(dir).env("RUSTFLAGS", "--cap-lints=allow").stderr(Stdio::null());
     let output = cargo.output().map_err(|error| format!("cargo: {error}"))?;
     let mut compile_errors = Vec::new();
@@ -244,7 +244,7 @@ fn compile_error(message: &Value) -> CompileError {
     let mut spans: Vec<&Value> = spans.collect();
     spans.sort_by_key(|span| span["is_primary"] != true);
     let span = |span: &&Value| {
-        let file = span["file_name"].as_str()?.strip_prefix("core/src/")?.to_owned();
+        let file = span["file_name"].as_str()?.strip_prefix(BROKER_SRC)?.strip_prefix('/')?.to_owned();
         Some((file, span["byte_start"].as_u64()? as usize..span["byte_end"].as_u64()? as usize))
     };
     spans.iter().filter_map(span).collect()
@@ -293,6 +293,28 @@ fn remove_failing_sites(sources: &mut [Source], compile_errors: &[CompileError])
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn this_workspace_can_be_copied_and_instrumented() {
+        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let dir = std::env::temp_dir().join(format!("tidelog-mutated-{}", std::process::id()));
+        copy_workspace(&from, &dir).unwrap();
+        let mut sources = sources(&from.join(BROKER_SRC)).unwrap();
+        let mutations = write_sources(&mut sources, &dir.join(BROKER_SRC)).unwrap();
+        let modules: BTreeSet<&str> = mutations.iter().map(|mutation| mutation.name.module()).collect();
+        assert_eq!(modules, MODULES.into());
+        assert!(!mutations.iter().any(|mutation| mutation.name.file.ends_with("tests.rs")));
+
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["metadata", "--offline", "--no-deps", "--format-version", "1"]);
+        let output = cargo.current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+        for name in ["tidelog-broker", "tidelog-core", "tidelog-sim"] {
+            assert!(metadata["packages"].as_array().unwrap().iter().any(|package| package["name"] == name), "{name}");
+        }
+        fs::remove_dir_all(dir).unwrap();
+    }
 
     #[test]
     fn patches_nest_as_the_code_does() {

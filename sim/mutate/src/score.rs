@@ -1,6 +1,6 @@
 //! Formats the mutation score by module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::schemata::MODULES;
 use crate::table::{Judged, Name, Table};
@@ -40,11 +40,11 @@ impl Count {
 
 /// Formats the score. Surviving equivalent mutations are excluded, up to a tenth of the table; any more count as
 /// escaped.
-pub(crate) fn score(table: &Table, equivalent: &BTreeMap<Name, String>) -> String {
+pub(crate) fn score(table: &Table, equivalent: &BTreeSet<Name>) -> String {
     let mut modules: BTreeMap<&str, Count> = BTreeMap::new();
     let mut all = Count::default();
     for (name, judged) in table {
-        let excluded = equivalent.contains_key(name) && all.equivalent < table.len() / 10;
+        let excluded = equivalent.contains(name) && all.equivalent < table.len() / 10;
         modules.entry(name.module()).or_default().add(judged, excluded);
         all.add(judged, excluded);
     }
@@ -64,7 +64,7 @@ mod tests {
         let verdict = |caught| if caught { Verdict::Caught("it".into()) } else { Verdict::Passed };
         let judged = |nth| Judged { tests: verdict(nth < 6), simulator: verdict(nth < 3), tries: 1 };
         let table = (0..10).map(|nth| (name(nth), judged(nth))).collect();
-        let score = score(&table, &(0..10).map(|nth| (name(nth), String::new())).collect());
+        let score = score(&table, &(0..10).map(name).collect());
         assert!(score.ends_with("all             3      3          0        3           1     66 %       33 %\n"));
     }
 }

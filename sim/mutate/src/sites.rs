@@ -11,11 +11,14 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{BinOp, Block, Expr, ImplItemFn, ItemFn, ReturnType, Signature, Stmt, TraitItemFn, Type};
 
+use crate::table::Name;
+
 /// Implementations of these traits are not mutated.
 const FORMATTING_TRAITS: [&str; 3] = ["Debug", "Display", "Error"];
 
 /// A function whose doc comment contains one of these does not run in a production broker and is not mutated.
-const EXEMPT_MARKERS: [&str; 3] = ["The planted bug", "Plants a bug", "For checks"];
+const EXEMPT_MARKERS: [&str; 5] =
+    ["Planted bug:", "For a planted bug:", "Enables planted bugs", "For checks", "invariant checks"];
 
 /// Text that is inserted at an offset of the file, or that replaces a range.
 #[derive(Debug)]
@@ -64,6 +67,24 @@ pub(crate) fn find(text: &str) -> syn::Result<Found> {
     let mut finder = Finder { text, found: Found::default(), fixed: BTreeMap::new(), condition: None };
     finder.visit_file(&file);
     Ok(finder.found)
+}
+
+/// Returns the names of each site's mutations. `file` is the path of `text` in the broker crate.
+pub(crate) fn names(file: &str, text: &str, sites: &[Site]) -> Vec<Vec<Name>> {
+    let lines: Vec<&str> = text.lines().collect();
+    let mut occurrences = BTreeMap::new();
+    let of_site = |site: &Site| {
+        let code = lines[site.line - 1].trim();
+        let piece = text[site.range.clone()].split_whitespace().collect::<Vec<_>>().join(" ");
+        let piece: String = piece.chars().take(60).collect();
+        let name = |change: &String| {
+            let change = format!("{piece}: {change}");
+            let nth = *occurrences.entry((change.clone(), code)).and_modify(|nth| *nth += 1).or_insert(1);
+            Name { file: file.to_owned(), change, nth, code: code.to_owned() }
+        };
+        site.changes.iter().map(name).collect()
+    };
+    sites.iter().map(of_site).collect()
 }
 
 struct Finder<'a> {
@@ -154,11 +175,13 @@ impl Finder<'_> {
 
     fn function(&mut self, attributes: &[syn::Attribute], signature: &Signature, body: &Block) {
         // Skip invariant checks and planted bugs.
-        let exempt = |attribute: &syn::Attribute| {
-            EXEMPT_MARKERS.iter().any(|marker| self.code(attribute.span()).contains(marker))
-        };
+        let words = attributes.iter().flat_map(|it| self.code(it.span()).trim_start_matches('/').split_whitespace());
+        let doc = words.collect::<Vec<_>>().join(" ");
+        let exempt = EXEMPT_MARKERS.iter().any(|marker| doc.contains(marker));
         let asserts = signature.ident == "check" || signature.ident.to_string().starts_with("check_");
-        if signature.constness.is_some() || asserts || attributes.iter().any(exempt) {
+        // Request handlers list what they are waiting for only so that `Broker::check` can verify it.
+        let lists_waits = self.code(signature.span()).contains("Vec<Wait>");
+        if signature.constness.is_some() || asserts || lists_waits || exempt {
             return;
         }
         self.fixed.clear();
@@ -435,12 +458,14 @@ mod tests {
         assert_eq!(changes("const A: u8 = 5; const fn f() -> u8 { 5 }"), Vec::<String>::new());
         assert_eq!(changes("fn f() -> u8 { match x { 5 => y, _ => z } }"), ["returns a default"]);
         assert_eq!(changes("fn f() -> Self { if m.planted(X) { g(5); } }"), Vec::<String>::new());
-        assert_eq!(changes("fn check(&self) { g(5); } /// The planted bug.\nfn f() { g(5); }"), Vec::<String>::new());
+        assert_eq!(changes("fn check(&self) { g(5); } /// Planted bug: x.\nfn f() { g(5); }"), Vec::<String>::new());
         assert_eq!(changes("fn f() -> Self { let m = a.planted(X); b || m }"), ["left side does not count"]);
         assert_eq!(
             changes("/// For checks.\nfn f() { g(5); } fn g() -> Self { Vec::with_capacity(5) }"),
             Vec::<String>::new()
         );
+        assert_eq!(changes("/// Used by invariant\n/// checks.\nfn f() { g(5); }"), Vec::<String>::new());
+        assert_eq!(changes("fn waits(&self, all: &mut Vec<Wait>) { g(5); }"), Vec::<String>::new());
         assert_eq!(changes("#[cfg(test)] mod tests { fn f() {  g(5); } }"), Vec::<String>::new());
     }
 

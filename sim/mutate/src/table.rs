@@ -128,32 +128,13 @@ fn sample(text: &str) -> Option<Sample> {
     Some(Sample { draw: after("--draw")?, size: after("--sample")?.parse().ok()?, build: after("build")? })
 }
 
-/// The equivalent mutations of a workspace, with their reasons. Fails if the line of one is not in its file as often as it was: of several
-/// that are alike, another may be meant now.
-pub(crate) fn equivalent(workspace: &Path) -> Result<BTreeMap<Name, String>, String> {
-    let path = workspace.join("sim/mutate/equivalent.tsv");
-    let excuse = |result: &[&str]| match result {
-        [lines, reason] if !reason.is_empty() => Some((lines.parse::<usize>().ok()?, (*reason).to_owned())),
-        _ => None,
-    };
-    let all = parse(&files::read(&path)?, excuse).map_err(|error| format!("{}: {error}", path.display()))?;
-    for (Name { file, code, .. }, (then, _)) in &all {
-        let source = files::read(&workspace.join("core/src").join(file))?;
-        let now = source.lines().filter(|line| line.trim() == code).count();
-        if now != *then {
-            let path = path.display();
-            return Err(format!("{path} is stale: {file} has {now} lines `{code}`, not {then}; take its mutation out"));
-        }
-    }
-    Ok(all.into_iter().map(|(name, (_, reason))| (name, reason)).collect())
-}
-
 fn judged(result: &[&str]) -> Option<Judged> {
     let [tests, simulator, tries] = result else { return None };
     Some(Judged { tests: Verdict::read(tests)?, simulator: Verdict::read(simulator)?, tries: tries.parse().ok()? })
 }
 
-fn parse<T>(text: &str, read: impl Fn(&[&str]) -> Option<T>) -> Result<BTreeMap<Name, T>, String> {
+/// Parses the lines that are not comments. `read` parses the columns between the occurrence and the source line.
+pub(crate) fn parse<T>(text: &str, read: impl Fn(&[&str]) -> Option<T>) -> Result<BTreeMap<Name, T>, String> {
     let entry = |line: &str| {
         let columns: Vec<&str> = line.strip_suffix('\n')?.split('\t').collect();
         let [file, change, nth, result @ .., code] = &columns[..] else { return None };
@@ -208,26 +189,5 @@ mod tests {
         ] {
             assert!(joined(&texts).is_err_and(|error| error.contains(expected)), "{texts:?}");
         }
-    }
-
-    #[test]
-    fn an_excuse_goes_stale_when_one_of_several_lines_that_are_alike_changes() {
-        let workspace = std::env::temp_dir().join(format!("tidelog-excuses-{}", std::process::id()));
-        let put = |file: &str, text: &str| {
-            let path = workspace.join(file);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, text).unwrap();
-        };
-        put("sim/mutate/equivalent.tsv", "a.rs\tgo();: left out\t2\t2\tit has gone already\tgo();\n");
-        put("core/src/a.rs", "go();\ngo();\n");
-        assert_eq!(equivalent(&workspace).map(|all| all.len()), Ok(1));
-        put("core/src/a.rs", "stay();\ngo();\n");
-        assert!(equivalent(&workspace).unwrap_err().contains("is stale"));
-        std::fs::remove_dir_all(workspace).unwrap();
-    }
-
-    #[test]
-    fn no_equivalent_mutation_is_stale() {
-        equivalent(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap();
     }
 }

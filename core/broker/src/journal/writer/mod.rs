@@ -266,6 +266,7 @@ impl Writer {
         self.is_open() && self.in_flight.is_none() && self.eager == 0 && !sealed && !self.seal_wanted
     }
 
+    /// For checks: implements `Journal::is_stalled`.
     pub(super) fn is_stalled(&self) -> bool {
         let wanted = self.eager > 0 || self.seal_wanted || self.current.is_none();
         wanted && self.in_flight.is_none() && self.preparing.is_none() && !self.full
