@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         }
     };
     let result = match &options.judge {
-        Some(file) => judge(file),
+        Some(file) => check_history(file),
         None => run_in_directory(&options),
     };
     let code = result.unwrap_or_else(|message| {
@@ -57,7 +57,7 @@ fn stdout_failed(error: &io::Error) -> ExitCode {
 }
 
 /// Checks a saved history.
-fn judge(file: &Path) -> Result<ExitCode, String> {
+fn check_history(file: &Path) -> Result<ExitCode, String> {
     let text = fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     let history = History::from_json_lines(&text).map_err(|error| format!("{}: {error}", file.display()))?;
     let report = Report::judge(&history, true);

@@ -119,7 +119,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         log(format!("power: {} sectors and metadata changes were unsynced at a power loss", disks.at_stake()));
         disks.keep().map_err(failed("cannot save the simulated disks"))?;
     }
-    let mut report = judge(options, directory, &context, &nemesis, unread.is_empty(), stuck)?;
+    let mut report = check_history(options, directory, &context, &nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
     if let Some(members) = members {
         report.add_members(members.tally());
@@ -215,7 +215,7 @@ fn await_writes(
 
 /// Writes the history to `directory` and checks it. `fully_read` is whether the final read reached the end of every
 /// partition.
-fn judge(
+fn check_history(
     options: &Options,
     directory: &Path,
     context: &Context,

@@ -10,7 +10,7 @@
 mod equivalent;
 mod files;
 mod jobs;
-mod judge;
+mod runner;
 mod schemata;
 mod score;
 mod sites;
@@ -24,9 +24,9 @@ use std::sync::Mutex;
 
 use clap::{Parser, Subcommand};
 use equivalent::Equivalent;
-use judge::Judges;
+use runner::Runner;
 use schemata::{MutatedCopy, Mutation};
-use table::{Judged, Name, Table};
+use table::{Name, Table, Verdicts};
 use twox_hash::XxHash64;
 
 /// Measure how many mutations of the broker the tests and the simulator catch
@@ -144,11 +144,11 @@ fn shard(text: &str) -> Result<(usize, usize), String> {
 fn main() -> ExitCode {
     let done = match Args::parse().command {
         Command::Build(build) => {
-            MutatedCopy::create(&build.from, &build.dir).and_then(|copy| Judges::build(copy, build.seeds, build.jobs))
+            MutatedCopy::create(&build.from, &build.dir).and_then(|copy| Runner::build(copy, build.seeds, build.jobs))
         }
         Command::Judge(judge) => sample(&judge),
         Command::Score(score) => print_score(&score),
-        Command::List { dir } => Judges::load(&dir).and_then(|judges| list(&judges)),
+        Command::List { dir } => Runner::load(&dir).and_then(|runner| list(&runner)),
         Command::Try(args) => try_mutations(&args),
         Command::Ablate(args) => ablate(&args),
     };
@@ -163,8 +163,8 @@ fn print(text: &str) -> Result<(), String> {
     std::io::stdout().write_all(text.as_bytes()).map_err(|error| format!("cannot write to stdout: {error}"))
 }
 
-fn print_result(Mutation { number, line, name }: &Mutation, judged: &Judged) -> Result<(), String> {
-    let (tests, simulator) = (judged.tests.label(), judged.simulator.label());
+fn print_result(Mutation { number, line, name }: &Mutation, verdicts: &Verdicts) -> Result<(), String> {
+    let (tests, simulator) = (verdicts.tests.label(), verdicts.simulator.label());
     print(&format!("{number}\t{}:{line}\t{tests}\t{simulator}\t{}\n", name.file, name.change))
 }
 
@@ -176,13 +176,13 @@ fn rank(draw: &str, Name { file, change, nth, code }: &Name) -> u64 {
 
 /// Tests the sampled mutations that the table does not cover yet.
 fn sample(args: &Judge) -> Result<(), String> {
-    let judges = Judges::load(&args.dir)?;
-    let mut drawn: Vec<&Mutation> = judges.mutations.iter().collect();
+    let runner = Runner::load(&args.dir)?;
+    let mut drawn: Vec<&Mutation> = runner.mutations.iter().collect();
     drawn.sort_by_cached_key(|mutation| rank(&args.draw, &mutation.name));
     let drawn: Vec<_> = drawn.into_iter().take(args.sample).skip(args.shard.0).step_by(args.shard.1).collect();
     let _lock = files::lock(&args.table)?;
     let known = if args.table.exists() { table::load(&args.table)? } else { Table::new() };
-    let (Judge { draw, sample, shard: (nth, of), .. }, build) = (args, judges.checksum()?);
+    let (Judge { draw, sample, shard: (nth, of), .. }, build) = (args, runner.checksum()?);
     let head = format!("# --draw {draw} --sample {sample} --shard {nth}/{of}, by the build {build:016x}\n");
     if args.table.exists() && !files::read(&args.table)?.starts_with(&head) {
         return Err(format!(
@@ -191,34 +191,34 @@ fn sample(args: &Judge) -> Result<(), String> {
         ));
     }
     let table = Mutex::new(known.clone());
-    let judge = |mutation: &&Mutation| {
+    let test = |mutation: &&Mutation| {
         let before = known.get(&mutation.name);
-        let mut judged = before.cloned().map_or_else(|| judges.test(mutation.number), Ok)?;
-        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX))?;
-        if before == Some(&judged) {
+        let mut verdicts = before.cloned().map_or_else(|| runner.test(mutation.number), Ok)?;
+        runner.simulate(mutation.number, &mut verdicts, args.tries.unwrap_or(usize::MAX))?;
+        if before == Some(&verdicts) {
             return Ok(());
         }
         let mut table = table.lock().map_err(|_| "another job panicked")?;
-        table.insert(mutation.name.clone(), judged.clone());
+        table.insert(mutation.name.clone(), verdicts.clone());
         files::write(&args.table, &(head.clone() + &table::print(&table)))?;
-        print_result(mutation, &judged)
+        print_result(mutation, &verdicts)
     };
-    jobs::map(&drawn, args.jobs, judge).map(drop)
+    jobs::map(&drawn, args.jobs, test).map(drop)
 }
 
-fn numbered<'a>(judges: &'a Judges, numbers: &[usize]) -> Result<Vec<&'a Mutation>, String> {
+fn numbered<'a>(runner: &'a Runner, numbers: &[usize]) -> Result<Vec<&'a Mutation>, String> {
     let unknown = |number| {
-        format!("mutation {number} does not exist; this build has {}, shown by `list`", judges.mutations.len())
+        format!("mutation {number} does not exist; this build has {}, shown by `list`", runner.mutations.len())
     };
-    numbers.iter().map(|number| judges.mutations.get(*number).ok_or_else(|| unknown(number))).collect()
+    numbers.iter().map(|number| runner.mutations.get(*number).ok_or_else(|| unknown(number))).collect()
 }
 
 fn try_mutations(args: &Try) -> Result<(), String> {
-    let judges = Judges::load(&args.dir)?;
-    for mutation in numbered(&judges, &args.numbers)? {
-        let mut judged = judges.test(mutation.number)?;
-        judges.simulate(mutation.number, &mut judged, args.tries.unwrap_or(usize::MAX))?;
-        print_result(mutation, &judged)?;
+    let runner = Runner::load(&args.dir)?;
+    for mutation in numbered(&runner, &args.numbers)? {
+        let mut verdicts = runner.test(mutation.number)?;
+        runner.simulate(mutation.number, &mut verdicts, args.tries.unwrap_or(usize::MAX))?;
+        print_result(mutation, &verdicts)?;
     }
     Ok(())
 }
@@ -226,17 +226,17 @@ fn try_mutations(args: &Try) -> Result<(), String> {
 /// Prints the first mutation that escapes when the oracle or fault is disabled: its location, how many seeds reach it
 /// with and without, and what catches it.
 fn ablate(args: &Ablate) -> Result<(), String> {
-    let judges = Judges::load(&args.dir)?;
-    let mut candidates = numbered(&judges, &args.numbers)?;
-    let without = judges.without(&args.name, args.jobs)?;
-    let reached = |mutation: &Mutation| [&judges, &without].map(|judges| judges.reach_counts(mutation.number)[1]);
+    let runner = Runner::load(&args.dir)?;
+    let mut candidates = numbered(&runner, &args.numbers)?;
+    let without = runner.without(&args.name, args.jobs)?;
+    let reached = |mutation: &Mutation| [&runner, &without].map(|runner| runner.reach_counts(mutation.number)[1]);
     if candidates.is_empty() {
         candidates
-            .extend(judges.mutations.iter().filter(|mutation| matches!(reached(mutation), [with, 0] if with > 0)));
+            .extend(runner.mutations.iter().filter(|mutation| matches!(reached(mutation), [with, 0] if with > 0)));
         candidates.sort_by_cached_key(|mutation| Reverse(reached(mutation)));
     }
     for mutation @ Mutation { number, line, name } in &candidates {
-        let caught = judges.verdict(*number)?;
+        let caught = runner.verdict(*number)?;
         if caught.caught() && !without.verdict(*number)?.caught() {
             let ([with, without], by) = (reached(mutation), caught.label());
             return print(&format!(
@@ -252,9 +252,9 @@ fn ablate(args: &Ablate) -> Result<(), String> {
     ))
 }
 
-fn list(judges: &Judges) -> Result<(), String> {
-    judges.mutations.iter().try_for_each(|Mutation { number, line, name }| {
-        let [tests, seeds] = judges.reach_counts(*number);
+fn list(runner: &Runner) -> Result<(), String> {
+    runner.mutations.iter().try_for_each(|Mutation { number, line, name }| {
+        let [tests, seeds] = runner.reach_counts(*number);
         print(&format!("{number}\t{}:{line}\t{tests}\t{seeds}\t{}\n", name.file, name.change))
     })
 }

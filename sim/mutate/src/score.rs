@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::schemata::MODULES;
-use crate::table::{Judged, Name, Table};
+use crate::table::{Name, Table, Verdicts};
 
 /// Mutation counts, by whether the tests, the simulator, both or neither caught them.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -16,8 +16,8 @@ struct Count {
 }
 
 impl Count {
-    fn add(&mut self, judged: &Judged, equivalent: bool) {
-        let count = match (judged.tests.caught(), judged.simulator.caught()) {
+    fn add(&mut self, verdicts: &Verdicts, equivalent: bool) {
+        let count = match (verdicts.tests.caught(), verdicts.simulator.caught()) {
             (true, true) => &mut self.both,
             (true, false) => &mut self.tests,
             (false, true) => &mut self.simulator,
@@ -43,10 +43,10 @@ impl Count {
 pub(crate) fn score(table: &Table, equivalent: &BTreeSet<Name>) -> String {
     let mut modules: BTreeMap<&str, Count> = BTreeMap::new();
     let mut all = Count::default();
-    for (name, judged) in table {
+    for (name, verdicts) in table {
         let excluded = equivalent.contains(name) && all.equivalent < table.len() / 10;
-        modules.entry(name.module()).or_default().add(judged, excluded);
-        all.add(judged, excluded);
+        modules.entry(name.module()).or_default().add(verdicts, excluded);
+        all.add(verdicts, excluded);
     }
     let mut text = "caught by:   both  tests  simulator  neither  equivalent   either  simulator\n".to_owned();
     text.extend(MODULES.iter().filter_map(|module| Some(modules.get(module)?.line(module))));
@@ -62,8 +62,8 @@ mod tests {
     fn at_most_a_tenth_counts_as_equivalent() {
         let name = |nth| Name { file: "raft/a.rs".into(), change: String::new(), nth, code: String::new() };
         let verdict = |caught| if caught { Verdict::Caught("it".into()) } else { Verdict::Passed };
-        let judged = |nth| Judged { tests: verdict(nth < 6), simulator: verdict(nth < 3), tries: 1 };
-        let table = (0..10).map(|nth| (name(nth), judged(nth))).collect();
+        let verdicts = |nth| Verdicts { tests: verdict(nth < 6), simulator: verdict(nth < 3), tries: 1 };
+        let table = (0..10).map(|nth| (name(nth), verdicts(nth))).collect();
         let score = score(&table, &(0..10).map(name).collect());
         assert!(score.ends_with("all             3      3          0        3           1     66 %       33 %\n"));
     }

@@ -67,17 +67,17 @@ impl Verdict {
 
 /// The verdicts of the tests and of the simulator for one mutation.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Judged {
+pub(crate) struct Verdicts {
     pub(crate) tests: Verdict,
     pub(crate) simulator: Verdict,
     /// The number of seeds run with the mutation.
     pub(crate) tries: usize,
 }
 
-pub(crate) type Table = BTreeMap<Name, Judged>;
+pub(crate) type Table = BTreeMap<Name, Verdicts>;
 
 pub(crate) fn print(table: &Table) -> String {
-    let line = |(Name { file, change, nth, code }, Judged { tests, simulator, tries }): (&Name, &Judged)| {
+    let line = |(Name { file, change, nth, code }, Verdicts { tests, simulator, tries }): (&Name, &Verdicts)| {
         format!("{file}\t{change}\t{nth}\t{}\t{}\t{tries}\t{code}\n", tests.label(), simulator.label())
     };
     let head = "# file, change, occurrence, tests, simulator, seeds tried, code\n".to_owned();
@@ -85,7 +85,7 @@ pub(crate) fn print(table: &Table) -> String {
 }
 
 pub(crate) fn load(path: &Path) -> Result<Table, String> {
-    parse(&files::read(path)?, judged).map_err(|error| format!("{}: {error}", path.display()))
+    parse(&files::read(path)?, parse_verdicts).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Loads one table or merges the shards of a sample. Also returns the sample size, if the header gives it.
@@ -101,7 +101,7 @@ fn join(shards: &[(&Path, String)]) -> Result<(Table, Option<usize>), String> {
         if shards.len() > 1 && (first.is_none() || sample(text) != first) {
             return Err(invalid("belongs to a different sample or build than the other tables; score it separately"));
         }
-        for (name, result) in parse(text, judged).map_err(|error| invalid(&error))? {
+        for (name, result) in parse(text, parse_verdicts).map_err(|error| invalid(&error))? {
             if all.insert(name, result).is_some() {
                 return Err(invalid("repeats mutations of an earlier table; pass each shard once"));
             }
@@ -128,9 +128,9 @@ fn sample(text: &str) -> Option<Sample> {
     Some(Sample { draw: after("--draw")?, size: after("--sample")?.parse().ok()?, build: after("build")? })
 }
 
-fn judged(result: &[&str]) -> Option<Judged> {
+fn parse_verdicts(result: &[&str]) -> Option<Verdicts> {
     let [tests, simulator, tries] = result else { return None };
-    Some(Judged { tests: Verdict::read(tests)?, simulator: Verdict::read(simulator)?, tries: tries.parse().ok()? })
+    Some(Verdicts { tests: Verdict::read(tests)?, simulator: Verdict::read(simulator)?, tries: tries.parse().ok()? })
 }
 
 /// Parses the lines that are not comments. `read` parses the columns between the occurrence and the source line.
@@ -158,12 +158,12 @@ mod tests {
     #[test]
     fn tables_round_trip_and_corrupt_lines_are_rejected() {
         let name = Name { file: "raft/a.rs".into(), change: "a < b: < is <=".into(), nth: 1, code: "a < b".into() };
-        let result = Judged { tests: Verdict::Unmet, simulator: Verdict::Caught("stuck at 7".into()), tries: 3 };
+        let result = Verdicts { tests: Verdict::Unmet, simulator: Verdict::Caught("stuck at 7".into()), tries: 3 };
         let table = Table::from([(name, result)]);
         let text = print(&table);
-        assert_eq!(parse(&text, judged), Ok(table));
+        assert_eq!(parse(&text, parse_verdicts), Ok(table));
         for invalid in [&text[..text.len() - 2], &text.replace("- unmet", "- met"), &text.replace("- unmet", "unmet")] {
-            assert!(parse(invalid, judged).unwrap_err().starts_with("line 2"));
+            assert!(parse(invalid, parse_verdicts).unwrap_err().starts_with("line 2"));
         }
     }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::schemata::{MutatedCopy, Mutation, SELECT};
-use crate::table::{Judged, Verdict};
+use crate::table::{Verdict, Verdicts};
 use crate::{files, jobs};
 
 /// A run counts as hanging once it uses this multiple of its baseline CPU time.
@@ -30,7 +30,7 @@ const BASELINES_FILE: &str = "core/judges.json";
 
 /// The mutations of a built copy, and the baseline of each test and seed.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Judges {
+pub(crate) struct Runner {
     pub(crate) mutations: Vec<Mutation>,
     /// Sorted by CPU time, fastest first.
     tests: Vec<Baseline>,
@@ -122,7 +122,7 @@ fn passing(runs: &[Run], jobs: u8) -> Result<Vec<Baseline>, String> {
     }
 }
 
-impl Judges {
+impl Runner {
     /// Builds the tests and the simulator in the copy, then records and saves the baselines of all tests and of seeds
     /// `1..=seeds`.
     pub(crate) fn build(copy: MutatedCopy, seeds: u64, jobs: u8) -> Result<(), String> {
@@ -163,10 +163,10 @@ impl Judges {
                 copy.mutations.len()
             );
         }
-        let judges = Self { mutations: copy.mutations, tests, seeds };
+        let runner = Self { mutations: copy.mutations, tests, seeds };
         files::write(
             &copy.dir.join(BASELINES_FILE),
-            &serde_json::to_string(&judges).map_err(|error| error.to_string())?,
+            &serde_json::to_string(&runner).map_err(|error| error.to_string())?,
         )
     }
 
@@ -192,7 +192,7 @@ impl Judges {
     }
 
     /// Runs the tests that reach a mutation, until one fails.
-    pub(crate) fn test(&self, mutation: u32) -> Result<Judged, String> {
+    pub(crate) fn test(&self, mutation: u32) -> Result<Verdicts, String> {
         let mut tests = Verdict::Unmet;
         for test in self.tests.iter().filter(|test| test.met.contains(&mutation)) {
             if !test.with(mutation)?.status.success() {
@@ -201,26 +201,26 @@ impl Judges {
             }
             tests = Verdict::Passed;
         }
-        Ok(Judged { tests, ..Judged::default() })
+        Ok(Verdicts { tests, ..Verdicts::default() })
     }
 
     /// Runs the remaining seeds that reach a mutation, until one catches it or `tries` seeds have run in total.
-    pub(crate) fn simulate(&self, mutation: u32, judged: &mut Judged, tries: usize) -> Result<(), String> {
-        for seed in self.seeds.iter().filter(|seed| seed.met.contains(&mutation)).take(tries).skip(judged.tries) {
-            if judged.simulator.caught() {
+    pub(crate) fn simulate(&self, mutation: u32, verdicts: &mut Verdicts, tries: usize) -> Result<(), String> {
+        for seed in self.seeds.iter().filter(|seed| seed.met.contains(&mutation)).take(tries).skip(verdicts.tries) {
+            if verdicts.simulator.caught() {
                 break;
             }
-            judged.simulator = seed.verdict(mutation)?.max(judged.simulator.clone());
-            judged.tries += 1;
+            verdicts.simulator = seed.verdict(mutation)?.max(verdicts.simulator.clone());
+            verdicts.tries += 1;
         }
         Ok(())
     }
 
     /// Returns the simulator's verdict over all seeds.
     pub(crate) fn verdict(&self, mutation: u32) -> Result<Verdict, String> {
-        let mut judged = Judged::default();
-        self.simulate(mutation, &mut judged, usize::MAX)?;
-        Ok(judged.simulator)
+        let mut verdicts = Verdicts::default();
+        self.simulate(mutation, &mut verdicts, usize::MAX)?;
+        Ok(verdicts.simulator)
     }
 
     /// Records new baselines for the same seeds with one oracle or kind of fault disabled, and without tests. The seeds
