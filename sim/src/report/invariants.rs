@@ -6,20 +6,17 @@
 
 use tidelog_core::id::RaftGroupId;
 
-/// The name of a Raft group in messages.
+/// The name of a Raft group in findings and in the timeline while a run is in progress.
 pub(crate) fn group_name(group: RaftGroupId) -> String {
-    match group {
-        RaftGroupId::CONTROLLER => "the controller".to_owned(),
-        other => format!("group {other}"),
-    }
+    format!("Raft group {group}")
 }
 
 /// The kind of the first subject of a finding: `controller`, `partition`, `broker`, or empty.
 pub(crate) fn kind_of(about: &[String]) -> &'static str {
-    match about.first().and_then(|first| first.split(' ').next()) {
-        Some("the") => "controller",
-        Some("group") => "partition",
-        Some("broker") => "broker",
+    match about.first().and_then(|first| first.rsplit_once(' ')) {
+        Some(("Raft group", "0")) => "controller",
+        Some(("Raft group", _)) => "partition",
+        Some(("broker", _)) => "broker",
         _ => "",
     }
 }
@@ -183,8 +180,7 @@ pub(crate) fn groups_in(text: &str) -> Vec<String> {
     }
     numbers.sort_unstable();
     numbers.dedup();
-    let name = |number| if number == "0" { "the controller".to_owned() } else { format!("group {number}") };
-    numbers.into_iter().map(name).collect()
+    numbers.into_iter().map(|number| format!("Raft group {number}")).collect()
 }
 
 /// The brokers that `text` mentions, named as in the timeline.
@@ -258,11 +254,23 @@ pub(crate) fn moment_of(line: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
+    /// Saved runs store these kinds in their `failed by` lines.
+    #[test]
+    fn first_subject_gives_the_kind_of_a_finding() {
+        assert_eq!(kind_of(&groups_in("Raft group 0, broker 1")), "controller");
+        assert_eq!(kind_of(&groups_in("Raft group 5242880, broker 1")), "partition");
+        assert_eq!(kind_of(&brokers_in("Raft group 0, broker 1")), "broker");
+        assert_eq!(kind_of(&["topic-0-1 at offset 0".to_owned()]), "");
+    }
+
     #[test]
     fn subjects_and_timestamps_are_extracted_from_messages() {
-        assert_eq!(groups_in("Group 0, broker 3: it leads; Group 17 too"), ["the controller", "group 17"]);
+        assert_eq!(groups_in("Group 0, broker 3: it leads; Group 17 too"), ["Raft group 0", "Raft group 17"]);
         assert_eq!(brokers_in("broker 3 and broker 12 and broker 3"), ["broker 12", "broker 3"]);
-        assert_eq!(groups_in("group 12 and Some(g3), and the controller"), ["the controller", "group 12", "group 3"]);
+        assert_eq!(
+            groups_in("group 12 and Some(g3), and the controller"),
+            ["Raft group 0", "Raft group 12", "Raft group 3"]
+        );
         assert_eq!(clients_in("request 4 on connection 2 of client 11"), ["client 11"]);
         let text = "topic-0/3 and topic-0-1, topic-0#00ff/2 and topic-01/9";
         assert_eq!((partitions_in(text, "topic-0"), partitions_in(text, "topic-2")), (vec![1, 2, 3], vec![]));

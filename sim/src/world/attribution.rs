@@ -84,6 +84,10 @@ impl World {
         if finding.property == "stuck" && about.iter().all(|subject| subject.starts_with("client ")) {
             about.push(invariants::group_name(RaftGroupId::CONTROLLER));
         }
+        if about.contains(&invariants::group_name(RaftGroupId::CONTROLLER)) {
+            // The brokers' own notes use this name.
+            about.push("the controller".to_owned());
+        }
         let named = self.leaders.iter().filter(|(group, _)| about.contains(&invariants::group_name(**group)));
         let leaders: Vec<String> = named.map(|(_, node)| format!("broker {node}")).collect();
         about.extend(leaders);
@@ -170,16 +174,12 @@ mod tests {
         let group = world.group_of("topic-0", 0).expect("the partition exists");
         let leader = world.leaders.get(&group).expect("the partition has a leader");
         let about = world.subjects_of(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
-        let mut expected = vec![
-            "client 4".to_owned(),
-            format!("group {group}").replace("group g", "group "),
-            format!("broker {leader}"),
-        ];
+        let mut expected = vec!["client 4".to_owned(), format!("Raft group {group}"), format!("broker {leader}")];
         expected.sort();
         assert_eq!(about, expected);
         let controller = world.leaders.get(&RaftGroupId::CONTROLLER).expect("the metadata log has a leader");
         let about = world.subjects_of(&finding("stuck", "client 0 waits for the creation of a topic"));
-        assert_eq!(about, [format!("broker {controller}"), "client 0".to_owned(), "the controller".to_owned()]);
+        assert_eq!(about, ["Raft group 0", &format!("broker {controller}"), "client 0", "the controller"]);
     }
 
     #[test]
