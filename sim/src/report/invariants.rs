@@ -7,6 +7,7 @@
 use tidelog_core::id::RaftGroupId;
 
 /// The name of a Raft group in findings and in the timeline while a run is in progress.
+/// [`super::partition_names`] translates it for the report.
 pub(crate) fn group_name(group: RaftGroupId) -> String {
     format!("Raft group {group}")
 }

@@ -3,6 +3,7 @@
 pub(crate) mod digest;
 pub(crate) mod finding;
 pub(crate) mod invariants;
+pub(crate) mod partition_names;
 pub(crate) mod story;
 pub(crate) mod tally;
 pub(crate) mod trace;

@@ -35,6 +35,13 @@ impl Story {
         }
     }
 
+    /// Returns a copy in which `translate` has been applied to the text of each event.
+    pub(crate) fn translated(&self, translate: impl Fn(&str) -> String) -> Self {
+        Self {
+            moments: self.moments.iter().map(|moment| Moment { text: translate(&moment.text), ..*moment }).collect(),
+        }
+    }
+
     /// All events, oldest first.
     pub fn moments(&self) -> &[Moment] {
         &self.moments

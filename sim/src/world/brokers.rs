@@ -296,6 +296,7 @@ impl World {
             Event::HardStatePersisted { group, .. } => self.redeliver(Kind::Vote(*group), Some(broker_index)),
             Event::Applied { group, .. } => {
                 if *group == RaftGroupId::CONTROLLER {
+                    self.learn_partition_names(broker_index);
                     self.redeliver(Kind::Command, Some(broker_index));
                 }
             }

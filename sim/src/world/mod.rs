@@ -25,6 +25,7 @@ mod robustness_tests;
 mod step_checks;
 mod voter_lists;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::broker::Status;
@@ -44,6 +45,7 @@ use crate::oracle::Oracles;
 use crate::oracle::ablation::Without;
 use crate::random::streams;
 use crate::report::digest::Digest;
+use crate::report::partition_names::PartitionNames;
 use crate::report::story::Story;
 use crate::report::tally::Tally;
 use crate::report::trace::Sink;
@@ -184,7 +186,11 @@ pub struct World {
     samples: Samples,
     phase: Phase,
     digest: Digest,
+    /// The timeline, with Raft group ids.
     story: Story,
+    partition_names: PartitionNames,
+    /// The timeline with partition names, built when [`World::story`] is first called.
+    translated_story: OnceCell<Story>,
     tally: Tally,
     oracles: Oracles,
     /// The broker that was last elected in each Raft group.
@@ -255,6 +261,8 @@ impl World {
             phase: Phase::Faults,
             digest: Digest::default(),
             story: Story::default(),
+            partition_names: PartitionNames::default(),
+            translated_story: OnceCell::new(),
             tally: Tally::default(),
             oracles: Oracles::new(&scenario, options.without),
             leaders: BTreeMap::new(),
@@ -340,6 +348,7 @@ impl World {
 
     /// Runs until the scenario ends, an oracle finds a violation, or [`Options::until`] is reached.
     pub fn run(&mut self) {
+        self.translated_story.take();
         while self.phase != Phase::Done {
             let Some((at, event)) = self.queue.pop() else {
                 unreachable!("a progress check is always scheduled until the run ends")
@@ -436,7 +445,7 @@ impl World {
 
     /// Returns the timeline so far: faults, elections, restarts and other notable events.
     pub fn story(&self) -> &Story {
-        &self.story
+        self.translated_story.get_or_init(|| self.story.translated(|text| self.partition_names.translate(text)))
     }
 
     /// Returns the node id and status of every broker. The status is `None` if the broker is not running.

@@ -92,7 +92,19 @@ impl World {
         self.build_outcome(Verdict::Panic, vec![finding])
     }
 
-    fn build_outcome(&self, verdict: Verdict, findings: Vec<Finding>) -> Outcome {
+    /// Records the partition names in a broker's metadata. Trace lines keep the ids, so the trace gets the mapping.
+    pub(super) fn learn_partition_names(&mut self, broker_index: u32) {
+        let process = self.hosts[broker_index as usize].process.as_ref();
+        let Some(image) = process.and_then(|process| process.broker.inspect().image()) else { return };
+        let mut learned = Vec::new();
+        self.partition_names.learn(image, |group, name| learned.push(format!("Raft group {group} is {name}")));
+        for text in learned {
+            self.trace_line(None, || text);
+        }
+    }
+
+    /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.
+    fn build_outcome(&mut self, verdict: Verdict, mut findings: Vec<Finding>) -> Outcome {
         let (about, around) = match findings.first() {
             Some(finding) => (self.subjects_of(finding), finding.around),
             None => (Vec::new(), None),
@@ -108,7 +120,15 @@ impl World {
             | Verdict::Nondeterminism
             | Verdict::Vacuous => self.now,
         };
-        let chain = self.story.chain(&about, until, 5);
+        let mut chain = self.story.chain(&about, until, 5);
+        // A broker that panicked may have created partitions in the step whose events were lost.
+        (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
+        self.translated_story.take();
+        // `Finding::about` keeps the ids, because fingerprints are made from it.
+        let texts = findings.iter_mut().flat_map(|finding| finding.evidence.iter_mut().chain([&mut finding.sentence]));
+        for text in texts.chain(chain.iter_mut().map(|moment| &mut moment.text)) {
+            *text = self.partition_names.translate(text);
+        }
         Outcome {
             seed: self.scenario.seed,
             verdict,
@@ -119,5 +139,39 @@ impl World {
             findings,
             chain,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_properties::Violation;
+
+    use super::*;
+    use crate::saved::shrink::Fingerprint;
+    use crate::scenario::Scenario;
+    use crate::scenario::plan::Plan;
+    use crate::world::Options;
+
+    #[test]
+    fn reports_name_every_partition_even_of_deleted_topics() {
+        let deletes = |scenario: &Scenario| scenario.topics.iter().any(|topic| topic.deletions > 0);
+        let mut scenario = (1..).map(Scenario::draw).find(deletes).expect("some seed deletes a topic");
+        (scenario.chaos, scenario.late, scenario.ending) = (20 * SECOND, 0, Vec::new());
+        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        let mut world = World::new(scenario, Plan::default(), Options::default());
+        world.run();
+        let brokers = || world.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
+        let (_, deleted) = brokers().find_map(|it| it.inspect().tombstones().next()).expect("a topic was deleted");
+        let (group, name) = (deleted.groups[0], format!("{}-0", deleted.name));
+
+        let sentence = format!("Raft group {group}, broker 1: lost an entry");
+        let violation = Violation { kind: "durable-lost", sentence, evidence: Vec::new() };
+        let outcome = world.build_outcome(Verdict::Invariant, vec![Finding::from(violation)]);
+
+        assert_eq!(outcome.findings[0].evidence, [format!("{name}, broker 1: lost an entry")]);
+        assert_eq!(Fingerprint::of(&outcome).map(|it| it.to_string()).as_deref(), Some("durable-lost of partition"));
+        let timeline = || outcome.chain.iter().chain(world.story().moments()).map(|moment| moment.text.as_str());
+        assert!(timeline().any(|text| text.contains("is elected leader of the metadata log")));
+        assert_eq!(timeline().find(|text| text.contains("leader of Raft group")), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Fingerprints identify a failure across changes to its run or to the source code.
 
 use crate::report::invariants;
+use crate::report::partition_names::METADATA_LOG;
 use crate::report::verdict::{Outcome, Verdict};
 
 /// The number of words of a panic message that distinguish it from other panics in the same file.
@@ -38,6 +39,8 @@ fn panic_signature(sentence: &str) -> String {
     let message = message.split_once(": ").map_or(message, |(_, message)| message);
     let message =
         message.split_once("` failed: ").map_or(message, |(_, message)| message).lines().next().unwrap_or_default();
+    // Like a partition's name, this one says where the panic happened in one run.
+    let message = message.replace(METADATA_LOG, "").replace("The metadata log", "");
     let plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_lowercase());
     let words: Vec<&str> = message.split_whitespace().filter(plain).take(PANIC_WORDS).collect();
     format!("{file} ({})", words.join(" "))
@@ -55,6 +58,14 @@ impl std::fmt::Display for Fingerprint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn panic_signature_ignores_which_raft_group_is_named() {
+        for name in ["topic-0-1", "the metadata log", "The metadata log"] {
+            let sentence = format!("broker 1 panicked: {name} has a gap (src/log.rs:10)");
+            assert_eq!(panic_signature(&sentence), "log.rs (has a gap)");
+        }
+    }
 
     #[test]
     fn panic_signature_ignores_line_numbers_and_values() {
