@@ -258,14 +258,9 @@ impl World {
             Event::Elected { group, term } => self.on_elected(broker_index, *group, *term),
             Event::Deposed { group, term } => {
                 self.liveness_on_deposed(broker_index, *group);
-                self.add_to_timeline(
-                    Some(broker_index),
-                    format!(
-                        "broker {node} steps down as leader of {} in term {}",
-                        invariants::group_name(*group),
-                        term.0
-                    ),
-                );
+                let text =
+                    format!("broker {node} steps down as leader of {} in term {term}", invariants::group_name(*group));
+                self.add_to_timeline(Some(broker_index), text);
             }
             Event::Chartered { cluster, replica, members, level, .. } => {
                 self.level = self.level.max(*level);

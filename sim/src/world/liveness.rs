@@ -16,6 +16,7 @@ use crate::report::invariants;
 use crate::scenario::Target;
 use crate::scenario::{LivenessCheck, SECOND};
 use crate::workload;
+use crate::workload::program::Program;
 
 /// Election timeouts until leadership has returned to the preferred leaders. Partitions move one at a time, each after
 /// ten timeouts, and a transfer that comes too early is retried after another ten.
@@ -380,6 +381,7 @@ impl World {
     fn start_check(&mut self, check: &LivenessCheck) {
         let nth = self.liveness.done;
         self.add_to_timeline(None, format!("liveness check: {check:?}"));
+        let admin_time = self.election_timeouts(MANAGE_ELECTIONS);
         match check {
             LivenessCheck::Listen { wait, moves } => {
                 let listener = self.clients.len() as u32;
@@ -387,26 +389,15 @@ impl World {
                 self.add_client(workload::long_poll_consumer(&self.scenario, nth, *wait), 1_000);
                 self.enter_step(Step::Listening { listener, moves: *moves });
             }
-            LivenessCheck::Manage | LivenessCheck::Mistakes | LivenessCheck::Join => {
-                let client = self.clients.len() as u32;
-                let (program, limit) = match check {
-                    LivenessCheck::Manage => {
-                        (workload::topic_round_trip(&self.scenario, nth), 3 * self.election_timeouts(MANAGE_ELECTIONS))
-                    }
-                    LivenessCheck::Mistakes => {
-                        let response_time = mistakes::all().len() as u64 * INVALID_REQUEST_TIME;
-                        (
-                            workload::invalid_requests(&self.scenario, nth),
-                            3 * self.election_timeouts(MANAGE_ELECTIONS) + response_time,
-                        )
-                    }
-                    _ => (
-                        workload::stalled_rebalance(&self.scenario, nth),
-                        self.election_timeouts(MANAGE_ELECTIONS) + JOIN_TIMEOUT,
-                    ),
-                };
-                self.add_client(program, 1_000);
-                self.enter_step(Step::ClientTask { client, limit });
+            LivenessCheck::Manage => {
+                self.start_client_task(workload::topic_round_trip(&self.scenario, nth), 3 * admin_time);
+            }
+            LivenessCheck::Mistakes => {
+                let limit = 3 * admin_time + mistakes::all().len() as u64 * INVALID_REQUEST_TIME;
+                self.start_client_task(workload::invalid_requests(&self.scenario, nth), limit);
+            }
+            LivenessCheck::Join => {
+                self.start_client_task(workload::stalled_rebalance(&self.scenario, nth), admin_time + JOIN_TIMEOUT);
             }
             LivenessCheck::Exam { requests } => self.start_model_check(*requests),
             LivenessCheck::Compact => {
@@ -415,14 +406,12 @@ impl World {
                 else {
                     return self.finish_check();
                 };
-                let client = self.clients.len() as u32;
-                self.add_client(workload::compaction_check(&self.scenario, nth), 1_000);
                 // With a small key map, compacting the records of the whole run takes many passes.
                 let passes = self.scenario.chaos / table.pause / table.known;
                 let limit = (table.tombstones_stay_ms + 4 * table.segment_ms) * 1_000
                     + COMPACTION_TIMEOUT
                     + passes * COMPACTION_TICKS * self.scenario.sizes.tick;
-                self.enter_step(Step::ClientTask { client, limit });
+                self.start_client_task(workload::compaction_check(&self.scenario, nth), limit);
             }
             LivenessCheck::Stop { target, down } => {
                 let broker_index = self.resolve(*target);
@@ -456,6 +445,12 @@ impl World {
                 self.enter_step(Step::Silent { lasts: *lasts, baseline: None });
             }
         }
+    }
+
+    fn start_client_task(&mut self, program: Box<dyn Program>, limit: u64) {
+        let client = self.clients.len() as u32;
+        self.add_client(program, 1_000);
+        self.enter_step(Step::ClientTask { client, limit });
     }
 
     fn start_model_check(&mut self, requests: u32) {

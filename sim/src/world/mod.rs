@@ -424,10 +424,10 @@ impl World {
     }
 
     fn extend_trace_prefix(&mut self) {
-        if let Some(course) = &mut self.trace_prefix
-            && self.steps + 1 == crate::saved::failure::course_step(course.len())
+        if let Some(prefix) = &mut self.trace_prefix
+            && self.steps + 1 == crate::saved::failure::course_step(prefix.len())
         {
-            course.push(
+            prefix.push(
                 char::from_digit(self.digest.value() as u32 & 0xf, 16).expect("four bits are one hexadecimal digit"),
             );
         }

@@ -314,7 +314,7 @@ impl World {
 
     /// Corrupts a broker's disk and restarts the broker. Does nothing while another disk is corrupt or after one was
     /// replaced, so that at most one copy of any data is lost.
-    fn corrupt_disk(&mut self, fault: &Fault, target: Target, what: CorruptionTarget, down: u64) {
+    fn corrupt_disk(&mut self, fault: &Fault, target: Target, part: CorruptionTarget, down: u64) {
         let broker_index = self.resolve(target);
         if !self.can_lose_a_replica() {
             return;
@@ -325,7 +325,7 @@ impl World {
         // Sometimes the broker keeps running, so that it may serve the corrupt segment before the scrub at its next
         // start.
         let keeps_running = self.now.saturating_add(RUNS_CORRUPT_MAX) < self.scenario.chaos
-            && what == CorruptionTarget::Segment
+            && part == CorruptionTarget::Segment
             && self.hosts[broker_index as usize].crash_rng.per_mille(500);
         let incarnation = if keeps_running {
             self.hosts[broker_index as usize].incarnation
@@ -341,7 +341,7 @@ impl World {
                 disk.truncate_or_remove(kind, rng).map(|(file, len)| format!("{file} is truncated to {len} bytes"))
             }
         };
-        let corruption = match what {
+        let corruption = match part {
             CorruptionTarget::Journal => {
                 let flipped = disk.flip_bit(FileKind::Journal, rng);
                 flipped.map(|(file, at)| format!("a bit flips in byte {at} of {file}"))
@@ -364,7 +364,7 @@ impl World {
             self.story.that_lasts();
             // An operator may give up on a disk that has lost its whole journal.
             let odds = if self.scenario.trials > 0 { 250 } else { 500 };
-            if what == CorruptionTarget::Vanished && self.hosts[broker_index as usize].crash_rng.per_mille(odds) {
+            if part == CorruptionTarget::Vanished && self.hosts[broker_index as usize].crash_rng.per_mille(odds) {
                 return self.retire_or_replace_disk(broker_index, incarnation);
             }
         }

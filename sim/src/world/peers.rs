@@ -41,11 +41,11 @@ impl World {
             self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
-        let fate = self.net.deliveries(broker_index, target);
-        self.trace_line(Some(broker_index), || format!("  send to {to:?}: {fate:?} {envelope:?}"));
+        let deliveries = self.net.deliveries(broker_index, target);
+        self.trace_line(Some(broker_index), || format!("  send to {to:?}: {deliveries:?} {envelope:?}"));
         self.keep_for_redelivery(broker_index, target, &envelope);
-        let copies = std::iter::repeat_n(Box::new(envelope), fate.iter().flatten().count());
-        for ((delay, how), envelope) in fate.into_iter().flatten().zip(copies) {
+        let copies = std::iter::repeat_n(Box::new(envelope), deliveries.iter().flatten().count());
+        for ((delay, how), envelope) in deliveries.into_iter().flatten().zip(copies) {
             self.queue.push(at + delay, SimEvent::Peer { sent: at, from: broker_index, to: target, envelope, how });
         }
     }

@@ -32,7 +32,7 @@ impl World {
         if self.phase != Phase::Faults || host.wiped > 0 || host.lost || left == 0 {
             return;
         }
-        let healed = host.process.as_ref().is_some_and(|process| {
+        let repaired = host.process.as_ref().is_some_and(|process| {
             process.broker.status().ready
                 && !process.broker.inspect().is_damaged()
                 && process
@@ -43,7 +43,7 @@ impl World {
                     .iter()
                     .all(|group| group.damage.is_none())
         });
-        if !healed {
+        if !repaired {
             return self.queue.push(self.now + POLL_INTERVAL, SimEvent::RepairRestart { broker_index, left });
         }
         let mut rng = Rng::stream(self.scenario.seed, &[streams::RESTART_AFTER_REPAIR, host.incarnation]);
