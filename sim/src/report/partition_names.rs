@@ -12,7 +12,7 @@ use tidelog_core::id::{Index, RaftGroupId, TopicId};
 pub(crate) const METADATA_LOG: &str = "the metadata log";
 
 /// The words that may introduce the id of a Raft group. Without one, only the `Debug` form `g7` is an id.
-const PREFIXES: [&str; 4] = ["Raft group ", "raft group ", "Group ", "group "];
+const PREFIXES: [&str; 5] = ["Raft group id ", "Raft group ", "raft group ", "Group ", "group "];
 
 /// The name of every partition that has existed in a run, including those of deleted topics.
 #[derive(Debug, Default)]
@@ -127,7 +127,7 @@ mod tests {
     fn known_ids_become_names() {
         for (text, expected) in [
             ("Raft group 51, broker 2: lost entry 50", "orders-1, broker 2: lost entry 50"),
-            ("entry 3 of raft group 50 and of Raft group 90.", "entry 3 of orders-0 and of orders-0."),
+            ("entry 3 of raft group 50 and of Raft group id 90.", "entry 3 of orders-0 and of orders-0."),
             ("Group g51 → Some(g50), group 90", "orders-1 → Some(orders-0), orders-0"),
             ("Raft group 0, broker 1: voted twice", "The metadata log, broker 1: voted twice"),
             ("broker 1 is elected leader of Raft group 0", "broker 1 is elected leader of the metadata log"),
