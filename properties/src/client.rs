@@ -1,16 +1,16 @@
-//! Judges a history: what a user of Kafka may rely on, whatever happened inside the cluster.
+//! Checks a client history against Kafka's guarantees, without any knowledge of the cluster's internals.
 //!
-//! | kind | file |
+//! | property | module |
 //! |---|---|
 //! | `lost-write`, `unseen`, `failed-write-visible`, `sequence-broken` | `writes` |
 //! | `inconsistent-offsets`, `duplicate`, `wrong-bytes` | `identity` |
 //! | `nonmonotonic-send`, `order`, `real-time-order` | `order` |
 //! | `nonmonotonic-poll`, `poll-skip` | `polls` |
 //! | `latest-goes-back`, `false-out-of-range`, `retention`, `deletion-forgotten`, `time-lookup` | `offsets` |
-//! | `unexplained` | here and `view`: events that fit nothing |
+//! | `unexplained` (a malformed history) | this module, `view` and `offsets` |
 //!
-//! The kinds are cut so that one fault has one name where that is possible: a value that no consumer ever read is `lost-write` or
-//! `unseen`, one that a consumer read is a matter of `poll-skip`. Cost: n log n in the history.
+//! Where possible, one fault violates only one property. For example, a missing value is `lost-write` or `unseen` if no
+//! consumer ever read it, and `poll-skip` if another poll returned it. Checking a history of n events takes O(n log n).
 
 mod identity;
 mod offsets;
@@ -20,30 +20,44 @@ mod view;
 mod writes;
 
 use crate::history::History;
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 use view::View;
 
-/// Every broken promise in `history`; none in a good one.
-pub fn judge(history: &History) -> Vec<Violation> {
-    judge_counting(history).0
+/// Returns the violations in `history`, or an empty list if it satisfies all properties.
+///
+/// Only the first violation of each property in each partition is returned. Its evidence counts the others.
+pub fn check_history(history: &History) -> Vec<Violation> {
+    check_history_counting(history).0
 }
 
-/// As [`judge`], and how many things the checkers looked at: their cost, without a clock.
-pub fn judge_counting(history: &History) -> (Vec<Violation>, u64) {
-    let mut verdict = Verdict::default();
-    let mut looks = 0;
-    for oddity in history.oddities() {
-        verdict.add("unexplained", "history".into(), || {
-            ("The history holds an event that fits nothing.".into(), vec![oddity.clone()])
+/// Like [`check_history`], but also returns the number of items examined, a deterministic measure of the cost.
+pub fn check_history_counting(history: &History) -> (Vec<Violation>, u64) {
+    let mut violations = Violations::default();
+    let mut work = 0;
+    for anomaly in history.anomalies() {
+        violations.add("unexplained", "history".into(), || {
+            ("The history holds an event that fits nothing.".into(), vec![anomaly.clone()])
         });
     }
-    let view = View::new(history, &mut verdict, &mut looks);
+    let view = View::new(history, &mut violations, &mut work);
     for partition in view.partitions.values() {
-        identity::check(&view, partition, &mut verdict, &mut looks);
-        writes::check(&view, partition, &mut verdict, &mut looks);
-        order::check(&view, partition, &mut verdict, &mut looks);
-        polls::check(&view, partition, &mut verdict, &mut looks);
-        offsets::check(&view, partition, &mut verdict, &mut looks);
+        identity::check(&view, partition, &mut violations, &mut work);
+        writes::check(&view, partition, &mut violations, &mut work);
+        order::check(&view, partition, &mut violations, &mut work);
+        polls::check(&view, partition, &mut violations, &mut work);
+        offsets::check(&view, partition, &mut violations, &mut work);
     }
-    (verdict.into_violations(), looks)
+    (violations.into_vec(), work)
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `check_history`")]
+pub fn judge(history: &History) -> Vec<Violation> {
+    check_history(history)
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use `check_history_counting`")]
+pub fn judge_counting(history: &History) -> (Vec<Violation>, u64) {
+    check_history_counting(history)
 }

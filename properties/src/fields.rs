@@ -1,18 +1,21 @@
-//! Judges the fields of responses: offsets, epochs and replicas are right, and the response is about what the request asked for.
+//! Checks the fields of responses: offsets, epochs, replicas, and that each response matches its request.
 //!
-//! Feed it every request that reaches a broker, every response that leaves one, and what brokers apply. A field that no client
-//! reads can be wrong for years: here each is checked against the request, against the other fields, against what the broker said
-//! before on the connection, and against what is committed. Does not judge records (the histories of clients do); of errors only those of
-//! [`mistakes`].
+//! Call it with every request that reaches a broker, every response that leaves one, and every applied entry. A field
+//! that no client reads can be wrong unnoticed, so each is compared with the request, the other fields, the broker's
+//! earlier responses on the connection, and the committed state.
 //!
-//! Each kind of request that brokers serve has its checker: in `records`, `offsets`, `cluster` and `topics`, or here if it is short.
+//! Record contents are checked by [`crate::client`]. Error codes are checked mainly for the requests in
+//! [`invalid_requests`].
 
 mod cluster;
+pub mod invalid_requests;
 mod members;
-pub mod mistakes;
 mod offsets;
 mod records;
 mod topics;
+
+#[doc(hidden)]
+pub use invalid_requests as mistakes;
 
 use std::collections::BTreeMap;
 
@@ -22,14 +25,14 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{Request, RequestBody, Response, ResponseBody};
 
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 
-/// The topic of an answer, as its version names it.
+/// A topic reference. The API version determines which form is used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Topic<'a> {
-    /// By its name.
+    /// The topic name.
     Name(&'a str),
-    /// By its id.
+    /// The topic id.
     Id(TopicId),
 }
 
@@ -39,61 +42,61 @@ impl<'a> Topic<'a> {
     }
 }
 
-/// Which group a partition is, as the broker that answers knows it.
+/// Maps a topic and partition index to its Raft group, according to the responding broker's metadata.
 pub type Groups<'a> = &'a dyn Fn(Topic<'_>, i32) -> Option<RaftGroupId>;
 
-/// A connection of a broker.
-type Line = (NodeId, ConnId);
+/// Identifies a client connection to a broker.
+type Connection = (NodeId, ConnId);
 
-/// How far a partition is for all to see.
+/// The log start offset and high watermark of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Range {
     start: i64,
     end: i64,
 }
 
-/// The checker. See the [module](self).
+/// The response field checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Fields {
-    /// The requests that are not answered yet, by connection, and how many requests there were before each.
-    asked: BTreeMap<(Line, RequestId), (u64, RequestBody)>,
-    questions: u64,
-    /// The furthest that any broker applied, which is committed.
+    /// Requests that await a response, each with its sequence number among all requests.
+    pending: BTreeMap<(Connection, RequestId), (u64, RequestBody)>,
+    request_count: u64,
+    /// The highest offsets that any broker has applied, which are therefore committed.
     committed: BTreeMap<RaftGroupId, Range>,
-    ends: offsets::Ends,
-    /// What was said of a partition last on a connection.
-    said: BTreeMap<(Line, RaftGroupId), Range>,
-    epochs: BTreeMap<(Line, RaftGroupId), i32>,
-    /// The broker that was elected last, its epoch, and when.
+    ends: offsets::EpochEnds,
+    /// The range in the last Fetch response for each partition on each connection.
+    last_fetched: BTreeMap<(Connection, RaftGroupId), Range>,
+    epochs: BTreeMap<(Connection, RaftGroupId), i32>,
+    /// The most recently elected leader, its epoch, and the time of the election.
     elected: BTreeMap<RaftGroupId, (i32, i32, u64)>,
     /// The broker that was elected in each epoch.
     winners: BTreeMap<(RaftGroupId, i32), i32>,
-    /// The newest epoch that any replica speaks in: while one campaigns, there may be no leader.
+    /// The highest epoch in which any replica has sent a message. During an election there may be no leader.
     campaigns: BTreeMap<RaftGroupId, i32>,
-    /// When each broker was started last.
+    /// The time at which each broker last started.
     started: BTreeMap<NodeId, u64>,
-    /// The most that each broker ever had of the controller's log.
+    /// The highest index of the controller log that each broker has ever stored.
     held: BTreeMap<i32, Index>,
-    cluster: cluster::Said,
+    cluster: cluster::ClusterInfo,
     topics: topics::Topics,
-    verdict: Verdict,
+    violations: Violations,
 }
 
 impl Fields {
-    /// A checker that has seen nothing.
+    /// Creates a checker with no recorded events.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Somebody applied an entry of this epoch, and is so far in the partition: the next offset, and the first that is served.
+    /// Records that a replica applied an entry of `epoch`, with the resulting log end offset and log start offset.
     pub fn applied(&mut self, group: RaftGroupId, epoch: i32, next_offset: i64, log_start: i64) {
-        self.ends.applied(group, epoch, next_offset, self.questions);
+        self.ends.applied(group, epoch, next_offset, self.request_count);
         let range = self.committed.entry(group).or_default();
         range.end = range.end.max(next_offset);
         range.start = range.start.max(log_start);
     }
 
-    /// A broker was elected to lead a partition.
+    /// Records that `node` was elected leader of `group`.
     pub fn elected(&mut self, now: u64, group: RaftGroupId, node: NodeId, epoch: i32) {
         let leader = i32::try_from(node.0).unwrap_or(-1);
         self.winners.insert((group, epoch), leader);
@@ -103,110 +106,132 @@ impl Fields {
         }
     }
 
-    /// A replica says something in this epoch, perhaps that it campaigns.
+    /// Records that a replica sent a Raft message in `epoch`, possibly a vote request.
     pub fn spoke(&mut self, group: RaftGroupId, epoch: i32) {
         let newest = self.campaigns.entry(group).or_default();
         *newest = epoch.max(*newest);
     }
 
-    /// A broker starts.
+    /// Records that `node` started.
     pub fn started(&mut self, now: u64, node: NodeId) {
         self.started.insert(node, now);
     }
 
-    /// A broker has this entry of the controller's log, and all before it.
+    /// Records that `node` stores the controller log up to `index`.
     pub fn held(&mut self, node: NodeId, index: Index) {
         let most = self.held.entry(i32::try_from(node.0).unwrap_or(-1)).or_default();
         *most = index.max(*most);
     }
 
-    /// A broker is asked for something whose answer is judged elsewhere. Others may see that a topic has grown by it.
+    /// Records a request whose response is checked elsewhere. It may add partitions that other responses then show.
     pub fn overheard(&mut self, request: &Request) {
         if matches!(request.body, RequestBody::CreatePartitions(_)) {
-            self.topics.asked(&request.body);
+            self.topics.on_request(&request.body);
         }
     }
 
-    /// A broker is asked.
+    /// Records a request that reached `node`.
     pub fn asked(&mut self, node: NodeId, conn: ConnId, id: RequestId, request: &Request) {
-        self.topics.asked(&request.body);
+        self.topics.on_request(&request.body);
         let body = match &request.body {
-            // Of a produce the records are not needed.
+            // The checks do not need the records.
             RequestBody::Produce(produce) => RequestBody::Produce(without_records(produce)),
             body => body.clone(),
         };
-        self.questions += 1;
-        self.asked.insert(((node, conn), id), (self.questions, body));
+        self.request_count += 1;
+        self.pending.insert(((node, conn), id), (self.request_count, body));
     }
 
-    /// A broker answers, which heard by now of all leaders that were elected before `known`.
-    pub fn answered(&mut self, line: Line, id: RequestId, response: &Response, known: u64, groups: Groups<'_>) {
-        let (node, conn) = line;
-        let Some((question, asked)) = self.asked.remove(&(line, id)) else { return };
-        let mistaken = mistakes::judge(&asked, &response.body);
-        let wrong = match (asked, &response.body) {
-            (RequestBody::Fetch(asked), ResponseBody::Fetch(told)) => self.fetch(line, &asked, told, groups),
-            (RequestBody::Produce(asked), ResponseBody::Produce(told)) => self.produce(&asked, told, groups),
-            (RequestBody::ListOffsets(asked), ResponseBody::ListOffsets(told)) => {
-                self.list_offsets(i32::try_from(node.0).unwrap_or(-1), &asked, told, groups)
+    /// Checks a response. The broker is expected to know every leader that was elected before the time
+    /// `settled_before`.
+    pub fn answered(
+        &mut self,
+        connection: Connection,
+        id: RequestId,
+        response: &Response,
+        settled_before: u64,
+        groups: Groups<'_>,
+    ) {
+        let (node, conn) = connection;
+        let Some((request_seq, request)) = self.pending.remove(&(connection, id)) else { return };
+        let rejection = invalid_requests::check(&request, &response.body);
+        let checked = match (request, &response.body) {
+            (RequestBody::Fetch(request), ResponseBody::Fetch(response)) => {
+                self.fetch(connection, &request, response, groups)
             }
-            (RequestBody::OffsetForLeaderEpoch(asked), ResponseBody::OffsetForLeaderEpoch(told)) => {
-                self.epoch_ends(question, &asked, told, groups)
+            (RequestBody::Produce(request), ResponseBody::Produce(response)) => {
+                self.produce(&request, response, groups)
             }
-            (RequestBody::Metadata(asked), ResponseBody::Metadata(told)) => {
-                self.metadata(line, &asked, told, known, groups)
+            (RequestBody::ListOffsets(request), ResponseBody::ListOffsets(response)) => {
+                self.list_offsets(i32::try_from(node.0).unwrap_or(-1), &request, response, groups)
             }
-            (RequestBody::DescribeCluster(asked), ResponseBody::DescribeCluster(told)) => {
-                self.describe_cluster(line, &asked, told, known)
+            (RequestBody::OffsetForLeaderEpoch(request), ResponseBody::OffsetForLeaderEpoch(response)) => {
+                self.epoch_ends(request_seq, &request, response, groups)
             }
-            (RequestBody::DescribeQuorum(asked), ResponseBody::DescribeQuorum(told)) => {
-                self.quorum(line, &asked, told, known)
+            (RequestBody::Metadata(request), ResponseBody::Metadata(response)) => {
+                self.metadata(connection, &request, response, settled_before, groups)
             }
-            (RequestBody::ApiVersions(_), ResponseBody::ApiVersions(told)) => cluster::versions(told, true),
-            (RequestBody::ApiVersionsUnsupported, ResponseBody::ApiVersions(told)) => cluster::versions(told, false),
-            (RequestBody::CreateTopics(asked), ResponseBody::CreateTopics(told)) => self.created(&asked, told, groups),
-            (RequestBody::DeleteTopics(asked), ResponseBody::DeleteTopics(told)) => self.deleted(&asked, told),
-            (RequestBody::DescribeConfigs(asked), ResponseBody::DescribeConfigs(told)) => {
-                self.configs(node, &asked, told)
+            (RequestBody::DescribeCluster(request), ResponseBody::DescribeCluster(response)) => {
+                self.describe_cluster(connection, &request, response, settled_before)
             }
-            (RequestBody::InitProducerId(asked), ResponseBody::InitProducerId(told)) => producer_id(&asked, told),
-            (RequestBody::AddRaftVoter(_), ResponseBody::AddRaftVoter(told)) => admitted(told),
-            (RequestBody::UpdateFeatures(_), ResponseBody::UpdateFeatures(told)) => upgraded(told),
-            (asked, told) if asked.api_key() == told.api_key() => members::mirrors(&asked, told),
+            (RequestBody::DescribeQuorum(request), ResponseBody::DescribeQuorum(response)) => {
+                self.quorum(connection, &request, response, settled_before)
+            }
+            (RequestBody::ApiVersions(_), ResponseBody::ApiVersions(response)) => cluster::versions(response, true),
+            (RequestBody::ApiVersionsUnsupported, ResponseBody::ApiVersions(response)) => {
+                cluster::versions(response, false)
+            }
+            (RequestBody::CreateTopics(request), ResponseBody::CreateTopics(response)) => {
+                self.created(&request, response, groups)
+            }
+            (RequestBody::DeleteTopics(request), ResponseBody::DeleteTopics(response)) => {
+                self.deleted(&request, response)
+            }
+            (RequestBody::DescribeConfigs(request), ResponseBody::DescribeConfigs(response)) => {
+                self.configs(node, &request, response)
+            }
+            (RequestBody::InitProducerId(request), ResponseBody::InitProducerId(response)) => {
+                producer_id(&request, response)
+            }
+            (RequestBody::AddRaftVoter(_), ResponseBody::AddRaftVoter(response)) => add_raft_voter(response),
+            (RequestBody::UpdateFeatures(_), ResponseBody::UpdateFeatures(response)) => update_features(response),
+            (request, response) if request.api_key() == response.api_key() => {
+                members::check_results(&request, response)
+            }
             _ => Err("the answer is of another kind than the question".to_owned()),
         };
-        if let Err(what) = wrong.and(mistaken) {
-            self.verdict.add("wrong-field", format!("{node:?}"), || {
-                (format!("Broker {node} answered request {id} on connection {conn} wrongly: {what}."), Vec::new())
+        if let Err(problem) = checked.and(rejection) {
+            self.violations.add("wrong-field", format!("{node:?}"), || {
+                (format!("Broker {node} answered request {id} on connection {conn} wrongly: {problem}."), Vec::new())
             });
         }
     }
 
-    /// A connection has closed.
+    /// Records that a connection closed.
     pub fn closed(&mut self, node: NodeId, conn: ConnId) {
-        let line = (node, conn);
-        self.asked.retain(|(of, _), _| *of != line);
-        self.said.retain(|(of, _), _| *of != line);
-        self.epochs.retain(|(of, _), _| *of != line);
-        self.cluster.forget(|of| *of == line);
+        let connection = (node, conn);
+        self.pending.retain(|(of, _), _| *of != connection);
+        self.last_fetched.retain(|(of, _), _| *of != connection);
+        self.epochs.retain(|(of, _), _| *of != connection);
+        self.cluster.forget(|of| *of == connection);
     }
 
-    /// A broker is gone, and its connections with it.
+    /// Records that `node` crashed, which closes its connections.
     pub fn crashed(&mut self, node: NodeId) {
-        self.asked.retain(|((of, _), _), _| *of != node);
-        self.said.retain(|((of, _), _), _| *of != node);
+        self.pending.retain(|((of, _), _), _| *of != node);
+        self.last_fetched.retain(|((of, _), _), _| *of != node);
         self.epochs.retain(|((of, _), _), _| *of != node);
         self.cluster.forget(|(of, _)| *of == node);
     }
 
-    /// Whether no promise was broken so far.
+    /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
-        self.verdict.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The promises broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 
     fn committed(&self, group: RaftGroupId) -> Range {
@@ -221,32 +246,36 @@ fn without_records(produce: &ProduceRequest) -> ProduceRequest {
     produce
 }
 
-/// Whether an id is what a producer can write with. That none is given twice [`Producers`](crate::Producers) sees.
-fn producer_id(asked: &InitProducerIdRequest, told: &InitProducerIdResponse) -> Result<(), String> {
-    is("its throttle time", told.throttle_time_ms, 0)?;
-    let (id, epoch) = (told.producer_id, told.producer_epoch);
-    match told.error_code {
+/// Checks that the producer id and epoch are usable. [`Producers`](crate::Producers) checks that ids are unique.
+fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdResponse) -> Result<(), String> {
+    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    let (id, epoch) = (response.producer_id, response.producer_epoch);
+    match response.error_code {
         0 if id < 0 || epoch < 0 => Err(format!("producer id {id} is given in epoch {epoch}")),
-        0 if asked.producer_id != id => is("the first epoch of a new id", epoch, 0),
+        0 if request.producer_id != id => expect_eq("the first epoch of a new id", epoch, 0),
         0 => Ok(()),
-        _ => is("whether there is an id beside an error", (id, epoch) != (-1, -1), false),
+        _ => expect_eq("whether there is an id beside an error", (id, epoch) != (-1, -1), false),
     }
 }
 
-/// What is said of the admission of a broker.
-fn admitted(told: &AddRaftVoterResponse) -> Result<(), String> {
-    is("its throttle time", told.throttle_time_ms, 0)?;
-    is("whether it tells what went wrong", told.error_message.is_some(), told.error_code != 0)
+fn add_raft_voter(response: &AddRaftVoterResponse) -> Result<(), String> {
+    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)
 }
 
-/// What is said of the feature level that was asked for.
-fn upgraded(told: &UpdateFeaturesResponse) -> Result<(), String> {
-    is("its throttle time", told.throttle_time_ms, 0)?;
-    let of_feature = told.results.iter().map(|result| (result.error_code, result.error_message.is_some()));
-    let answers = of_feature.chain([(told.error_code, told.error_message.is_some())]);
-    answers.into_iter().try_for_each(|(error, says)| is("whether it tells what went wrong", says, error != 0))
+fn update_features(response: &UpdateFeaturesResponse) -> Result<(), String> {
+    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    let of_feature = response.results.iter().map(|result| (result.error_code, result.error_message.is_some()));
+    let results = of_feature.chain([(response.error_code, response.error_message.is_some())]);
+    results
+        .into_iter()
+        .try_for_each(|(error, has_message)| expect_eq("whether it tells what went wrong", has_message, error != 0))
 }
 
-fn is<T: PartialEq + std::fmt::Display>(what: impl std::fmt::Display, told: T, right: T) -> Result<(), String> {
-    if told == right { Ok(()) } else { Err(format!("{what} is {told}, and should be {right}")) }
+fn expect_eq<T: PartialEq + std::fmt::Display>(
+    subject: impl std::fmt::Display,
+    actual: T,
+    expected: T,
+) -> Result<(), String> {
+    if actual == expected { Ok(()) } else { Err(format!("{subject} is {actual}, and should be {expected}")) }
 }

@@ -1,76 +1,83 @@
-//! Judges the sequences of the batches that stand in partitions: each batch follows the one before it of its producer, and only a
-//! producer that may continue in mid-sequence begins anywhere but at zero.
+//! Checks that the stored batches of each idempotent producer have contiguous sequence numbers that start at zero.
 //!
-//! Feed it every batch that a broker lets a consumer read. A partition is judged from its beginning up to the first batch that no
-//! consumer has read. The caller says which producers may continue in mid-sequence: those whose id was given out before the former
-//! topic of the name was deleted. The caller also says which producers were forgotten, and began anew.
+//! Call it with every batch that a broker returns to a consumer. Each partition is checked from offset 0 up to the
+//! first batch that no consumer has read.
+//!
+//! The caller identifies two exceptions. A producer may start mid-sequence in a recreated topic if its id was allocated
+//! before the previous topic was deleted. It may also restart at any sequence number after the partition has evicted
+//! its state.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::id::{ProducerId, TopicId};
 
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 
-/// A batch where it stands.
+/// A record batch as it is stored in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Stands {
+pub struct StoredBatch {
     /// The offset of its first record.
     pub base: i64,
-    /// How many records it has, above zero.
+    /// The number of records, at least 1.
     pub count: i32,
-    /// Its producer, the epoch of that, and the sequence of its first record; none if it has no producer id.
+    /// The producer id, producer epoch and first sequence number, or `None` if the batch has no producer id.
     pub sequence: Option<(ProducerId, i16, i32)>,
 }
 
-/// The checker. See the [module](self).
+#[doc(hidden)]
+pub use StoredBatch as Stands;
+
+/// The sequence gap checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Gaps {
-    partitions: BTreeMap<(TopicId, i32), BTreeMap<i64, Stands>>,
+    partitions: BTreeMap<(TopicId, i32), BTreeMap<i64, StoredBatch>>,
 }
 
-/// 2^31-1 is followed by 0.
-fn after(first: i32, count: i32) -> i32 {
+/// Sequence numbers wrap from 2^31-1 to 0.
+fn next_sequence(first: i32, count: i32) -> i32 {
     first.wrapping_add(count) & i32::MAX
 }
 
 impl Gaps {
-    /// A checker that has seen nothing.
+    /// Creates a checker with no recorded batches.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A broker has shown this batch of a partition.
-    pub fn seen(&mut self, topic: TopicId, partition: i32, batch: Stands) {
+    /// Records a batch that a broker returned to a consumer.
+    pub fn seen(&mut self, topic: TopicId, partition: i32, batch: StoredBatch) {
         self.partitions.entry((topic, partition)).or_default().insert(batch.base, batch);
     }
 
-    /// The promises broken by what was seen. `heirs_below` gives the id below which producers may continue in mid-sequence in a
-    /// topic; a topic of which it knows nothing is left out. `began_anew` says whether the producer of the batch at this offset may
-    /// have been forgotten before.
+    /// Checks the recorded batches and returns the violations.
+    ///
+    /// `carryover_below` returns the producer id below which producers may start mid-sequence in a topic, or `None` to
+    /// skip the topic. `restarted` returns whether the producer of the batch at a topic, partition and offset may have
+    /// been evicted before that batch.
     pub fn violations(
         &self,
-        heirs_below: impl Fn(TopicId) -> Option<ProducerId>,
-        began_anew: impl Fn(TopicId, i32, i64) -> bool,
+        carryover_below: impl Fn(TopicId) -> Option<ProducerId>,
+        restarted: impl Fn(TopicId, i32, i64) -> bool,
     ) -> Vec<Violation> {
-        let mut verdict = Verdict::default();
+        let mut violations = Violations::default();
         for ((topic, partition), batches) in &self.partitions {
-            if let Some(heirs_below) = heirs_below(*topic) {
-                let began_anew = |base| began_anew(*topic, *partition, base);
-                judge(&format!("{topic}/{partition}"), batches, heirs_below, began_anew, &mut verdict);
+            if let Some(carryover_below) = carryover_below(*topic) {
+                let restarted = |base| restarted(*topic, *partition, base);
+                check_partition(&format!("{topic}/{partition}"), batches, carryover_below, restarted, &mut violations);
             }
         }
-        verdict.into_violations()
+        violations.into_vec()
     }
 }
 
-fn judge(
-    place: &str,
-    batches: &BTreeMap<i64, Stands>,
-    heirs_below: ProducerId,
-    began_anew: impl Fn(i64) -> bool,
-    verdict: &mut Verdict,
+fn check_partition(
+    name: &str,
+    batches: &BTreeMap<i64, StoredBatch>,
+    carryover_below: ProducerId,
+    restarted: impl Fn(i64) -> bool,
+    violations: &mut Violations,
 ) {
-    let mut known: BTreeMap<ProducerId, (Stands, i16, i32)> = BTreeMap::new();
+    let mut known: BTreeMap<ProducerId, (StoredBatch, i16, i32)> = BTreeMap::new();
     let mut end = 0;
     for batch in batches.values() {
         if batch.base != end {
@@ -78,30 +85,30 @@ fn judge(
         }
         end += i64::from(batch.count);
         let Some((producer, epoch, first)) = batch.sequence else { continue };
-        let before = known.insert(producer, (*batch, epoch, after(first, batch.count)));
+        let before = known.insert(producer, (*batch, epoch, next_sequence(first, batch.count)));
         let good = match before {
-            None => first == 0 || producer < heirs_below,
+            None => first == 0 || producer < carryover_below,
             Some((_, last_epoch, next)) if last_epoch == epoch => first == next,
             Some((_, last_epoch, _)) => last_epoch < epoch && first == 0,
         };
-        if good || began_anew(batch.base) {
+        if good || restarted(batch.base) {
             continue;
         }
-        verdict.add("sequence-gap", place.to_owned(), || {
-            let sentence = match before {
+        violations.add("sequence-gap", name.to_owned(), || {
+            let message = match before {
                 None => format!(
-                    "In {place} the batch at offset {} is the first of its producer and begins at sequence {first}: what was to come \
+                    "In {name} the batch at offset {} is the first of its producer and begins at sequence {first}: what was to come \
                      before it is missing, or comes after it.",
                     batch.base
                 ),
                 Some((last, last_epoch, next)) => format!(
-                    "In {place} the batch at offset {} has epoch {epoch} and sequence {first}, and the one of its producer before it, \
+                    "In {name} the batch at offset {} has epoch {epoch} and sequence {first}, and the one of its producer before it, \
                      at offset {}, is followed by sequence {next} of epoch {last_epoch}.",
                     batch.base, last.base
                 ),
             };
-            let heirs = format!("producer {producer}; heirs of the former topic of the name have ids below {heirs_below}");
-            (sentence, vec![heirs])
+            let detail = format!("producer {producer}; heirs of the former topic of the name have ids below {carryover_below}");
+            (message, vec![detail])
         });
     }
 }
@@ -112,49 +119,52 @@ mod tests {
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
-    fn broken(batches: &[(i64, i16, i32, i32)], heirs_below: i64) -> usize {
+    fn count_violations(batches: &[(i64, i16, i32, i32)], carryover_below: i64) -> usize {
         let mut gaps = Gaps::new();
         let mut base = 0;
         for &(producer, epoch, first, count) in batches {
             let sequence = (producer >= 0).then_some((ProducerId(producer), epoch, first));
-            gaps.seen(TOPIC, 0, Stands { base, count, sequence });
+            gaps.seen(TOPIC, 0, StoredBatch { base, count, sequence });
             base += i64::from(count);
         }
-        gaps.violations(|_| Some(ProducerId(heirs_below)), |_, _, _| false).len()
+        gaps.violations(|_| Some(ProducerId(carryover_below)), |_, _, _| false).len()
     }
 
     #[test]
-    fn a_log_without_gaps_is_good() {
+    fn contiguous_sequences_pass() {
         assert_eq!(
-            broken(&[(5, 0, 0, 3), (-1, -1, -1, 2), (7, 2, 0, 1), (5, 0, 3, 1), (5, 1, 0, 2), (5, 1, 2, 1)], 0),
+            count_violations(
+                &[(5, 0, 0, 3), (-1, -1, -1, 2), (7, 2, 0, 1), (5, 0, 3, 1), (5, 1, 0, 2), (5, 1, 2, 1)],
+                0
+            ),
             0
         );
-        assert_eq!(broken(&[(5, 0, 0, 1), (5, 0, 1, i32::MAX), (5, 0, 0, 1)], 0), 0, "sequences go round");
+        assert_eq!(count_violations(&[(5, 0, 0, 1), (5, 0, 1, i32::MAX), (5, 0, 0, 1)], 0), 0, "sequences go round");
     }
 
     #[test]
-    fn a_gap_is_found() {
-        assert_eq!(broken(&[(5, 0, 0, 3), (5, 0, 4, 1)], 0), 1);
-        assert_eq!(broken(&[(5, 0, 0, 3), (5, 0, 0, 3)], 0), 1, "so is what stands twice");
-        assert_eq!(broken(&[(5, 0, 0, 3), (5, 1, 3, 1)], 0), 1, "a new epoch begins at zero");
-        assert_eq!(broken(&[(5, 1, 0, 3), (5, 0, 3, 1)], 0), 1, "an epoch that ended does not come back");
+    fn gaps_are_reported() {
+        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 0, 4, 1)], 0), 1);
+        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 0, 0, 3)], 0), 1, "so is what stands twice");
+        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 1, 3, 1)], 0), 1, "a new epoch begins at zero");
+        assert_eq!(count_violations(&[(5, 1, 0, 3), (5, 0, 3, 1)], 0), 1, "an epoch that ended does not come back");
     }
 
     #[test]
-    fn only_heirs_begin_anywhere() {
-        assert_eq!(broken(&[(5, 0, 4, 1)], 5), 1);
-        assert_eq!(broken(&[(4, 0, 4, 1), (4, 0, 5, 1)], 5), 0);
-        assert_eq!(broken(&[(4, 0, 4, 1), (4, 0, 6, 1)], 5), 1);
+    fn only_producers_of_a_recreated_topic_may_start_mid_sequence() {
+        assert_eq!(count_violations(&[(5, 0, 4, 1)], 5), 1);
+        assert_eq!(count_violations(&[(4, 0, 4, 1), (4, 0, 5, 1)], 5), 0);
+        assert_eq!(count_violations(&[(4, 0, 4, 1), (4, 0, 6, 1)], 5), 1);
     }
 
     #[test]
-    fn what_nobody_read_is_not_judged() {
+    fn check_stops_at_the_first_unread_batch() {
         let mut gaps = Gaps::new();
-        let stands = |base, first| Stands { base, count: 1, sequence: Some((ProducerId(1), 0, first)) };
-        gaps.seen(TOPIC, 0, stands(0, 0));
-        gaps.seen(TOPIC, 0, stands(2, 2));
+        let batch = |base, first| StoredBatch { base, count: 1, sequence: Some((ProducerId(1), 0, first)) };
+        gaps.seen(TOPIC, 0, batch(0, 0));
+        gaps.seen(TOPIC, 0, batch(2, 2));
         assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, _| false), []);
-        gaps.seen(TOPIC, 0, stands(1, 5));
+        gaps.seen(TOPIC, 0, batch(1, 5));
         assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, _| false).len(), 1);
         assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, base| base >= 1), [], "it was forgotten");
         assert_eq!(gaps.violations(|_| None, |_, _, _| false), [], "nothing is known of the topic");

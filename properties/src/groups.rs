@@ -1,7 +1,8 @@
-//! Judges what members of consumer groups and their coordinators tell each other: positions, generations and assignments.
+//! Checks the consumer group protocol: committed offsets, generations and assignments.
 //!
-//! Feed it every request that reaches a broker and every response that leaves one. A commit is **ok** once a broker said so; one that was not
-//! answered may still count, at any later time, once. Knows nothing of brokers: which of them coordinates, or what is in its log.
+//! Call it with every request that reaches a broker and every response that leaves one. An offset commit is certain
+//! once a broker acknowledges it. A commit without a response may still take effect, once, at any later time. The
+//! checker does not know which broker is the coordinator or what its log contains.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +14,13 @@ use tidelog_core::kafka::messages::{
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
 use crate::fields::{Groups as Partitions, Topic};
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 
-/// A connection of a broker.
-type Line = (NodeId, ConnId);
+/// Identifies a client connection to a broker.
+type Connection = (NodeId, ConnId);
 
-/// Errors after which a commit has no effect, and never will.
-const REFUSALS: [ErrorCode; 8] = [
+/// Errors that guarantee that a commit has no effect.
+const DEFINITE_ERRORS: [ErrorCode; 8] = [
     ErrorCode::IllegalGeneration,
     ErrorCode::UnknownMemberId,
     ErrorCode::RebalanceInProgress,
@@ -30,153 +31,160 @@ const REFUSALS: [ErrorCode; 8] = [
     ErrorCode::CoordinatorLoadInProgress,
 ];
 
-/// Members whose sessions last for longer than so many microseconds are there as long as they are heard so often.
-const SILENCE: u64 = 1_500_000;
+/// A group is assumed to have had members throughout if its successful heartbeats are at most this many microseconds
+/// apart. Session timeouts must be longer.
+const HEARTBEAT_GAP_US: u64 = 1_500_000;
 
-/// A position that was committed, or may have been.
+/// An offset commit that succeeded or may have succeeded.
 #[derive(Clone, Copy, Debug)]
 struct Write {
     offset: i64,
     began: u64,
-    /// When a broker said that it counts.
+    /// The sequence number of the acknowledgement.
     ended: Option<u64>,
-    /// The time when it was asked for, in microseconds.
+    /// The time of the request, in microseconds.
     at: u64,
-    /// Where it was asked for: who asks there later is answered later, and told of it.
-    line: Line,
+    /// Requests on one connection are processed in order, so a later fetch on this connection must see the commit.
+    connection: Connection,
 }
 
-/// A generation, as its leader was told of it, and the assignments it sent.
+/// A generation: the protocol and members that its leader received, and the assignments that the leader sent.
 #[derive(Debug, Default)]
 struct Generation {
-    told: Option<(String, BTreeSet<String>)>,
-    /// What its members said that they read, if each is to let go of a partition before another gets it.
-    reads: BTreeMap<String, Subscription>,
+    membership: Option<(String, BTreeSet<String>)>,
+    /// The members' subscriptions. Only kept for cooperative rebalancing, where a partition must be revoked before it
+    /// is reassigned.
+    subscriptions: BTreeMap<String, Subscription>,
     syncs: Vec<BTreeMap<String, Vec<u8>>>,
 }
 
-/// The id of a static member (KIP-345).
+/// A member id that was assigned to a static member (KIP-345).
 #[derive(Debug)]
-struct Named {
+struct StaticMember {
     id: String,
-    /// Who gave it.
-    by: NodeId,
-    asked: u64,
-    told: u64,
+    /// The broker that assigned the id.
+    broker: NodeId,
+    requested_at: u64,
+    responded_at: u64,
 }
 
 impl Generation {
-    /// A partition that two members would read if its leader had its way.
-    fn doubled(&self, sync: &SyncGroupRequest) -> Option<((String, i32), String, String)> {
+    /// Finds a partition that two members would own under the leader's assignment, and returns it with both members.
+    fn double_owner(&self, sync: &SyncGroupRequest) -> Option<((String, i32), String, String)> {
         let mut owners: BTreeMap<(String, i32), &String> = BTreeMap::new();
         for one in &sync.assignments {
-            for place in decode_assignment(&one.assignment) {
-                if let Some(other) = owners.insert(place.clone(), &one.member_id) {
-                    return Some((place, one.member_id.clone(), other.clone()));
+            for target in decode_assignment(&one.assignment) {
+                if let Some(other) = owners.insert(target.clone(), &one.member_id) {
+                    return Some((target, one.member_id.clone(), other.clone()));
                 }
             }
         }
-        owners.into_iter().find_map(|(place, id)| {
-            let reads = self.reads.iter().filter(|(_, it)| it.owned.contains(&place) && it.topics.contains(&place.0));
-            let newest = reads.clone().map(|(_, it)| it.generation).max()?;
-            let mut reads = reads.filter(|(_, it)| it.generation == newest);
-            let (other, _) = reads.next().filter(|(other, _)| reads.next().is_none() && *other != id)?;
-            Some((place, id.clone(), other.clone()))
+        owners.into_iter().find_map(|(target, id)| {
+            let subscriptions =
+                self.subscriptions.iter().filter(|(_, it)| it.owned.contains(&target) && it.topics.contains(&target.0));
+            let newest = subscriptions.clone().map(|(_, it)| it.generation).max()?;
+            let mut subscriptions = subscriptions.filter(|(_, it)| it.generation == newest);
+            let (other, _) =
+                subscriptions.next().filter(|(other, _)| subscriptions.next().is_none() && *other != id)?;
+            Some((target, id.clone(), other.clone()))
         })
     }
 }
 
-/// A group.
+/// A consumer group.
 #[derive(Debug, Default)]
 struct Group {
     generations: BTreeMap<i32, Generation>,
-    /// When somebody first heard of each generation.
-    heard: BTreeMap<i32, u64>,
-    /// The last generation that each member was told.
+    /// The sequence number of the first JoinGroup response with each generation.
+    first_seen: BTreeMap<i32, u64>,
+    /// The last generation that each member received.
     members: BTreeMap<String, i32>,
-    /// Which ids were given to each name of a static member: who asked when, and was told when.
-    names: BTreeMap<String, Vec<Named>>,
-    positions: BTreeMap<RaftGroupId, Vec<Write>>,
-    /// Of topics that the broker did not know when it was asked.
-    anywhere: BTreeSet<i64>,
-    /// Since when it had members all the time, and when it was last known to, if members were heard often enough to tell; microseconds.
-    lives: Option<(u64, u64)>,
-    /// When somebody was last told of a generation, in microseconds.
+    /// The member ids assigned to each group instance id.
+    names: BTreeMap<String, Vec<StaticMember>>,
+    commits: BTreeMap<RaftGroupId, Vec<Write>>,
+    /// Offsets committed for topics that the broker did not know at the time of the request.
+    unresolved_offsets: BTreeSet<i64>,
+    /// The latest period in which heartbeats show that the group had members throughout, in microseconds.
+    active: Option<(u64, u64)>,
+    /// The time of the last successful JoinGroup response, in microseconds.
     joined: u64,
-    /// When the first of those who heard of the newest generation had asked.
-    newest_asked: u64,
+    /// The sequence number of the JoinGroup request whose response first carried the newest generation.
+    newest_requested_at: u64,
 }
 
 impl Group {
-    /// A member was heard that asked at this time.
-    fn lives(&mut self, asked: u64) {
-        let since = self.lives.filter(|(_, last)| asked.saturating_sub(*last) <= SILENCE).map(|(since, _)| since);
-        self.lives = Some((since.unwrap_or(asked), asked));
+    /// Records a successful Heartbeat or SyncGroup request that was sent at `requested_at`.
+    fn mark_active(&mut self, requested_at: u64) {
+        let since = self
+            .active
+            .filter(|(_, last)| requested_at.saturating_sub(*last) <= HEARTBEAT_GAP_US)
+            .map(|(since, _)| since);
+        self.active = Some((since.unwrap_or(requested_at), requested_at));
     }
 
-    /// Whether it had members from one time to another.
-    fn lived(&self, from: u64, to: u64) -> bool {
-        self.lives.is_some_and(|(since, last)| since <= from && to.saturating_sub(last) <= SILENCE)
+    /// Whether the group is known to have had members from `from` to `to`.
+    fn was_active(&self, from: u64, to: u64) -> bool {
+        self.active.is_some_and(|(since, last)| since <= from && to.saturating_sub(last) <= HEARTBEAT_GAP_US)
     }
 }
 
-/// A request that is not answered.
+/// A request that awaits its response.
 #[derive(Debug)]
-struct Asked {
+struct PendingRequest {
     at: u64,
     body: RequestBody,
-    /// Of a commit, the partitions that it is about.
-    places: Vec<(Option<RaftGroupId>, i64)>,
-    /// The time, in microseconds.
+    /// The partitions and offsets of an OffsetCommit request.
+    targets: Vec<(Option<RaftGroupId>, i64)>,
+    /// The time of the request, in microseconds.
     now: u64,
 }
 
-/// The checker. See the [module](self).
+/// The consumer group checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct ConsumerGroups {
-    moment: u64,
+    seq: u64,
     now: u64,
-    /// Positions of groups without members may be forgotten.
+    /// Whether the offsets of empty groups may expire.
     expire: bool,
-    open: BTreeMap<(Line, RequestId), Asked>,
+    open: BTreeMap<(Connection, RequestId), PendingRequest>,
     groups: BTreeMap<String, Group>,
-    /// Partitions of topics that somebody asked to delete: where groups stand in them may be forgotten.
-    dying: BTreeSet<RaftGroupId>,
-    verdict: Verdict,
+    /// Partitions of topics whose deletion was requested. Their committed offsets may disappear.
+    deleting: BTreeSet<RaftGroupId>,
+    violations: Violations,
 }
 
 impl ConsumerGroups {
-    /// A checker that has seen nothing.
+    /// Creates a checker with no recorded events.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A checker of brokers that forget positions so soon that a run may see it, though never those of a group that has members.
+    /// Allows the offsets of empty groups to expire, for brokers whose offset retention is shorter than the run.
     pub fn expiring(self) -> Self {
         Self { expire: true, ..self }
     }
 
-    /// It is so late, in microseconds.
+    /// Sets the current time, in microseconds.
     pub fn at(&mut self, now: u64) {
         self.now = now;
     }
 
-    /// A broker is asked.
-    pub fn asked(&mut self, line: Line, id: RequestId, request: &Request, partitions: Partitions<'_>) {
-        self.moment += 1;
-        let at = self.moment;
-        let mut places = Vec::new();
+    /// Records a request that reached a broker.
+    pub fn asked(&mut self, connection: Connection, id: RequestId, request: &Request, partitions: Partitions<'_>) {
+        self.seq += 1;
+        let at = self.seq;
+        let mut targets = Vec::new();
         match &request.body {
             RequestBody::OffsetCommit(commit) => {
-                places = places_of(commit, partitions);
+                targets = commit_targets(commit, partitions);
                 let group = self.groups.entry(commit.group_id.clone()).or_default();
-                for (place, offset) in &places {
-                    match place {
-                        Some(place) => {
-                            let write = Write { offset: *offset, began: at, ended: None, at: self.now, line };
-                            group.positions.entry(*place).or_default().push(write);
+                for (target, offset) in &targets {
+                    match target {
+                        Some(target) => {
+                            let write = Write { offset: *offset, began: at, ended: None, at: self.now, connection };
+                            group.commits.entry(*target).or_default().push(write);
                         }
-                        None => drop(group.anywhere.insert(*offset)),
+                        None => drop(group.unresolved_offsets.insert(*offset)),
                     }
                 }
             }
@@ -187,7 +195,7 @@ impl ConsumerGroups {
                     None => Topic::Id(topic.topic_id),
                 });
                 for topic in named.chain(delete.topic_names.iter().map(|name| Topic::Name(name))) {
-                    self.dying.extend((0..).map_while(|partition| partitions(topic, partition)));
+                    self.deleting.extend((0..).map_while(|partition| partitions(topic, partition)));
                 }
                 return;
             }
@@ -199,43 +207,61 @@ impl ConsumerGroups {
             | RequestBody::DeleteGroups(_) => {}
             _ => return,
         }
-        self.open.insert((line, id), Asked { at, body: request.body.clone(), places, now: self.now });
+        self.open.insert((connection, id), PendingRequest { at, body: request.body.clone(), targets, now: self.now });
     }
 
-    /// A broker answers.
-    pub fn answered(&mut self, line: Line, id: RequestId, response: &Response, partitions: Partitions<'_>) {
-        let Some(Asked { at, body, places, now }) = self.open.remove(&(line, id)) else { return };
-        self.moment += 1;
-        self.hears(&body, &response.body, now);
+    /// Checks a response.
+    pub fn answered(&mut self, connection: Connection, id: RequestId, response: &Response, partitions: Partitions<'_>) {
+        let Some(PendingRequest { at, body, targets, now }) = self.open.remove(&(connection, id)) else { return };
+        self.seq += 1;
+        self.track_activity(&body, &response.body, now);
         match (body, &response.body) {
-            (RequestBody::JoinGroup(asked), ResponseBody::JoinGroup(told)) if told.error_code == 0 => {
-                if let Some(name) = asked.group_instance_id {
-                    let (id, told, by) = (told.member_id.clone(), self.moment, line.0);
-                    let group = self.groups.entry(asked.group_id.clone()).or_default();
-                    group.names.entry(name).or_default().push(Named { id, by, asked: at, told });
+            (RequestBody::JoinGroup(request), ResponseBody::JoinGroup(response)) if response.error_code == 0 => {
+                if let Some(name) = request.group_instance_id {
+                    let (id, responded_at, broker) = (response.member_id.clone(), self.seq, connection.0);
+                    let group = self.groups.entry(request.group_id.clone()).or_default();
+                    group.names.entry(name).or_default().push(StaticMember {
+                        id,
+                        broker,
+                        requested_at: at,
+                        responded_at,
+                    });
                 }
-                self.joined(at, &asked.group_id, told);
+                self.joined(at, &request.group_id, response);
             }
-            (RequestBody::SyncGroup(asked), ResponseBody::SyncGroup(told)) if told.error_code == 0 => {
-                // A broker that does not know yet that another coordinates says what it knew: nothing comes of that.
-                let knew = |by| by == line.0;
-                self.fenced(at, &asked.group_id, asked.group_instance_id.as_ref(), &asked.member_id, knew);
-                self.assigned(&asked, &told.assignment);
+            (RequestBody::SyncGroup(request), ResponseBody::SyncGroup(response)) if response.error_code == 0 => {
+                // A deposed coordinator may respond from stale state, which is harmless. So only joins that this broker
+                // handled count.
+                let is_visible = |broker| broker == connection.0;
+                self.check_fencing(
+                    at,
+                    &request.group_id,
+                    request.group_instance_id.as_ref(),
+                    &request.member_id,
+                    is_visible,
+                );
+                self.assigned(&request, &response.assignment);
             }
-            (RequestBody::OffsetCommit(asked), ResponseBody::OffsetCommit(told)) => {
-                let errors = told.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            (RequestBody::OffsetCommit(request), ResponseBody::OffsetCommit(response)) => {
+                let errors = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
                 if errors.clone().any(|code| code == 0) {
-                    self.fenced(at, &asked.group_id, asked.group_instance_id.as_ref(), &asked.member_id, |_| true);
+                    self.check_fencing(
+                        at,
+                        &request.group_id,
+                        request.group_instance_id.as_ref(),
+                        &request.member_id,
+                        |_| true,
+                    );
                 }
-                self.committed(at, &asked, places.into_iter().zip(errors));
+                self.committed(at, &request, targets.into_iter().zip(errors));
             }
-            (RequestBody::OffsetFetch(asked), ResponseBody::OffsetFetch(told)) => {
-                self.stands((at, line), told, partitions);
-                self.stands_nowhere((at, line), &asked, told, partitions);
+            (RequestBody::OffsetFetch(request), ResponseBody::OffsetFetch(response)) => {
+                self.check_fetched_offsets((at, connection), response, partitions);
+                self.check_missing_offsets((at, connection), &request, response, partitions);
             }
-            (RequestBody::DeleteGroups(_), ResponseBody::DeleteGroups(told)) => {
-                for gone in told.results.iter().filter(|result| result.error_code == 0) {
-                    // The next of its name begins anew.
+            (RequestBody::DeleteGroups(_), ResponseBody::DeleteGroups(response)) => {
+                for gone in response.results.iter().filter(|result| result.error_code == 0) {
+                    // A new group with this name starts from scratch.
                     self.groups.remove(&gone.group_id);
                 }
             }
@@ -243,139 +269,161 @@ impl ConsumerGroups {
         }
     }
 
-    /// A connection has closed: what was asked on it may still happen.
+    /// Records that a connection closed. Its pending requests may still take effect.
     pub fn closed(&mut self, node: NodeId, conn: ConnId) {
-        self.open.retain(|(line, _), _| *line != (node, conn));
+        self.open.retain(|(connection, _), _| *connection != (node, conn));
     }
 
-    /// A broker is gone, and its connections with it.
+    /// Records that `node` crashed, which closes its connections.
     pub fn crashed(&mut self, node: NodeId) {
         self.open.retain(|((of, _), _), _| *of != node);
     }
 
-    /// Whether no promise was broken so far.
+    /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
-        self.verdict.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The promises broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 
-    fn joined(&mut self, asked: u64, name: &str, told: &JoinGroupResponse) {
-        let (now, number) = (self.moment, told.generation_id);
+    fn joined(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
+        let (now, number) = (self.seq, response.generation_id);
         let group = self.groups.entry(name.to_owned()).or_default();
-        let is_older = group.heard.last_key_value().is_some_and(|(last, _)| *last > number);
-        // An answer that was long in coming is no sign that the group was forgotten (seed 0xb71b0f).
-        let expires = self.expire && !(is_older && asked < group.newest_asked);
-        if expires && is_older && !group.lived(group.joined, self.now) {
-            // It was forgotten, and the next of its name begins anew.
-            (group.generations, group.heard) = (BTreeMap::new(), BTreeMap::new());
+        let is_older = group.first_seen.last_key_value().is_some_and(|(last, _)| *last > number);
+        // A delayed response with an old generation does not mean that the group expired (seed 0xb71b0f).
+        let expires = self.expire && !(is_older && requested_at < group.newest_requested_at);
+        if expires && is_older && !group.was_active(group.joined, self.now) {
+            // The group expired and was recreated.
+            (group.generations, group.first_seen) = (BTreeMap::new(), BTreeMap::new());
         }
-        if group.heard.last_key_value().is_none_or(|(last, _)| *last < number) {
-            group.newest_asked = asked;
+        if group.first_seen.last_key_value().is_none_or(|(last, _)| *last < number) {
+            group.newest_requested_at = requested_at;
         }
         group.joined = self.now;
-        group.heard.entry(number).or_insert(now);
-        if let Some(before) = group.members.insert(told.member_id.clone(), number).filter(|before| *before > number) {
-            let member = &told.member_id;
-            self.verdict.add("generation-repeated", name.to_owned(), || {
-                let what = format!("Member {member} of group {name} was told generation {number} after {before}.");
-                (what, Vec::new())
+        group.first_seen.entry(number).or_insert(now);
+        if let Some(before) = group.members.insert(response.member_id.clone(), number).filter(|before| *before > number)
+        {
+            let member = &response.member_id;
+            self.violations.add("generation-repeated", name.to_owned(), || {
+                let detail = format!("Member {member} of group {name} was told generation {number} after {before}.");
+                (detail, Vec::new())
             });
         }
-        if told.members.is_empty() || told.skip_assignment {
+        if response.members.is_empty() || response.skip_assignment {
             return;
         }
-        let members: BTreeSet<String> = told.members.iter().map(|member| member.member_id.clone()).collect();
-        let new = (told.protocol_name.clone().unwrap_or_default(), members);
-        let before = group.generations.get(&number).and_then(|same| same.told.as_ref());
-        let anew = before.map_or(number == 1, |before| *before != new);
-        if expires && anew && !group.lived(self.now, self.now) {
-            // The one that was forgotten had no later generation, and of the next nobody heard an earlier one.
-            (group.generations, group.heard) = (BTreeMap::new(), BTreeMap::from([(number, now)]));
-            group.newest_asked = asked;
+        let members: BTreeSet<String> = response.members.iter().map(|member| member.member_id.clone()).collect();
+        let new = (response.protocol_name.clone().unwrap_or_default(), members);
+        let before = group.generations.get(&number).and_then(|same| same.membership.as_ref());
+        let recreated = before.map_or(number == 1, |before| *before != new);
+        if expires && recreated && !group.was_active(self.now, self.now) {
+            // The group was recreated, although no generation decreased: the old group ended at this generation at the
+            // latest, and no earlier generation of the new group was observed.
+            (group.generations, group.first_seen) = (BTreeMap::new(), BTreeMap::from([(number, now)]));
+            group.newest_requested_at = requested_at;
         }
         let generation = group.generations.entry(number).or_default();
         if new.0 == Assignor::CooperativeSticky.name() {
-            let says = told.members.iter().map(|one| (one.member_id.clone(), Subscription::decode(&one.metadata)));
-            generation.reads = says.collect();
+            let decoded =
+                response.members.iter().map(|one| (one.member_id.clone(), Subscription::decode(&one.metadata)));
+            generation.subscriptions = decoded.collect();
         }
-        if let Some(before) = generation.told.replace(new.clone()).filter(|before| *before != new) {
-            self.verdict.add("generation-repeated", name.to_owned(), || {
-                let sentence = format!("Generation {number} of group {name} was given to different members.");
-                (sentence, vec![format!("{before:?}"), format!("{new:?}")])
+        if let Some(before) = generation.membership.replace(new.clone()).filter(|before| *before != new) {
+            self.violations.add("generation-repeated", name.to_owned(), || {
+                let message = format!("Generation {number} of group {name} was given to different members.");
+                (message, vec![format!("{before:?}"), format!("{new:?}")])
             });
         }
     }
 
-    /// Learns from an answer whether a group has members: whoever left may have been the last.
-    fn hears(&mut self, asked: &RequestBody, told: &ResponseBody, now: u64) {
-        let (group, lives) = match (asked, told) {
-            (RequestBody::SyncGroup(asked), ResponseBody::SyncGroup(told)) => (&asked.group_id, told.error_code == 0),
-            (RequestBody::Heartbeat(asked), ResponseBody::Heartbeat(told)) => (&asked.group_id, told.error_code == 0),
-            (RequestBody::LeaveGroup(asked), _) => {
-                self.groups.entry(asked.group_id.clone()).or_default().lives = None;
+    /// Tracks whether a group has members. After a LeaveGroup it may be empty.
+    fn track_activity(&mut self, request: &RequestBody, response: &ResponseBody, now: u64) {
+        let (group, active) = match (request, response) {
+            (RequestBody::SyncGroup(request), ResponseBody::SyncGroup(response)) => {
+                (&request.group_id, response.error_code == 0)
+            }
+            (RequestBody::Heartbeat(request), ResponseBody::Heartbeat(response)) => {
+                (&request.group_id, response.error_code == 0)
+            }
+            (RequestBody::LeaveGroup(request), _) => {
+                self.groups.entry(request.group_id.clone()).or_default().active = None;
                 return;
             }
             _ => return,
         };
-        if lives {
-            self.groups.entry(group.clone()).or_default().lives(now);
+        if active {
+            self.groups.entry(group.clone()).or_default().mark_active(now);
         }
     }
 
-    /// Who speaks for a static member was heard. Nobody is whose place another took before that, by a join that was sent after it had its own,
-    /// and was answered by a broker that the one who hears it knows of.
-    fn fenced(&mut self, asked: u64, group: &str, name: Option<&String>, id: &str, knew: impl Fn(NodeId) -> bool) {
+    /// Checks that an accepted request did not come from a fenced static member.
+    ///
+    /// A member is fenced if another member joined with its instance id after its own join completed, and that join
+    /// completed before this request was sent. Only joins handled by brokers that satisfy `is_visible` count.
+    fn check_fencing(
+        &mut self,
+        requested_at: u64,
+        group: &str,
+        name: Option<&String>,
+        id: &str,
+        is_visible: impl Fn(NodeId) -> bool,
+    ) {
         let given = self.groups.get(group).zip(name).and_then(|(group, name)| group.names.get(name));
         let Some(given) = given else { return };
         let Some(own) = given.iter().rfind(|named| named.id == id) else { return };
-        if let Some(other) =
-            given.iter().find(|it| it.id != id && it.asked > own.told && it.told < asked && knew(it.by))
-        {
+        if let Some(other) = given.iter().find(|it| {
+            it.id != id && it.requested_at > own.responded_at && it.responded_at < requested_at && is_visible(it.broker)
+        }) {
             let (name, other) = (name.cloned().unwrap_or_default(), other.id.clone());
-            self.verdict.add("fence-lost", group.to_owned(), || {
-                let what = format!("is heard as {name}, whose place {other} had taken before it asked");
-                (format!("Member {id} of group {group} {what}."), Vec::new())
+            self.violations.add("fence-lost", group.to_owned(), || {
+                let detail = format!("is heard as {name}, whose place {other} had taken before it asked");
+                (format!("Member {id} of group {group} {detail}."), Vec::new())
             });
         }
     }
 
-    /// The leader of a generation sends what each member is to do.
+    /// Records the assignments that the group leader sent, and checks that no partition has two owners.
     fn assigns(&mut self, sync: &SyncGroupRequest) {
         let group = self.groups.entry(sync.group_id.clone()).or_default();
-        if let Some((place, one, other)) = group.generations.get(&sync.generation_id).and_then(|it| it.doubled(sync)) {
-            let (name, number, (topic, partition)) = (&sync.group_id, sync.generation_id, place);
-            self.verdict.add("double-owner", name.clone(), || {
-                let what = format!("Generation {number} of group {name} gives {topic}-{partition} to member {one}");
-                (format!("{what}, although {other} has it."), Vec::new())
+        if let Some((target, one, other)) =
+            group.generations.get(&sync.generation_id).and_then(|it| it.double_owner(sync))
+        {
+            let (name, number, (topic, partition)) = (&sync.group_id, sync.generation_id, target);
+            self.violations.add("double-owner", name.clone(), || {
+                let detail = format!("Generation {number} of group {name} gives {topic}-{partition} to member {one}");
+                (format!("{detail}, although {other} has it."), Vec::new())
             });
         }
         let shares = sync.assignments.iter().map(|one| (one.member_id.clone(), one.assignment.to_vec())).collect();
         group.generations.entry(sync.generation_id).or_default().syncs.push(shares);
     }
 
-    /// A member hears what it is to do: what one sync of the leader said.
-    fn assigned(&mut self, asked: &SyncGroupRequest, told: &[u8]) {
-        let Some(group) = self.groups.get_mut(&asked.group_id) else { return };
-        let Some(generation) = group.generations.get_mut(&asked.generation_id) else { return };
-        // Of a group that was taken for forgotten, the sync that counts may be unknown.
-        if generation.syncs.is_empty() || (self.expire && generation.told.is_none()) {
+    /// Checks that all members of a generation receive their assignments from the same SyncGroup request of the leader.
+    fn assigned(&mut self, request: &SyncGroupRequest, assignment: &[u8]) {
+        let Some(group) = self.groups.get_mut(&request.group_id) else { return };
+        let Some(generation) = group.generations.get_mut(&request.generation_id) else { return };
+        // If the checker assumed that the group expired, it may have dropped the SyncGroup request that took effect.
+        if generation.syncs.is_empty() || (self.expire && generation.membership.is_none()) {
             return;
         }
-        // A static member that came back has another id than the one its leader knew, which may never have been told.
-        let says = |shares: &BTreeMap<String, Vec<u8>>| match shares.get(&asked.member_id) {
-            Some(part) => part == told,
-            None => told.is_empty() || (asked.group_instance_id.is_some() && shares.values().any(|part| part == told)),
+        // A static member that rejoined has a different member id from the one in the leader's assignment, and the old
+        // id may never have appeared in a response.
+        let matches = |shares: &BTreeMap<String, Vec<u8>>| match shares.get(&request.member_id) {
+            Some(part) => part == assignment,
+            None => {
+                assignment.is_empty()
+                    || (request.group_instance_id.is_some() && shares.values().any(|part| part == assignment))
+            }
         };
-        generation.syncs.retain(says);
+        generation.syncs.retain(matches);
         if generation.syncs.is_empty() {
-            let (group, number, member) = (&asked.group_id, asked.generation_id, &asked.member_id);
-            self.verdict.add("assignment-split", group.clone(), || {
-                let what = "got another assignment than the leader of the generation made for it";
-                (format!("Member {member} of group {group} {what} (generation {number})."), Vec::new())
+            let (group, number, member) = (&request.group_id, request.generation_id, &request.member_id);
+            self.violations.add("assignment-split", group.clone(), || {
+                let detail = "got another assignment than the leader of the generation made for it";
+                (format!("Member {member} of group {group} {detail} (generation {number})."), Vec::new())
             });
         }
     }
@@ -383,113 +431,123 @@ impl ConsumerGroups {
     fn committed(
         &mut self,
         began: u64,
-        asked: &OffsetCommitRequest,
-        answers: impl Iterator<Item = ((Option<RaftGroupId>, i64), i16)>,
+        request: &OffsetCommitRequest,
+        results: impl Iterator<Item = ((Option<RaftGroupId>, i64), i16)>,
     ) {
-        let (name, now) = (&asked.group_id, self.moment);
+        let (name, now) = (&request.group_id, self.seq);
         let Some(group) = self.groups.get_mut(name) else { return };
-        let mut counts = false;
-        for ((place, offset), code) in answers {
-            let Some(writes) = place.and_then(|place| group.positions.get_mut(&place)) else { continue };
+        let mut accepted = false;
+        for ((target, offset), code) in results {
+            let Some(writes) = target.and_then(|target| group.commits.get_mut(&target)) else { continue };
             let Some(at) = writes.iter().position(|write| write.began == began && write.offset == offset) else {
                 continue;
             };
             if code == 0 {
                 writes[at].ended = Some(now);
-                counts = true;
-            } else if REFUSALS.iter().any(|refusal| refusal.code() == code) {
+                accepted = true;
+            } else if DEFINITE_ERRORS.iter().any(|error| error.code() == code) {
                 writes.remove(at);
             }
         }
-        let known = asked.generation_id;
-        let newer = group.heard.range(known.saturating_add(1)..).find(|(_, heard)| **heard < began);
-        if let Some((newer, _)) = newer.filter(|_| counts && known >= 0) {
-            let member = &asked.member_id;
-            self.verdict.add("stale-commit", name.clone(), || {
-                let what = format!("although generation {newer} had begun before it was sent");
+        let known = request.generation_id;
+        let newer = group.first_seen.range(known.saturating_add(1)..).find(|(_, first_seen)| **first_seen < began);
+        if let Some((newer, _)) = newer.filter(|_| accepted && known >= 0) {
+            let member = &request.member_id;
+            self.violations.add("stale-commit", name.clone(), || {
+                let detail = format!("although generation {newer} had begun before it was sent");
                 (
-                    format!("A commit of member {member} in generation {known} of group {name} counts, {what}."),
+                    format!("A commit of member {member} in generation {known} of group {name} counts, {detail}."),
                     Vec::new(),
                 )
             });
         }
     }
 
-    /// A client is told where groups stand: somewhere they were moved to, and not away from before it asked.
-    fn stands(&mut self, asked: (u64, Line), told: &OffsetFetchResponse, partitions: Partitions<'_>) {
-        for group in told.groups.iter().filter(|group| group.error_code == 0) {
+    /// Checks that each fetched offset was committed, and was not overwritten before the fetch was sent.
+    fn check_fetched_offsets(
+        &mut self,
+        fetch: (u64, Connection),
+        response: &OffsetFetchResponse,
+        partitions: Partitions<'_>,
+    ) {
+        for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let Some(known) = self.groups.get(&group.group_id) else { continue };
             for topic in &group.topics {
                 for one in &topic.partitions {
-                    let Some(place) = partitions(Topic::of(&topic.name, topic.topic_id), one.partition_index) else {
+                    let Some(target) = partitions(Topic::of(&topic.name, topic.topic_id), one.partition_index) else {
                         continue;
                     };
-                    let writes = known.positions.get(&place).map(Vec::as_slice).unwrap_or_default();
+                    let writes = known.commits.get(&target).map(Vec::as_slice).unwrap_or_default();
                     let offset = one.committed_offset;
                     let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
-                    let expired = self.expire && offset < 0 && !last.is_some_and(|last| known.lived(last, self.now));
-                    let dying = offset < 0 && self.dying.contains(&place);
-                    if dying || expired || is_legal(writes, offset, asked) || known.anywhere.contains(&offset) {
+                    let expired =
+                        self.expire && offset < 0 && !last.is_some_and(|last| known.was_active(last, self.now));
+                    let deleting = offset < 0 && self.deleting.contains(&target);
+                    if deleting
+                        || expired
+                        || is_legal(writes, offset, fetch)
+                        || known.unresolved_offsets.contains(&offset)
+                    {
                         continue;
                     }
                     let (name, partition) = (&group.group_id, one.partition_index);
                     let kind = if offset < 0 { "lost-commit" } else { "commit-regress" };
-                    self.verdict.add(kind, format!("{name} {}", topic.name), || {
+                    self.violations.add(kind, format!("{name} {}", topic.name), || {
                         let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                        let place = format!("{}/{partition}", topic.name);
-                        let what = "which it did not, or no longer, when the question was asked";
-                        (format!("Group {name} is said to stand at {offset} in {place}, {what}."), last)
+                        let target = format!("{}/{partition}", topic.name);
+                        let detail = "which it did not, or no longer, when the question was asked";
+                        (format!("Group {name} is said to stand at {offset} in {target}, {detail}."), last)
                     });
                 }
             }
         }
     }
 
-    /// A client that asks for all positions of a group is told of each that there is.
-    fn stands_nowhere(
+    /// Checks that a fetch of all offsets of a group omits no committed partition.
+    fn check_missing_offsets(
         &mut self,
-        asked: (u64, Line),
-        question: &OffsetFetchRequest,
-        told: &OffsetFetchResponse,
+        fetch: (u64, Connection),
+        request: &OffsetFetchRequest,
+        response: &OffsetFetchResponse,
         partitions: Partitions<'_>,
     ) {
-        for group in told.groups.iter().filter(|group| group.error_code == 0) {
-            let all = question.groups.iter().any(|it| it.group_id == group.group_id && it.topics.is_none());
+        for group in response.groups.iter().filter(|group| group.error_code == 0) {
+            let all = request.groups.iter().any(|it| it.group_id == group.group_id && it.topics.is_none());
             let Some(known) = self.groups.get(&group.group_id).filter(|_| all) else { continue };
             let listed = group.topics.iter().flat_map(|topic| {
-                let place = |partition| partitions(Topic::of(&topic.name, topic.topic_id), partition);
-                topic.partitions.iter().map(move |one| (place(one.partition_index), one.committed_offset))
+                let target = |partition| partitions(Topic::of(&topic.name, topic.topic_id), partition);
+                topic.partitions.iter().map(move |one| (target(one.partition_index), one.committed_offset))
             });
             let listed: Vec<(Option<RaftGroupId>, i64)> = listed.collect();
-            for (place, writes) in &known.positions {
+            for (target, writes) in &known.commits {
                 let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
-                let expired = self.expire && !last.is_some_and(|last| known.lived(last, self.now));
-                // A broker that has not heard of a topic tells its positions all the same: they are known by their offsets.
+                let expired = self.expire && !last.is_some_and(|last| known.was_active(last, self.now));
+                // A broker also returns offsets for topics that it does not know yet. Those are matched by their value.
                 let fits = |(of, offset): &(Option<RaftGroupId>, i64)| {
-                    of.map_or_else(|| is_legal(writes, *offset, asked), |of| of == *place)
+                    of.map_or_else(|| is_legal(writes, *offset, fetch), |of| of == *target)
                 };
-                if listed.iter().any(fits) || self.dying.contains(place) || expired || is_legal(writes, -1, asked) {
+                if listed.iter().any(fits) || self.deleting.contains(target) || expired || is_legal(writes, -1, fetch) {
                     continue;
                 }
                 let name = &group.group_id;
-                self.verdict.add("lost-commit", name.clone(), || {
+                self.violations.add("lost-commit", name.clone(), || {
                     let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                    (format!("Group {name} is said to stand nowhere in partition {place}, where it committed."), last)
+                    (format!("Group {name} is said to stand nowhere in partition {target}, where it committed."), last)
                 });
             }
         }
     }
 }
 
-/// Whether a register can have this value for one who asks at a moment, and is answered now.
-fn is_legal(writes: &[Write], offset: i64, (asked, line): (u64, Line)) -> bool {
+/// Whether a linearizable register with these writes may return `offset` to a read that was sent at `requested_at`.
+fn is_legal(writes: &[Write], offset: i64, (requested_at, connection): (u64, Connection)) -> bool {
     let over = |write: &Write| match write.ended {
-        Some(_) if write.line == line => write.began < asked,
-        ended => ended.is_some_and(|ended| ended < asked),
+        Some(_) if write.connection == connection => write.began < requested_at,
+        ended => ended.is_some_and(|ended| ended < requested_at),
     };
-    // One that was over when the question came hides all that were over before it began.
+    // A write that completed before the read hides every write that completed before it started.
     let follows = |later: &Write, write: &Write, ended: u64| {
-        later.began > if later.line == write.line { write.began } else { ended }
+        later.began > if later.connection == write.connection { write.began } else { ended }
     };
     let hidden = |write: &Write, ended: u64| writes.iter().any(|later| follows(later, write, ended) && over(later));
     match offset {
@@ -500,7 +558,7 @@ fn is_legal(writes: &[Write], offset: i64, (asked, line): (u64, Line)) -> bool {
     }
 }
 
-fn places_of(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> Vec<(Option<RaftGroupId>, i64)> {
+fn commit_targets(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> Vec<(Option<RaftGroupId>, i64)> {
     let topics = commit.topics.iter().flat_map(|topic| {
         let named = Topic::of(&topic.name, topic.topic_id);
         topic.partitions.iter().map(move |one| (partitions(named, one.partition_index), one.committed_offset))

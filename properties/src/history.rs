@@ -1,8 +1,8 @@
-//! What clients asked of a cluster and what they were told: the material that [`crate::client`] judges.
+//! The history of a test run: the operations that clients invoked and their outcomes. [`crate::client`] checks it.
 //!
-//! Promises: the order of calls to a [`History`] is the order of the events; nothing is dropped, and what does not fit
-//! together (an answer without a question, time that goes back) is kept and judged. Every call costs constant time.
-//! Does not know brokers, and does not know which answers are right.
+//! Events are ordered by the calls to [`History`], each of which takes constant time. Inconsistent events, such as a
+//! completion without an invocation or a time that goes backwards, are kept and later reported as `unexplained`. A
+//! history knows nothing about brokers.
 
 mod json;
 
@@ -10,39 +10,39 @@ use serde::{Deserialize, Serialize};
 
 pub use json::ReadError;
 
-/// Names an operation of a history: its place among the operations, from 0.
+/// Identifies an operation by its position in invocation order, starting at 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OpId(pub u64);
 
-/// One client: it sees what it was told in the order in which it was told.
+/// Identifies a client. A client observes its results in the order in which they complete.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Process(pub u64);
 
-/// One record on its way to a partition.
+/// A write of one record to a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Send {
-    /// The producer.
+    /// Identifies the producer.
     pub producer: u64,
-    /// Sends of one producer and session are ordered by the protocol itself. Idempotent: the producer id and epoch;
-    /// acks=0: the connection. Otherwise of no meaning.
+    /// Groups the sends of a producer that the protocol keeps in order. For an idempotent producer it identifies the
+    /// producer id and epoch, and for acks=0 the connection. Otherwise it is ignored.
     pub session: u64,
-    /// Whether the producer numbers its batches (KIP-98).
+    /// Whether the producer is idempotent (KIP-98).
     pub idempotent: bool,
-    /// `acks` of the request: 0, 1 or -1.
+    /// The `acks` of the request: 0, 1 or -1.
     pub acks: i8,
-    /// The topic: a name used once in a history, for one life of a topic. A topic that is deleted and made again has a label
-    /// for each life, `name#life`; a send that bears the name alone may have gone into any of them.
+    /// The topic name. If a topic is deleted and recreated, each incarnation needs its own label, `name#incarnation`. A
+    /// send with the bare name may then have reached any incarnation.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The value, unique in the history.
+    /// Identifies the record. Must be unique in the history.
     pub value: u64,
     /// A hash of the key, if the client chose the partition from the key.
     pub key_hash: Option<u64>,
-    /// A digest of key, value, headers and timestamp, as consumers must see them.
+    /// A digest of the key, value, headers and timestamp that consumers must receive.
     pub digest: u64,
 }
 
@@ -50,34 +50,35 @@ pub struct Send {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Poll {
-    /// The consumer. Its polls are one after the other.
+    /// Identifies the consumer. Its polls must not overlap.
     pub consumer: u64,
     /// The topic, as in [`Send::topic`].
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The offset asked for.
+    /// The fetch offset.
     pub from_offset: i64,
-    /// Part of the reads after heal, from the log start to the end of every partition.
+    /// Whether the poll is part of the final read, which reads every partition from start to end after all faults are
+    /// healed.
     #[serde(rename = "final")]
     pub is_final: bool,
 }
 
-/// A record as a consumer saw it.
+/// A record that a consumer received.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Seen {
-    /// Where it stands.
+    /// The record's offset.
     pub offset: i64,
-    /// Its value, if it could be understood.
+    /// The record's [`Send::value`], or `None` if it could not be decoded.
     pub value: Option<u64>,
-    /// A digest of key, value, headers and timestamp.
+    /// A digest of the key, value, headers and timestamp.
     pub digest: u64,
-    /// Its timestamp, milliseconds since 1970.
+    /// The record's timestamp, in milliseconds since the Unix epoch.
     pub timestamp: i64,
 }
 
-/// What ListOffsets is asked for.
+/// The offset that a ListOffsets call looks up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Which {
@@ -85,11 +86,11 @@ pub enum Which {
     Earliest,
     /// The high watermark.
     Latest,
-    /// The first record of this timestamp or later, in milliseconds since 1970.
+    /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
 }
 
-/// What a client asked for.
+/// An operation that a client invokes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Op {
@@ -97,130 +98,131 @@ pub enum Op {
     Send(Send),
     /// Fetch from one partition.
     Poll(Poll),
-    /// The consumer takes up the partition anew, at a position its next poll tells. Takes effect when invoked.
+    /// Assign a partition to a consumer. Its next poll sets the position. Takes effect on invocation.
     Assign {
         /// The consumer.
         consumer: u64,
         /// The topic.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: i32,
     },
-    /// The consumer moves, on its own wish or after OFFSET_OUT_OF_RANGE. Takes effect when invoked.
+    /// Move a consumer's position, explicitly or after `OFFSET_OUT_OF_RANGE`. Takes effect on invocation.
     Seek {
         /// The consumer.
         consumer: u64,
         /// The topic.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: i32,
-        /// Where to; negative if the broker is to say.
+        /// The new position. If negative, the broker resolves it and the next poll sets the position.
         offset: i64,
     },
-    /// ListOffsets.
+    /// Look up an offset (ListOffsets).
     Offsets {
         /// The topic.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: i32,
-        /// Which offset.
+        /// The offset to look up.
         which: Which,
     },
-    /// CreateTopics.
+    /// Create a topic (CreateTopics).
     CreateTopic {
         /// The topic.
         topic: String,
-        /// How many partitions.
+        /// The number of partitions.
         partitions: i32,
-        /// Whether old records may go by themselves.
+        /// Whether retention may delete old records.
         retention: bool,
     },
-    /// DeleteTopics.
+    /// Delete a topic (DeleteTopics).
     DeleteTopic {
-        /// The topic: the life that was named by its id, or a name, which may hit any life of it.
+        /// The incarnation's label if the topic is deleted by id. A bare name may delete any incarnation.
         topic: String,
     },
-    /// DeleteRecords: everything below an offset may go.
+    /// Delete the records below an offset (DeleteRecords).
     DeleteRecords {
         /// The topic.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: i32,
-        /// The first offset that stays.
+        /// The first offset to keep.
         before: i64,
     },
 }
 
-/// What a client may conclude at the end of an operation.
+/// The result of an operation, as far as the client can know it.
 ///
-/// **Unknown** is: a timeout, a disconnect, and every retriable error (NOT_LEADER too) once the request may have been sent.
-/// **Failed** is only what was rejected before the append: unknown topic, too large, invalid, not authorised, fenced.
+/// Use [`Unknown`](Self::Unknown) for a timeout, a disconnect, and any retriable error (including
+/// `NOT_LEADER_OR_FOLLOWER`) once the request may have been sent. Use [`Failed`](Self::Failed) only for a rejection
+/// before the append: unknown topic, record too large, invalid, not authorised, or fenced.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// A send was acknowledged (acks=0: handed to the connection).
+    /// A send was acknowledged or, with acks=0, written to the connection.
     Sent {
-        /// Where the record stands, if the broker said.
+        /// The record's offset, if the broker returned one.
         offset: Option<i64>,
     },
-    /// A poll returned, perhaps nothing.
+    /// A poll succeeded, possibly without records.
     Polled {
         /// The records, as returned.
         records: Vec<Seen>,
-        /// Where the consumer will read on.
+        /// The consumer's position after the poll.
         next: i64,
     },
-    /// ListOffsets answered.
+    /// A ListOffsets call succeeded.
     Offsets {
-        /// The offset; none if no record is late enough.
+        /// The offset, or `None` if no record is at or after the requested timestamp.
         offset: Option<i64>,
-        /// The timestamp of the record found, if asked by time.
+        /// The timestamp of the record, for a lookup by timestamp.
         timestamp: Option<i64>,
     },
-    /// An administrative operation succeeded.
+    /// An admin operation, assignment or seek succeeded.
     Done,
-    /// It did not happen and never will.
+    /// The operation did not take effect and never will.
     Failed {
         /// The error.
         error: String,
     },
-    /// It may have happened, or may yet.
+    /// The operation may have taken effect, or may still do so.
     Unknown {
         /// The error.
         error: String,
     },
 }
 
-/// The name of a topic in the label of one of its lives.
+/// Returns the topic name in a label of the form `name#incarnation`. A bare name is returned unchanged.
 pub fn name_of(label: &str) -> &str {
     label.split_once('#').map_or(label, |(name, _)| name)
 }
 
-/// When something happened.
+/// The position and time of an event.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Moment {
-    /// Its place among all events of the history: this, not the time, says what came first.
+    /// The position among all events of the history. This, not `time`, defines the order of events.
     pub seq: u64,
-    /// Microseconds since the run began.
+    /// Microseconds since the start of the run.
     pub time: u64,
 }
 
-/// One operation and what became of it.
+/// An operation and its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The client that asked.
+    /// The client that invoked the operation.
     pub process: Process,
-    /// When.
+    /// When the operation was invoked.
     pub invoked: Moment,
-    /// What.
+    /// The operation.
     pub op: Op,
-    /// How often the client sent it again after an attempt of unknown outcome.
+    /// The number of retries after attempts with an unknown outcome.
     pub retries: u32,
-    /// How it ended; none is as good as unknown.
+    /// The completion. `None` is treated as an unknown outcome.
     pub completed: Option<(Moment, Outcome)>,
 }
 
-/// One event of a history: one line of its file.
+/// One event, which is one line of a history file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Line {
@@ -229,13 +231,13 @@ pub(crate) enum Line {
     Complete { id: OpId, time: u64, outcome: Outcome },
 }
 
-/// A history. See the [module](self).
+/// A sequence of client operations and their outcomes. See the [module documentation](self).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
     records: Vec<Record>,
-    /// The operation of each event but the invocations' contents; enough to write the lines again in order.
+    /// The order of events, which is needed to serialize `records` as lines.
     order: Vec<Step>,
-    oddities: Vec<String>,
+    anomalies: Vec<String>,
     now: u64,
 }
 
@@ -247,12 +249,12 @@ enum Step {
 }
 
 impl History {
-    /// An empty history.
+    /// Creates an empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// `process` asks for `op` at `time` (microseconds).
+    /// Records that `process` invoked `op` at `time`, in microseconds.
     pub fn invoke(&mut self, process: Process, time: u64, op: Op) -> OpId {
         let id = OpId(self.records.len() as u64);
         let invoked = self.moment(time);
@@ -261,7 +263,7 @@ impl History {
         id
     }
 
-    /// The client of `id` sends it again, not knowing what became of the attempt before.
+    /// Records that the client retried `id` after an attempt with an unknown outcome.
     pub fn retry(&mut self, id: OpId, time: u64) {
         self.moment(time);
         match self.slot(id) {
@@ -269,12 +271,12 @@ impl History {
                 self.records[at].retries = self.records[at].retries.saturating_add(1);
                 self.order.push(Step::Retried(id, time));
             }
-            Some(_) => self.oddities.push(format!("operation {} was retried after its end", id.0)),
-            None => self.oddities.push(format!("operation {} was retried and never invoked", id.0)),
+            Some(_) => self.anomalies.push(format!("operation {} was retried after its end", id.0)),
+            None => self.anomalies.push(format!("operation {} was retried and never invoked", id.0)),
         }
     }
 
-    /// `id` ends. An operation without an end has an unknown outcome.
+    /// Records the outcome of `id`. An operation that never completes has an unknown outcome.
     pub fn complete(&mut self, id: OpId, time: u64, outcome: Outcome) {
         let moment = self.moment(time);
         match self.slot(id) {
@@ -282,30 +284,30 @@ impl History {
                 self.records[at].completed = Some((moment, outcome));
                 self.order.push(Step::Completed(id));
             }
-            Some(_) => self.oddities.push(format!("operation {} ended twice", id.0)),
-            None => self.oddities.push(format!("operation {} ended and was never invoked", id.0)),
+            Some(_) => self.anomalies.push(format!("operation {} ended twice", id.0)),
+            None => self.anomalies.push(format!("operation {} ended and was never invoked", id.0)),
         }
     }
 
-    /// It became known which life of a topic the operation was about: only a name was known before.
+    /// Replaces the bare topic name of a send or topic creation with `label`, once its incarnation is known.
     pub fn relabel(&mut self, id: OpId, label: &str) {
         let at = self.slot(id);
         let topic = match at.map(|at| &mut self.records[at].op) {
             Some(Op::Send(send)) => &mut send.topic,
             Some(Op::CreateTopic { topic, .. }) => topic,
             Some(_) | None => {
-                self.oddities.push(format!("operation {} can not be about {label}", id.0));
+                self.anomalies.push(format!("operation {} can not be about {label}", id.0));
                 return;
             }
         };
         if name_of(label) == topic.as_str() {
             label.clone_into(topic);
         } else {
-            self.oddities.push(format!("operation {} was about {topic} and not about {label}", id.0));
+            self.anomalies.push(format!("operation {} was about {topic} and not about {label}", id.0));
         }
     }
 
-    /// The same history, in which nobody has read to the end: its final reads are reads like others.
+    /// Turns final reads into ordinary reads. Use this if the final read did not reach the end of every partition.
     #[must_use]
     pub fn without_end(mut self) -> Self {
         for record in &mut self.records {
@@ -316,19 +318,19 @@ impl History {
         self
     }
 
-    /// Every operation, in the order of invocation; [`OpId`] is the place.
+    /// Returns all operations in invocation order, indexed by [`OpId`].
     pub fn records(&self) -> &[Record] {
         &self.records
     }
 
-    /// The operation called `id`.
+    /// Returns the operation with this id.
     pub fn record(&self, id: OpId) -> Option<&Record> {
         self.records.get(self.slot(id)?)
     }
 
-    /// What was reported and fits nothing.
-    pub(crate) fn oddities(&self) -> &[String] {
-        &self.oddities
+    /// Returns a description of each inconsistent event.
+    pub(crate) fn anomalies(&self) -> &[String] {
+        &self.anomalies
     }
 
     fn slot(&self, id: OpId) -> Option<usize> {
@@ -337,7 +339,7 @@ impl History {
 
     fn moment(&mut self, time: u64) -> Moment {
         if time < self.now {
-            self.oddities.push(format!("time went back from {} to {time} microseconds", self.now));
+            self.anomalies.push(format!("time went back from {} to {time} microseconds", self.now));
         }
         self.now = self.now.max(time);
         Moment { seq: self.order.len() as u64, time }

@@ -1,20 +1,60 @@
-//! What must always hold of a distributed log: histories, and the checkers that judge them.
+//! Safety checkers for a Kafka-compatible replicated log.
 //!
-//! - [`history`]: what clients asked and were told, as data; written and read as JSON lines.
-//! - [`client`]: judges a history. Knows Kafka's promises, and nothing of brokers.
-//! - [`whitebox`]: judges the events of brokers as they happen. Knows Raft's promises, and nothing of clients.
-//! - [`responses`]: judges that requests are answered once and in line.
-//! - [`sequences`]: judges what idempotent producers are told of batches that travel one behind the other.
-//! - [`producers`]: judges what partitions make of the batches of idempotent producers, and what those are told.
-//! - [`gaps`]: judges what stands in partitions by the sequences of its producers.
-//! - [`timestamps`]: judges what stands in topics that bound the times of their records.
-//! - [`rows`]: judges what connectors carry from file to file.
-//! - [`tables`]: judges what readers of compacted topics see.
-//! - [`model`]: says what a cluster at rest answers, field by field.
-//! - [`violation`]: what all of them return.
+//! The property tests, the simulator and the Jepsen-style tests of real clusters all use these checkers. Each returns a
+//! list of [`Violation`]s. An event that a checker cannot interpret is reported as `unexplained`, not ignored.
+//! Transactions are not covered.
 //!
-//! Three judges use the same code: property tests, the simulator, and tests of real clusters. A checker never drops what it
-//! cannot explain: the inexplicable is a violation too. Not here yet: transactions.
+//! # Example
+//!
+//! Record what clients did in a [`History`] and pass it to [`check_history`]. Here a broker acknowledges a record at
+//! offset 0, and a consumer then reads past that offset without receiving it:
+//!
+//! ```
+//! use tidelog_properties::history::{Op, Outcome, Poll, Process, Send};
+//! use tidelog_properties::{History, check_history};
+//!
+//! let mut history = History::new();
+//!
+//! let send = Send {
+//!     producer: 1,
+//!     session: 0,
+//!     idempotent: true,
+//!     acks: -1,
+//!     topic: "orders".into(),
+//!     partition: 0,
+//!     value: 42,
+//!     key_hash: None,
+//!     digest: 0,
+//! };
+//! let id = history.invoke(Process(1), 10, Op::Send(send));
+//! history.complete(id, 20, Outcome::Sent { offset: Some(0) });
+//! assert!(check_history(&history).is_empty());
+//!
+//! let poll = Poll { consumer: 1, topic: "orders".into(), partition: 0, from_offset: 0, is_final: true };
+//! let id = history.invoke(Process(2), 30, Op::Poll(poll));
+//! history.complete(id, 40, Outcome::Polled { records: Vec::new(), next: 1 });
+//!
+//! let violations = check_history(&history);
+//! assert_eq!(violations.len(), 1);
+//! assert_eq!(violations[0].kind, "lost-write");
+//! ```
+//!
+//! # Checkers
+//!
+//! | module | input | checks |
+//! |---|---|---|
+//! | [`client`] | a [`history`] | Kafka's guarantees, as clients observe them |
+//! | [`whitebox`] | broker events | Raft safety and storage invariants |
+//! | [`responses`] | requests and responses | each request gets one response, in order |
+//! | [`fields`] | requests, responses, applied entries | the fields of responses |
+//! | [`groups`] | requests and responses | committed offsets, generations and assignments |
+//! | [`producers`] | produce requests, applied entries | deduplication and fencing of idempotent producers |
+//! | [`sequences`] | produce requests, applied entries | errors for pipelined batches |
+//! | [`gaps`] | fetched batches | stored sequence numbers are contiguous |
+//! | [`timestamps`] | produced and fetched records | timestamp limits of topics |
+//! | [`tables`] | writes and full reads | compacted topics keep the last value of each key |
+//! | [`rows`] | input and output files | connectors deliver every line at least once |
+//! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
 pub mod client;
 pub mod fields;
@@ -31,6 +71,9 @@ pub mod timestamps;
 pub mod violation;
 pub mod whitebox;
 
+pub use client::check_history;
+#[doc(hidden)]
+#[allow(deprecated)]
 pub use client::judge;
 pub use gaps::Gaps;
 pub use groups::ConsumerGroups;

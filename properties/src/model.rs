@@ -1,11 +1,12 @@
-//! What a cluster at rest answers to one client that asks one thing at a time: a reference model of Kafka's requests.
+//! A reference model of the Kafka API, for one client that sends one request at a time to a quiescent cluster.
 //!
-//! The model keeps the topics, records and groups whose names begin with [`PREFIX`] in plain lists, says what the whole answer to each
-//! request is, and holds the answer of a broker against that, field by field. It shares the codec with brokers, and nothing that decides.
-//! What is left to a cluster (ids, placement, leaders, clocks) it is shown, as a [`Cluster`].
+//! The model keeps the topics, records and groups whose names start with [`PREFIX`] in simple collections. It computes
+//! the complete response to each request and compares the broker's response with it, field by field. It shares the
+//! codec with the broker, but no logic. Choices that are up to the cluster (ids, placement, leaders, clocks) are passed
+//! in as a [`Cluster`].
 //!
-//! Does not know faults, elections, retention, compaction, batches that are sent twice, groups of several members, nor the words of errors.
-//! Where tidelog is known to answer otherwise than Apache Kafka, a comment says so.
+//! It does not model faults, elections, retention, compaction, duplicate batches, groups with several members, or the
+//! text of error messages. Comments note where tidelog is known to differ from Apache Kafka.
 
 mod cluster;
 mod configs;
@@ -25,63 +26,63 @@ pub use records::Log;
 
 use crate::Violation;
 
-/// The names of the model's topics and groups begin with this, and no others do.
+/// The name prefix of the model's topics and groups. Other clients must not use it.
 pub const PREFIX: &str = "exam";
-/// The topic whose partitions coordinate groups.
+/// The topic whose partition leaders are the group coordinators.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// In an answer of the model: any text but the empty one.
+/// A wildcard in an expected response that matches any non-empty string.
 const ANY_TEXT: &str = "<any>";
-/// In an answer of the model: any number that is not negative.
+/// A wildcard in an expected response that matches any non-negative number.
 const ANY_NUMBER: i64 = -777_777_777;
-/// The feature level from which topics can be changed, and records deleted.
+/// The first feature level that supports altering topics and deleting records.
 const CHANGES_FROM: i16 = 4;
-/// No answer takes longer, in milliseconds: one that does was forgotten until its deadline.
-const ANSWER_MS_MAX: u64 = 8_000;
+/// The maximum response time. A slower response means that the broker left the request waiting until its timeout.
+const RESPONSE_MS_MAX: u64 = 8_000;
 
-/// Whether a topic may have this name.
+/// Whether `name` is a valid topic name.
 fn is_legal(name: &str) -> bool {
     let allowed = name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
     allowed && name.len() < 250 && !["", ".", ".."].contains(&name)
 }
 
-/// Where a partition is.
+/// The replicas and leader of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {
-    /// The brokers that hold it, the preferred leader first.
+    /// The replicas' broker ids, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// The one that leads.
+    /// The leader's broker id.
     pub leader: i32,
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: i32,
 }
 
-/// What a cluster at rest has chosen.
+/// The state of a quiescent cluster that the model cannot predict.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Cluster {
-    /// Its id.
+    /// The cluster id.
     pub id: String,
-    /// The feature level in force.
+    /// The finalized feature level.
     pub level: i16,
-    /// The newest that its brokers know.
+    /// The highest feature level that the brokers support.
     pub newest_level: i16,
-    /// Whether they make a topic when a client asks for it (`auto.create.topics.enable`).
+    /// The value of `auto.create.topics.enable`.
     pub auto_create: bool,
-    /// Its brokers, each at `broker-N:9092`, and what their wall clocks show, in milliseconds.
+    /// The wall-clock time of each broker in milliseconds, by broker id. Broker N listens on `broker-N:9092`.
     pub clocks: BTreeMap<i32, i64>,
-    /// The controller; its replicas are those that vote.
+    /// The controller quorum. Its replicas are the voters.
     pub controller: Placed,
     /// The id and the partitions of each topic of the model, and of [`OFFSETS_TOPIC`].
     pub topics: BTreeMap<String, (TopicId, Vec<Placed>)>,
 }
 
 impl Cluster {
-    /// Where a partition is, if there is one.
+    /// Returns the replicas and leader of a partition, if it exists.
     pub fn placed(&self, topic: &str, partition: i32) -> Option<&Placed> {
         self.topics.get(topic)?.1.get(usize::try_from(partition).ok()?)
     }
 
-    /// The topic that a request means: by its id, if it gives one.
+    /// Resolves a topic reference to a name. The id takes precedence if it is set.
     fn named(&self, name: &str, id: TopicId) -> Result<String, ErrorCode> {
         let mut topics = self.topics.iter();
         let found = match id {
@@ -92,52 +93,57 @@ impl Cluster {
     }
 }
 
-/// A request and its answer.
+/// A request and the broker's response.
 #[derive(Debug)]
 pub struct Exchange {
-    /// The broker that was asked.
+    /// The id of the broker that received the request.
     pub node: i32,
-    /// The request, as that broker read it.
+    /// The request, as the broker decoded it.
     pub request: Request,
-    /// What it answered.
+    /// The broker's response.
     pub told: ResponseBody,
-    /// After how many milliseconds.
+    /// The response time, in milliseconds.
     pub took_ms: u64,
 }
 
 impl Exchange {
-    /// Whether the answer says that a topic is being made, which the cluster has not yet: it may be at rest, and yet is not done.
+    /// Whether the response reports a topic as being created that `cluster` does not have yet. The cluster may then
+    /// look quiescent although the creation is still pending.
     pub fn is_ahead_of(&self, cluster: &Cluster) -> bool {
-        let ResponseBody::Metadata(told) = &self.told else { return false };
-        topics::being_made(told).any(|name| !cluster.topics.contains_key(name))
+        let ResponseBody::Metadata(actual) = &self.told else { return false };
+        topics::being_created(actual).any(|name| !cluster.topics.contains_key(name))
     }
 }
 
-/// An answer that is not the model's.
+/// A response that differs from the model's.
 #[derive(Debug)]
-pub struct Unlike {
-    /// What is wrong with it.
+pub struct Mismatch {
+    /// The difference.
     pub violation: Violation,
-    /// The answer tells what its broker hears from others, and that may be late: it is wrong only if it stays so.
+    /// Whether the response depends on state that other brokers propagate, which may lag. If so, retry the request: it
+    /// is a violation only if the mismatch persists.
     pub hearsay: bool,
 }
 
-/// What the model has before it while it answers.
-struct Turn<'a> {
+#[doc(hidden)]
+pub use Mismatch as Unlike;
+
+/// The context in which the model handles one request.
+struct Context<'a> {
     node: i32,
     version: i16,
     took_ms: u64,
-    /// The cluster once it had come to rest again.
+    /// The cluster once it is quiescent again after the request.
     after: &'a Cluster,
-    hearsay: bool,
-    /// What is wrong that no field shows by itself.
-    wrong: Option<String>,
+    may_be_stale: bool,
+    /// The first failed requirement that a comparison of fields cannot express.
+    failure: Option<String>,
 }
 
-impl Turn<'_> {
-    fn demand(&mut self, holds: bool, what: &str) {
+impl Context<'_> {
+    fn require(&mut self, holds: bool, requirement: &str) {
         if !holds {
-            self.wrong.get_or_insert_with(|| format!("it does not hold that {what}"));
+            self.failure.get_or_insert_with(|| format!("it does not hold that {requirement}"));
         }
     }
 }
@@ -148,7 +154,7 @@ struct Topic {
     logs: Vec<Log>,
 }
 
-/// See the [module](self).
+/// The reference model. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Model {
     cluster: Cluster,
@@ -158,152 +164,159 @@ pub struct Model {
 }
 
 impl Model {
-    /// The model of a cluster that has none of its topics and groups yet.
+    /// Creates a model of a cluster that has no model topics or groups yet.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster, ..Self::default() }
     }
 
-    /// The cluster, as it was shown last.
+    /// Returns the most recent cluster state.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// The producer ids that were given.
+    /// Returns the producer ids allocated so far.
     pub fn producers(&self) -> &[i64] {
         &self.producers
     }
 
-    /// Does what a request asks for, and judges its answer. `after` is the cluster when it is at rest again, under the same leaders.
+    /// Applies a request to the model and checks the broker's response. `after` is the cluster once it is quiescent
+    /// again, with the same leaders.
     ///
     /// # Errors
     ///
-    /// If the model answers otherwise, or the cluster has other topics than the model now.
+    /// Fails if the response differs from the model's, or if the cluster's topics now differ from the model's.
     ///
     /// # Panics
     ///
-    /// If it is a request that the model does not know.
-    pub fn judge(&mut self, exchange: &Exchange, after: Cluster) -> Result<(), Unlike> {
-        let Exchange { node, ref request, ref told, took_ms } = *exchange;
+    /// Panics if the model does not support the request.
+    pub fn check(&mut self, exchange: &Exchange, after: Cluster) -> Result<(), Mismatch> {
+        let Exchange { node, ref request, told: ref actual, took_ms } = *exchange;
         let (api, version) = (request.header.api_key, request.header.api_version);
-        let mut turn = Turn { node, version, took_ms, after: &after, hearsay: false, wrong: None };
-        let right = self.answer(&mut turn, request, told);
-        turn.demand(took_ms <= ANSWER_MS_MAX, "an answer is given as soon as it is known");
+        let mut cx = Context { node, version, took_ms, after: &after, may_be_stale: false, failure: None };
+        let expected = self.expected_response(&mut cx, request, actual);
+        cx.require(took_ms <= RESPONSE_MS_MAX, "an answer is given as soon as it is known");
         let there = after.topics.iter().filter(|(name, _)| *name != OFFSETS_TOPIC);
-        let made = self.topics.iter().map(|(name, topic)| (name, topic.logs.len()));
-        turn.demand(there.map(|(name, it)| (name, it.1.len())).eq(made), "there are the partitions that were made");
+        let modelled = self.topics.iter().map(|(name, topic)| (name, topic.logs.len()));
+        cx.require(there.map(|(name, it)| (name, it.1.len())).eq(modelled), "there are the partitions that were made");
 
-        // The codec drops what the version lacks.
-        let frame = Response::to(&request.header, right).encode().concat().split_off(4);
-        let right = decode_response(frame.into(), api, version).expect("what was written can be read").body;
-        let (wrong, hearsay) = (difference(told, &right).or(turn.wrong), turn.hearsay);
+        // A round trip through the codec drops the fields that this version lacks.
+        let frame = Response::to(&request.header, expected).encode().concat().split_off(4);
+        let expected = decode_response(frame.into(), api, version).expect("what was written can be read").body;
+        let (failure, may_be_stale) = (difference(actual, &expected).or(cx.failure), cx.may_be_stale);
         self.cluster = after;
-        let Some(wrong) = wrong else { return Ok(()) };
+        let Some(failure) = failure else { return Ok(()) };
         let violation = Violation {
             kind: "unlike-model",
-            sentence: format!("Broker {node} answered {api:?} in version {version} wrongly: {wrong}."),
+            sentence: format!("Broker {node} answered {api:?} in version {version} wrongly: {failure}."),
             evidence: vec![format!("asked: {:.900}", format!("{:?}", request.body))],
         };
-        Err(Unlike { violation, hearsay })
+        Err(Mismatch { violation, hearsay: may_be_stale })
     }
 
-    /// Of what was `told` it takes only what a broker may choose.
-    fn answer(&mut self, turn: &mut Turn<'_>, request: &Request, told: &ResponseBody) -> ResponseBody {
-        use {RequestBody as Asked, ResponseBody as Told};
-        match (&request.body, told) {
-            (Asked::CreateTopics(asked), _) => self.create_topics(turn, asked).into(),
-            (Asked::DeleteTopics(asked), _) => self.delete_topics(asked).into(),
-            (Asked::CreatePartitions(asked), _) => self.create_partitions(turn, asked).into(),
-            (Asked::AlterConfigs(asked), _) => self.alter_configs(asked).into(),
-            (Asked::IncrementalAlterConfigs(asked), _) => self.alter_incrementally(asked).into(),
-            (Asked::DescribeConfigs(asked), _) => self.describe_configs(turn, asked).into(),
-            (Asked::Metadata(asked), Told::Metadata(told)) => self.metadata(turn, asked, told).into(),
-            (Asked::DescribeCluster(asked), _) => self.cluster.describe(turn, asked).into(),
-            (Asked::DescribeQuorum(asked), Told::DescribeQuorum(told)) => self.cluster.quorum(turn, asked, told).into(),
-            (Asked::AddRaftVoter(asked), _) => self.cluster.add_stranger(turn, asked).into(),
-            (Asked::ApiVersions(_), _) => self.cluster.versions().into(),
-            (Asked::UpdateFeatures(asked), _) => self.cluster.update_features(turn, asked).into(),
-            (Asked::InitProducerId(asked), Told::InitProducerId(told)) => self.producer_id(turn, asked, told).into(),
-            (Asked::Produce(asked), Told::Produce(told)) => self.produce(turn, asked, &request.batches, told).into(),
-            (Asked::Fetch(asked), Told::Fetch(told)) => self.fetch(turn, asked, told).into(),
-            (Asked::ListOffsets(asked), _) => self.list_offsets(turn, asked).into(),
-            (Asked::OffsetForLeaderEpoch(asked), _) => self.epoch_ends(turn, asked).into(),
-            (Asked::DeleteRecords(asked), _) => self.delete_records(turn, asked).into(),
-            (Asked::DescribeLogDirs(asked), _) => self.log_dirs(turn, asked).into(),
-            (Asked::DescribeProducers(asked), _) => self.describe_producers(turn, asked).into(),
-            (Asked::FindCoordinator(asked), _) => groups::find_coordinator(turn, asked).into(),
-            (Asked::JoinGroup(asked), Told::JoinGroup(told)) => self.join(turn, asked, &told.member_id).into(),
-            (Asked::SyncGroup(asked), _) => self.sync(turn, asked).into(),
-            (Asked::Heartbeat(asked), _) => self.heartbeat(turn, asked).into(),
-            (Asked::LeaveGroup(asked), _) => self.leave(turn, asked).into(),
-            (Asked::DescribeGroups(asked), _) => self.describe_groups(turn, asked).into(),
-            (Asked::ListGroups(asked), Told::ListGroups(told)) => self.list_groups(turn, asked, told).into(),
-            (Asked::DeleteGroups(asked), _) => self.delete_groups(turn, asked).into(),
-            (Asked::OffsetCommit(asked), _) => self.commit(turn, asked).into(),
-            (Asked::OffsetFetch(asked), _) => self.positions(turn, asked).into(),
-            (Asked::OffsetDelete(asked), _) => self.delete_positions(turn, asked).into(),
-            (asked, _) => cluster::absent(asked),
+    #[doc(hidden)]
+    #[deprecated(note = "use `check`")]
+    pub fn judge(&mut self, exchange: &Exchange, after: Cluster) -> Result<(), Mismatch> {
+        self.check(exchange, after)
+    }
+
+    /// Applies `request` and returns the expected response. Only values that a broker is free to choose are taken from
+    /// `actual`.
+    fn expected_response(&mut self, cx: &mut Context<'_>, request: &Request, actual: &ResponseBody) -> ResponseBody {
+        use {RequestBody as Req, ResponseBody as Resp};
+        match (&request.body, actual) {
+            (Req::CreateTopics(body), _) => self.create_topics(cx, body).into(),
+            (Req::DeleteTopics(body), _) => self.delete_topics(body).into(),
+            (Req::CreatePartitions(body), _) => self.create_partitions(cx, body).into(),
+            (Req::AlterConfigs(body), _) => self.alter_configs(body).into(),
+            (Req::IncrementalAlterConfigs(body), _) => self.alter_incrementally(body).into(),
+            (Req::DescribeConfigs(body), _) => self.describe_configs(cx, body).into(),
+            (Req::Metadata(body), Resp::Metadata(actual)) => self.metadata(cx, body, actual).into(),
+            (Req::DescribeCluster(body), _) => self.cluster.describe(cx, body).into(),
+            (Req::DescribeQuorum(body), Resp::DescribeQuorum(actual)) => self.cluster.quorum(cx, body, actual).into(),
+            (Req::AddRaftVoter(body), _) => self.cluster.add_unknown_voter(cx, body).into(),
+            (Req::ApiVersions(_), _) => self.cluster.versions().into(),
+            (Req::UpdateFeatures(body), _) => self.cluster.update_features(cx, body).into(),
+            (Req::InitProducerId(body), Resp::InitProducerId(actual)) => self.producer_id(cx, body, actual).into(),
+            (Req::Produce(body), Resp::Produce(actual)) => self.produce(cx, body, &request.batches, actual).into(),
+            (Req::Fetch(body), Resp::Fetch(actual)) => self.fetch(cx, body, actual).into(),
+            (Req::ListOffsets(body), _) => self.list_offsets(cx, body).into(),
+            (Req::OffsetForLeaderEpoch(body), _) => self.epoch_ends(cx, body).into(),
+            (Req::DeleteRecords(body), _) => self.delete_records(cx, body).into(),
+            (Req::DescribeLogDirs(body), _) => self.log_dirs(cx, body).into(),
+            (Req::DescribeProducers(body), _) => self.describe_producers(cx, body).into(),
+            (Req::FindCoordinator(body), _) => groups::find_coordinator(cx, body).into(),
+            (Req::JoinGroup(body), Resp::JoinGroup(actual)) => self.join(cx, body, &actual.member_id).into(),
+            (Req::SyncGroup(body), _) => self.sync(cx, body).into(),
+            (Req::Heartbeat(body), _) => self.heartbeat(cx, body).into(),
+            (Req::LeaveGroup(body), _) => self.leave(cx, body).into(),
+            (Req::DescribeGroups(body), _) => self.describe_groups(cx, body).into(),
+            (Req::ListGroups(body), Resp::ListGroups(actual)) => self.list_groups(cx, body, actual).into(),
+            (Req::DeleteGroups(body), _) => self.delete_groups(cx, body).into(),
+            (Req::OffsetCommit(body), _) => self.commit(cx, body).into(),
+            (Req::OffsetFetch(body), _) => self.offset_fetch(cx, body).into(),
+            (Req::OffsetDelete(body), _) => self.delete_offsets(cx, body).into(),
+            (body, _) => cluster::unsupported_feature(body),
         }
     }
 }
 
-/// Where an answer first differs from the model's, as both are printed.
-fn difference(told: &ResponseBody, right: &ResponseBody) -> Option<String> {
-    if told == right {
+/// Describes the first difference between the `Debug` forms of two responses, taking wildcards into account.
+fn difference(actual: &ResponseBody, expected: &ResponseBody) -> Option<String> {
+    if actual == expected {
         return None;
     }
-    let (told, right) = (format!("{told:?}").replace("\\\"", "'"), format!("{right:?}").replace("\\\"", "'"));
-    let (told, right, any_number) = (told.as_bytes(), right.as_bytes(), ANY_NUMBER.to_string());
+    let (actual, expected) = (format!("{actual:?}").replace("\\\"", "'"), format!("{expected:?}").replace("\\\"", "'"));
+    let (actual, expected, any_number) = (actual.as_bytes(), expected.as_bytes(), ANY_NUMBER.to_string());
     let (mut here, mut there) = (0, 0);
-    while let Some(next) = right.get(there) {
-        let rest = told[here..].iter();
+    while let Some(next) = expected.get(there) {
+        let rest = actual[here..].iter();
         let (taken, given) = match next {
-            b'<' if right[there..].starts_with(ANY_TEXT.as_bytes()) => {
+            b'<' if expected[there..].starts_with(ANY_TEXT.as_bytes()) => {
                 (rest.take_while(|byte| **byte != b'"').count(), ANY_TEXT.len())
             }
-            b'-' if right[there..].starts_with(any_number.as_bytes()) => {
+            b'-' if expected[there..].starts_with(any_number.as_bytes()) => {
                 (rest.take_while(|byte| byte.is_ascii_digit()).count(), any_number.len())
             }
-            _ => (usize::from(told.get(here) == Some(next)), 1),
+            _ => (usize::from(actual.get(here) == Some(next)), 1),
         };
         if taken == 0 {
             let around = |text: &[u8], at: usize| {
                 String::from_utf8_lossy(&text[at.saturating_sub(70)..text.len().min(at + 50)]).into_owned()
             };
-            return Some(format!("`{}` should be `{}`", around(told, here), around(right, there)));
+            return Some(format!("`{}` should be `{}`", around(actual, here), around(expected, there)));
         }
         (here, there) = (here + taken, there + given);
     }
     None
 }
 
-/// Refuses with the error, if so.
-fn refuse(wrong: bool, error: ErrorCode) -> Result<(), ErrorCode> {
-    if wrong { Err(error) } else { Ok(()) }
+fn fail_if(condition: bool, error: ErrorCode) -> Result<(), ErrorCode> {
+    if condition { Err(error) } else { Ok(()) }
 }
 
 fn code<T>(result: &Result<T, ErrorCode>) -> i16 {
     result.as_ref().err().map_or(0, |error| error.code())
 }
 
-/// An error is said in words, too.
-fn words<T>(result: &Result<T, ErrorCode>) -> Option<String> {
+/// The expected error message: any text if `result` is an error, and none otherwise.
+fn message_for<T>(result: &Result<T, ErrorCode>) -> Option<String> {
     result.is_err().then(|| ANY_TEXT.to_owned())
 }
 
-/// Whether several of the items are such.
+/// Whether more than one item satisfies the predicate.
 fn several<T>(items: &[T], such: impl Fn(&T) -> bool) -> bool {
     items.iter().filter(|item| such(item)).count() > 1
 }
 
-/// Of items that are the same, the first.
+/// Removes duplicates, keeping the first of each.
 fn distinct<T>(items: &[T], same: impl Fn(&T, &T) -> bool) -> Vec<&T> {
     let firsts = items.iter().enumerate().filter(|(at, item)| !items[..*at].iter().any(|other| same(item, other)));
     firsts.map(|(_, item)| item).collect()
 }
 
-/// The operations that a client may do, by their codes, if it asked (KIP-430).
-fn operations(asked: bool, codes: &[i32]) -> i32 {
-    if asked { codes.iter().map(|code| 1 << code).sum() } else { i32::MIN }
+/// Encodes the authorized operations as a bit field, if the client requested them (KIP-430).
+fn operations(requested: bool, codes: &[i32]) -> i32 {
+    if requested { codes.iter().map(|code| 1 << code).sum() } else { i32::MIN }
 }
 
 /// The port of every broker.

@@ -1,18 +1,20 @@
-//! Judges what partitions decide about the batches of idempotent producers, and what the producers are told of it (KIP-98, KIP-360).
+//! Checks how partitions handle the batches of idempotent producers, and the responses to those producers (KIP-98,
+//! KIP-360).
 //!
-//! A second account of the rules that brokers go by, kept in another way: every batch of a committed entry is judged here again, in
-//! the order of the log, with the time that its leader wrote into it. What a broker decides otherwise is wrong; so is an answer that
-//! is not what was decided, and a record that consumers read where another was put. The rules:
+//! This is an independent implementation of the broker's rules. It re-evaluates every committed batch in log order,
+//! using the timestamp that the leader wrote into the entry. It reports a broker that decides differently, a response
+//! that differs from the decision, and a fetched batch that differs from the appended one. The rules are:
 //!
-//! - What follows the last batch of its producer is taken; after 2^31-1 comes 0. The next epoch begins at 0, and ends the one before.
-//! - A batch that is one of the last five is a duplicate, and is answered with the place of the first. An older one, all of which is in
-//!   the unbroken run of its producer, is told so (`DUPLICATE_SEQUENCE_NUMBER`). Anything else is out of order.
-//! - An unknown producer begins at 0; anywhere, if the partition may have forgotten it, or if its id is older than the deletion of
-//!   the former topic of the name.
-//! - A partition forgets a producer that is silent for too long, by the times of the log, and the longest silent where too many are
-//!   known.
+//! - A batch is appended if it directly follows its producer's last batch. Sequence numbers wrap from 2^31-1 to 0. A
+//!   new epoch starts at 0 and fences the previous one.
+//! - A retry of one of the last five batches is a duplicate and gets the original offset. An older batch that lies
+//!   entirely within the producer's contiguous range gets `DUPLICATE_SEQUENCE_NUMBER`. Any other batch is out of order.
+//! - An unknown producer must start at 0. It may start anywhere if the partition may have evicted it, or if the topic
+//!   was recreated and the producer id was allocated before the deletion.
+//! - A partition evicts a producer that has been idle for too long, measured in log time. At capacity, it evicts the
+//!   least recently used producer.
 //!
-//! Feed it the events of brokers, their requests and their responses, in order. Does not know which broker leads.
+//! Call it with the brokers' events, requests and responses, in order. It does not know which broker is the leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,45 +22,44 @@ use tidelog_core::event::{AppliedBatch, BatchOutcome};
 use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, RequestId, TopicId};
 use tidelog_core::kafka::ErrorCode;
 
-use crate::gaps::Stands;
-use crate::violation::{Verdict, Violation};
+use crate::gaps::StoredBatch;
+use crate::violation::{Violation, Violations};
 
-/// How many batches of a producer are remembered.
-const REMEMBERED: usize = 5;
-/// Sequences go round after so many.
-const ROUND: i64 = 1 << 31;
-/// Further back than this, a duplicate cannot be told from a batch of the future.
+/// The number of recent batches that are cached per producer.
+const CACHED_BATCHES: usize = 5;
+const SEQUENCE_MODULUS: i64 = 1 << 31;
+/// Beyond this distance, an old sequence number cannot be distinguished from a future one.
 const BEHIND_MAX: i64 = 1 << 30;
 
-/// A producer, its epoch, and the sequence of the first record of a batch.
+/// The producer id, producer epoch and first sequence number of a batch.
 type Sequence = (ProducerId, i16, i32);
 
-/// A batch that a broker is asked to take.
+/// A batch in a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Offer {
-    /// The partition, as the broker knows it.
+    /// The partition's Raft group, according to the broker's metadata.
     pub group: RaftGroupId,
-    /// None without a producer id.
+    /// The producer id, producer epoch and first sequence number, or `None` if the batch has no producer id.
     pub sequence: Option<Sequence>,
-    /// How many records it has.
+    /// The number of records.
     pub count: i32,
 }
 
-/// A producer in one partition. Sequences count on here, and do not go round.
+/// The state of one producer in one partition. Sequence numbers are widened so that they do not wrap.
 #[derive(Debug)]
-struct Known {
+struct ProducerState {
     epoch: i16,
     began: i64,
     next: i64,
     last_used: i64,
-    /// Where the last batches stand: their sequence, count and offset.
+    /// The first sequence number, record count and offset of the most recent batches.
     last: VecDeque<(i64, i32, Offset)>,
 }
 
-impl Known {
-    /// What is to come of a batch of this epoch.
-    fn judge(&self, first: i32, count: i32) -> Option<BatchOutcome> {
-        let at = self.next - (self.next - i64::from(first)).rem_euclid(ROUND);
+impl ProducerState {
+    /// Returns the outcome for a batch of the current epoch, or `None` if it should be appended.
+    fn expected_outcome(&self, first: i32, count: i32) -> Option<BatchOutcome> {
+        let at = self.next - (self.next - i64::from(first)).rem_euclid(SEQUENCE_MODULUS);
         let end = at + i64::from(count);
         if at == self.next {
             return None;
@@ -74,78 +75,77 @@ impl Known {
     }
 }
 
-/// A batch where it was put, and whether it began anew because its producer may have been forgotten.
+/// An appended batch. `restarted` is set if its producer may have been evicted before.
 #[derive(Debug)]
-struct Put {
+struct Stored {
     sequence: Option<Sequence>,
     count: i32,
-    anew: bool,
+    restarted: bool,
 }
 
-/// One partition.
 #[derive(Debug)]
 struct Partition {
-    place: (TopicId, i32),
-    heirs_below: ProducerId,
+    tp: (TopicId, i32),
+    carryover_below: ProducerId,
     index: Index,
     time: i64,
     end: i64,
-    known: BTreeMap<ProducerId, Known>,
-    forgotten: Option<ProducerId>,
-    put: BTreeMap<i64, Put>,
+    known: BTreeMap<ProducerId, ProducerState>,
+    max_evicted: Option<ProducerId>,
+    stored: BTreeMap<i64, Stored>,
 }
 
 impl Partition {
-    fn forget(&mut self, id: ProducerId) {
+    fn evict(&mut self, id: ProducerId) {
         self.known.remove(&id);
-        self.forgotten = self.forgotten.max(Some(id));
+        self.max_evicted = self.max_evicted.max(Some(id));
     }
 
-    fn forget_silent(&mut self, silence_ms: u64) {
-        let silent = |known: &Known| u64::try_from(self.time - known.last_used).is_ok_and(|time| time >= silence_ms);
-        let silent: Vec<_> = self.known.iter().filter(|(_, known)| silent(known)).map(|(id, _)| *id).collect();
-        silent.into_iter().for_each(|id| self.forget(id));
+    fn expire_idle(&mut self, expiry_ms: u64) {
+        let idle =
+            |known: &ProducerState| u64::try_from(self.time - known.last_used).is_ok_and(|time| time >= expiry_ms);
+        let idle: Vec<_> = self.known.iter().filter(|(_, known)| idle(known)).map(|(id, _)| *id).collect();
+        idle.into_iter().for_each(|id| self.evict(id));
     }
 
-    fn may_be_forgotten(&self, id: ProducerId) -> bool {
-        !self.known.contains_key(&id) && self.forgotten.is_some_and(|forgotten| id <= forgotten)
+    fn may_be_evicted(&self, id: ProducerId) -> bool {
+        !self.known.contains_key(&id) && self.max_evicted.is_some_and(|max_evicted| id <= max_evicted)
     }
 
-    /// What is to come of a batch.
-    fn judge(&self, sequence: Option<Sequence>, count: i32) -> BatchOutcome {
-        let refused = match sequence {
+    fn expected_outcome(&self, sequence: Option<Sequence>, count: i32) -> BatchOutcome {
+        let rejected = match sequence {
             None => None,
             Some((id, epoch, first)) => match self.known.get(&id) {
-                None if first == 0 || id < self.heirs_below || self.may_be_forgotten(id) => None,
+                None if first == 0 || id < self.carryover_below || self.may_be_evicted(id) => None,
                 Some(known) if epoch < known.epoch => Some(BatchOutcome::Refused(ErrorCode::InvalidProducerEpoch)),
                 Some(known) if epoch > known.epoch && first == 0 => None,
-                Some(known) if epoch == known.epoch => known.judge(first, count),
+                Some(known) if epoch == known.epoch => known.expected_outcome(first, count),
                 Some(_) | None => Some(BatchOutcome::Refused(ErrorCode::OutOfOrderSequenceNumber)),
             },
         };
-        refused.unwrap_or(BatchOutcome::Appended(Offset(self.end)))
+        rejected.unwrap_or(BatchOutcome::Appended(Offset(self.end)))
     }
 
     fn append(&mut self, sequence: Option<Sequence>, count: i32, capacity: usize) {
         let offset = Offset(self.end);
-        let anew = sequence.is_some_and(|(id, ..)| self.may_be_forgotten(id));
-        self.put.insert(self.end, Put { sequence, count, anew });
+        let restarted = sequence.is_some_and(|(id, ..)| self.may_be_evicted(id));
+        self.stored.insert(self.end, Stored { sequence, count, restarted });
         self.end += i64::from(count);
         let Some((id, epoch, first)) = sequence else { return };
         if !self.known.contains_key(&id) && self.known.len() >= capacity {
-            let silent = self.known.iter().map(|(id, known)| (known.last_used, *id)).min();
-            silent.into_iter().for_each(|(_, id)| self.forget(id));
+            let idle = self.known.iter().map(|(id, known)| (known.last_used, *id)).min();
+            idle.into_iter().for_each(|(_, id)| self.evict(id));
         }
         let fresh = || {
             let began = i64::from(first);
-            Known { epoch, began, next: began, last_used: 0, last: VecDeque::new() }
+            ProducerState { epoch, began, next: began, last_used: 0, last: VecDeque::new() }
         };
         let known = self.known.entry(id).or_insert_with(fresh);
         if known.epoch != epoch {
             *known = fresh();
         }
         known.last.push_back((known.next, count, offset));
-        if known.last.len() > REMEMBERED {
+        if known.last.len() > CACHED_BATCHES {
             known.last.pop_front();
         }
         known.next += i64::from(count);
@@ -154,84 +154,87 @@ impl Partition {
 
     fn describe(&self, sequence: Option<Sequence>) -> String {
         let Some((id, ..)) = sequence else { return "it has no producer id".to_owned() };
-        let heirs = format!("heirs have ids below {}, forgotten ones up to {:?}", self.heirs_below, self.forgotten);
+        let bounds =
+            format!("heirs have ids below {}, forgotten ones up to {:?}", self.carryover_below, self.max_evicted);
         match self.known.get(&id) {
-            None => format!("its producer is not known there; {heirs}"),
+            None => format!("its producer is not known there; {bounds}"),
             Some(known) => {
-                let next = known.next.rem_euclid(ROUND);
-                format!("its producer is known there in epoch {}, and sequence {next} is next; {heirs}", known.epoch)
+                let next = known.next.rem_euclid(SEQUENCE_MODULUS);
+                format!("its producer is known there in epoch {}, and sequence {next} is next; {bounds}", known.epoch)
             }
         }
     }
 }
 
-/// A request under way, and the moment at which it came.
+/// A produce request that awaits its response, and its position in the order of events.
 #[derive(Debug)]
-struct Asked {
-    moment: u64,
+struct PendingProduce {
+    seq: u64,
     batches: Vec<Option<Offer>>,
 }
 
-/// The checker. See the [module](self).
+/// The idempotent producer checker. See the [module documentation](self).
 #[derive(Debug)]
 pub struct Producers {
     capacity: usize,
-    silence_ms: u64,
+    expiry_ms: u64,
     partitions: BTreeMap<RaftGroupId, Partition>,
-    /// Partitions of which something is unknown: they are not judged.
-    strange: BTreeSet<RaftGroupId>,
-    by_place: BTreeMap<(TopicId, i32), RaftGroupId>,
-    open: BTreeMap<(NodeId, ConnId, RequestId), Asked>,
-    /// When a batch was last refused with an error.
-    refused: BTreeMap<(Offer, i16), u64>,
-    given: BTreeSet<ProducerId>,
-    moment: u64,
-    verdict: Verdict,
+    /// Partitions whose metadata was unavailable. They are not checked.
+    untracked: BTreeSet<RaftGroupId>,
+    by_partition: BTreeMap<(TopicId, i32), RaftGroupId>,
+    open: BTreeMap<(NodeId, ConnId, RequestId), PendingProduce>,
+    /// The position in the order of events at which each batch was last rejected with each error code.
+    rejected: BTreeMap<(Offer, i16), u64>,
+    issued: BTreeSet<ProducerId>,
+    seq: u64,
+    violations: Violations,
 }
 
 impl Producers {
-    /// A checker that has seen nothing, of partitions that remember at most so many producers, silent ones for so long.
-    pub fn new(capacity: usize, silence_ms: u64) -> Self {
+    /// Creates a checker for partitions that track at most `capacity` producers and evict those idle for `expiry_ms`.
+    pub fn new(capacity: usize, expiry_ms: u64) -> Self {
         Self {
             capacity,
-            silence_ms,
+            expiry_ms,
             partitions: BTreeMap::new(),
-            strange: BTreeSet::new(),
-            by_place: BTreeMap::new(),
+            untracked: BTreeSet::new(),
+            by_partition: BTreeMap::new(),
             open: BTreeMap::new(),
-            refused: BTreeMap::new(),
-            given: BTreeSet::new(),
-            moment: 0,
-            verdict: Verdict::default(),
+            rejected: BTreeMap::new(),
+            issued: BTreeSet::new(),
+            seq: 0,
+            violations: Violations::default(),
         }
     }
 
-    /// A broker has applied an entry with a batch, or one of which only the time counts. `place` is the topic, its partition, and the id below which producers may
-    /// continue in mid-sequence there, as the broker knows it.
+    /// Checks an applied entry. An entry without a batch only advances the log time.
+    ///
+    /// `tp` is the topic id, the partition index, and the producer id below which producers may start mid-sequence,
+    /// according to the broker's metadata.
     pub fn judged(
         &mut self,
         group: RaftGroupId,
         index: Index,
-        judged: &AppliedBatch,
-        place: Option<(TopicId, i32, ProducerId)>,
+        applied: &AppliedBatch,
+        tp: Option<(TopicId, i32, ProducerId)>,
     ) {
-        self.moment += 1;
-        let AppliedBatch { stamp, sequence, count, fate } = *judged;
+        self.seq += 1;
+        let AppliedBatch { stamp, sequence, count, fate } = *applied;
         if let BatchOutcome::Refused(error) = fate {
-            self.refused.insert((Offer { group, sequence, count }, error.code()), self.moment);
+            self.rejected.insert((Offer { group, sequence, count }, error.code()), self.seq);
         }
-        if self.strange.contains(&group) {
+        if self.untracked.contains(&group) {
             return;
         }
         if !self.partitions.contains_key(&group) {
-            let Some((topic, partition, heirs_below)) = place else {
-                self.strange.insert(group);
+            let Some((topic, partition, carryover_below)) = tp else {
+                self.untracked.insert(group);
                 return;
             };
-            let (known, put) = (BTreeMap::new(), BTreeMap::new());
+            let (known, stored) = (BTreeMap::new(), BTreeMap::new());
             let (index, time, end) = (Index(0), 0, 0);
-            let place = (topic, partition);
-            let fresh = Partition { place, heirs_below, index, time, end, known, forgotten: None, put };
+            let tp = (topic, partition);
+            let fresh = Partition { tp, carryover_below, index, time, end, known, max_evicted: None, stored };
             self.partitions.insert(group, fresh);
         }
         let Some(partition) = self.partitions.get_mut(&group).filter(|partition| partition.index < index) else {
@@ -242,22 +245,22 @@ impl Producers {
         if fate == BatchOutcome::NoBatch {
             return;
         }
-        if partition.put.is_empty() {
-            self.by_place.insert(partition.place, group);
+        if partition.stored.is_empty() {
+            self.by_partition.insert(partition.tp, group);
         }
-        partition.forget_silent(self.silence_ms);
-        let due = partition.judge(sequence, count);
-        if due != fate {
-            let (topic, number) = partition.place;
+        partition.expire_idle(self.expiry_ms);
+        let expected = partition.expected_outcome(sequence, count);
+        if expected != fate {
+            let (topic, number) = partition.tp;
             let why = partition.describe(sequence);
-            self.verdict.add("producer-misjudged", format!("{topic}/{number}"), || {
-                let sentence = format!(
+            self.violations.add("producer-misjudged", format!("{topic}/{number}"), || {
+                let message = format!(
                     "In {topic}/{number} {} was {}, and should have been {}.",
-                    named(sequence, count),
-                    told(fate),
-                    told(due)
+                    describe_batch(sequence, count),
+                    describe_outcome(fate),
+                    describe_outcome(expected)
                 );
-                (sentence, vec![why, format!("entry {index} of Group {group}")])
+                (message, vec![why, format!("entry {index} of Group {group}")])
             });
         }
         if matches!(fate, BatchOutcome::Appended(_)) {
@@ -265,47 +268,48 @@ impl Producers {
         }
     }
 
-    /// A produce request reached `node`, which owes an answer: its batches in order, nothing for those that are none.
+    /// Records a produce request that expects a response. `batches` is in request order, with `None` for a batch that
+    /// cannot be checked.
     pub fn sent(&mut self, node: NodeId, conn: ConnId, id: RequestId, batches: Vec<Option<Offer>>) {
-        self.moment += 1;
-        self.open.insert((node, conn, id), Asked { moment: self.moment, batches });
+        self.seq += 1;
+        self.open.insert((node, conn, id), PendingProduce { seq: self.seq, batches });
     }
 
-    /// `node` answered it: error code and base offset, in the order of the batches.
+    /// Checks a produce response, given the error code and base offset of each batch in request order.
     pub fn answered(
         &mut self,
         node: NodeId,
         conn: ConnId,
         id: RequestId,
-        answers: impl IntoIterator<Item = (i16, i64)>,
+        results: impl IntoIterator<Item = (i16, i64)>,
     ) {
-        let Some(Asked { moment, batches }) = self.open.remove(&(node, conn, id)) else { return };
-        let mut answers = answers.into_iter();
+        let Some(PendingProduce { seq, batches }) = self.open.remove(&(node, conn, id)) else { return };
+        let mut results = results.into_iter();
         for batch in batches {
-            let Some((error, base)) = answers.next() else {
+            let Some((error, base)) = results.next() else {
                 self.add(node, "batch-unanswered", format!("Broker {node} answered fewer batches than it was sent."));
                 return;
             };
-            if let Some(wrong) = batch.and_then(|batch| self.wrong(node, batch, moment, error, base)) {
-                self.add(node, "answer-untrue", wrong);
+            if let Some(problem) = batch.and_then(|batch| self.check_result(node, batch, seq, error, base)) {
+                self.add(node, "answer-untrue", problem);
             }
         }
-        if answers.next().is_some() {
+        if results.next().is_some() {
             self.add(node, "batch-unanswered", format!("Broker {node} answered more batches than it was sent."));
         }
     }
 
-    /// What is wrong with an answer, if anything is.
-    fn wrong(&self, node: NodeId, batch: Offer, moment: u64, code: i16, base: i64) -> Option<String> {
+    /// Returns a violation message if the result for a batch differs from the partition's decision.
+    fn check_result(&self, node: NodeId, batch: Offer, seq: u64, code: i16, base: i64) -> Option<String> {
         let Offer { group, sequence, count } = batch;
         match ErrorCode::from_code(code)? {
             ErrorCode::None => {
                 let partition = self.partitions.get(&group)?;
-                let put = partition.put.get(&base);
-                let there = put.is_some_and(|put| (put.sequence, put.count) == (sequence, count));
-                (!there).then(|| { let stands = put.map_or("nothing".to_owned(), |put| named(put.sequence, put.count)); let (what, (topic, number)) = (named(sequence, count), partition.place);
+                let stored = partition.stored.get(&base);
+                let there = stored.is_some_and(|stored| (stored.sequence, stored.count) == (sequence, count));
+                (!there).then(|| { let actual = stored.map_or("nothing".to_owned(), |stored| describe_batch(stored.sequence, stored.count)); let (described, (topic, number)) = (describe_batch(sequence, count), partition.tp);
                     format!(
-                        "Broker {node} said that {what} stands in {topic}/{number} at offset {base}, where {stands} begins."
+                        "Broker {node} said that {described} stands in {topic}/{number} at offset {base}, where {actual} begins."
                     )
                 })
             }
@@ -313,11 +317,11 @@ impl Producers {
             | ErrorCode::DuplicateSequenceNumber
             | ErrorCode::InvalidProducerEpoch
             | ErrorCode::UnknownProducerId) => {
-                let decided = self.refused.get(&(batch, code)).is_some_and(|at| *at > moment);
-                (!decided && !self.strange.contains(&group)).then(|| {
-                    let what = named(sequence, count);
+                let decided = self.rejected.get(&(batch, code)).is_some_and(|at| *at > seq);
+                (!decided && !self.untracked.contains(&group)).then(|| {
+                    let described = describe_batch(sequence, count);
                     format!(
-                        "Broker {node} told the producer of {what} {}, which Group {group} did not decide.",
+                        "Broker {node} told the producer of {described} {}, which Group {group} did not decide.",
                         error.name()
                     )
                 })
@@ -326,65 +330,66 @@ impl Producers {
         }
     }
 
-    /// A broker gave a producer an id and an epoch, for one it had if `had` is not negative.
-    pub fn given(&mut self, node: NodeId, had: i64, id: i64, epoch: i16) {
-        if !self.given.insert(ProducerId(id)) && (had != id || epoch == 0) {
-            let sentence = format!("Broker {node} gave producer id {id} in epoch {epoch}, which was given before.");
-            self.add(node, "producer-id-twice", sentence);
+    /// Checks an InitProducerId response. `previous_id` is the producer id in the request, or negative if it had none.
+    pub fn given(&mut self, node: NodeId, previous_id: i64, id: i64, epoch: i16) {
+        if !self.issued.insert(ProducerId(id)) && (previous_id != id || epoch == 0) {
+            let message = format!("Broker {node} gave producer id {id} in epoch {epoch}, which was given before.");
+            self.add(node, "producer-id-twice", message);
         }
     }
 
-    /// A broker has shown a batch of a partition to a consumer.
-    pub fn shown(&mut self, topic: TopicId, number: i32, batch: Stands) {
-        let group = self.by_place.get(&(topic, number));
+    /// Checks a batch that a broker returned to a consumer.
+    pub fn shown(&mut self, topic: TopicId, number: i32, batch: StoredBatch) {
+        let group = self.by_partition.get(&(topic, number));
         let Some(partition) = group.and_then(|group| self.partitions.get(group)) else { return };
-        let put = partition.put.get(&batch.base);
-        // Compaction may have taken some of its records.
-        if put.is_some_and(|put| put.sequence == batch.sequence && put.count >= batch.count) {
+        let stored = partition.stored.get(&batch.base);
+        // Compaction may have removed some of its records.
+        if stored.is_some_and(|stored| stored.sequence == batch.sequence && stored.count >= batch.count) {
             return;
         }
-        let stands = put.map_or("nothing".to_owned(), |put| named(put.sequence, put.count));
-        self.verdict.add("shown-otherwise", format!("{topic}/{number}"), || {
-            let (what, base) = (named(batch.sequence, batch.count), batch.base);
-            let sentence =
-                format!("Consumers of {topic}/{number} read {what} at offset {base}, where {stands} was put.");
-            (sentence, Vec::new())
+        let actual = stored.map_or("nothing".to_owned(), |stored| describe_batch(stored.sequence, stored.count));
+        self.violations.add("shown-otherwise", format!("{topic}/{number}"), || {
+            let (described, base) = (describe_batch(batch.sequence, batch.count), batch.base);
+            let message =
+                format!("Consumers of {topic}/{number} read {described} at offset {base}, where {actual} was put.");
+            (message, Vec::new())
         });
     }
 
-    /// Whether the batch at this offset began anew, since its producer may have been forgotten.
+    /// Whether the producer of the batch at offset `base` may have been evicted before it, and so may restart at any
+    /// sequence number.
     pub fn began_anew(&self, topic: TopicId, number: i32, base: i64) -> bool {
-        let group = self.by_place.get(&(topic, number));
-        let put = group.and_then(|group| self.partitions.get(group)?.put.get(&base));
-        put.is_some_and(|put| put.anew)
+        let group = self.by_partition.get(&(topic, number));
+        let stored = group.and_then(|group| self.partitions.get(group)?.stored.get(&base));
+        stored.is_some_and(|stored| stored.restarted)
     }
 
-    /// The connection is closed, by the client or by the broker.
+    /// Records that the client or the broker closed a connection.
     pub fn closed(&mut self, node: NodeId, conn: ConnId) {
-        self.open.retain(|(of, line, _), _| (*of, *line) != (node, conn));
+        self.open.retain(|(of, connection, _), _| (*of, *connection) != (node, conn));
     }
 
-    /// `node` is gone, and its connections with it.
+    /// Records that `node` crashed, which closes its connections.
     pub fn crashed(&mut self, node: NodeId) {
         self.open.retain(|(of, ..), _| *of != node);
     }
 
-    /// Whether no promise was broken so far.
+    /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
-        self.verdict.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The promises broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 
-    fn add(&mut self, node: NodeId, kind: &'static str, sentence: String) {
-        self.verdict.add(kind, node.to_string(), || (sentence, Vec::new()));
+    fn add(&mut self, node: NodeId, kind: &'static str, message: String) {
+        self.violations.add(kind, node.to_string(), || (message, Vec::new()));
     }
 }
 
-fn named(sequence: Option<Sequence>, count: i32) -> String {
+fn describe_batch(sequence: Option<Sequence>, count: i32) -> String {
     match sequence {
         None => format!("a batch of {count} without a producer"),
         Some((id, epoch, first)) => {
@@ -393,7 +398,7 @@ fn named(sequence: Option<Sequence>, count: i32) -> String {
     }
 }
 
-fn told(fate: BatchOutcome) -> String {
+fn describe_outcome(fate: BatchOutcome) -> String {
     match fate {
         BatchOutcome::Appended(offset) => format!("put at offset {offset}"),
         BatchOutcome::Duplicate(offset) => format!("known from offset {offset}"),

@@ -1,190 +1,206 @@
-//! Judges what idempotent producers are told of batches that are in flight together on one connection.
+//! Checks the errors that an idempotent producer receives for batches that are pipelined on one connection.
 //!
-//! A batch that is not taken now will be sent again, and those behind it after it. One of those may find that the reason has gone
-//! meanwhile: it comes too early then, through no fault of its producer, and must not be called out of order for that. At most
-//! [`BEHIND_MAX`] batches can have been in flight behind the first before the producer heard of it; and a batch that comes again
-//! shows that the producer has heard. A batch that the partition itself found out of order does not excuse those behind it. Feed it
-//! the requests and responses of each broker, and what partitions decide, in order.
+//! If a batch fails with a retriable error, the producer will resend it and the batches behind it. The cause of the
+//! error may be gone by the time a later batch is processed. That batch then has a sequence gap that is not the
+//! producer's fault, so it must not fail with `OUT_OF_ORDER_SEQUENCE_NUMBER`.
+//!
+//! This holds only until the producer must have received the first error: until it resends a batch, or has sent more
+//! than [`BEHIND_MAX`] batches behind the failed one. It does not hold behind a batch that the partition itself found
+//! to be out of order.
+//!
+//! Call the checker with each broker's requests and responses and with the partitions' decisions, in order.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
 use tidelog_core::kafka::ErrorCode;
 
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 
-/// A batch with a sequence.
+/// A batch from an idempotent producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sent {
-    /// The partition, as the broker knows it.
+    /// The partition's Raft group, according to the broker's metadata.
     pub group: RaftGroupId,
-    /// Whose batch it is.
+    /// The producer id.
     pub producer: ProducerId,
-    /// Of the producer.
+    /// The producer epoch.
     pub epoch: i16,
-    /// The sequence of its first record.
+    /// The sequence number of the first record.
     pub first: i32,
-    /// How many records it has.
+    /// The number of records.
     pub count: i32,
 }
 
 impl Sent {
-    /// Whether its first record comes next after the other's last. Sequences go round after 2^31-1. A batch that begins farther ahead leaves
-    /// a gap of its own.
+    /// Whether this batch directly follows `other`. Sequence numbers wrap after 2^31-1. A batch that starts further
+    /// ahead has a gap of its own.
     fn follows(self, other: Self) -> bool {
         self.epoch == other.epoch && self.first == other.first.wrapping_add(other.count) & i32::MAX
     }
 }
 
-/// An idempotent producer has at most five batches of a partition under way.
+/// The maximum number of batches in flight behind the first. An idempotent producer has at most five per partition.
 pub const BEHIND_MAX: usize = 4;
 
-/// A run that goes on for so long is begun anew: what the checker no longer remembers is no violation.
+/// A longer run is discarded to bound memory. This may hide a violation, but never causes one.
 const RUN_MAX: usize = 100;
 
-/// A batch that has come, and why it was not taken, if that is so.
+/// A received batch and its outcome so far.
 #[derive(Debug)]
-struct Came {
+struct Arrival {
     request: RequestId,
     batch: Sent,
-    refused: Option<ErrorCode>,
-    /// It will never be taken: whatever comes behind it has a gap.
+    rejected: Option<ErrorCode>,
+    /// The batch will never be appended, so every batch behind it has a real gap.
     lost: bool,
-    /// Its partition looked at it, and what comes before it was not there.
+    /// The partition found the batch to be out of order.
     gap: bool,
-    /// It is in the log, whatever its producer is told.
+    /// The batch is in the log, regardless of the response.
     taken: bool,
 }
 
-/// One connection.
 #[derive(Debug, Default)]
-struct Line {
+struct Connection {
     open: BTreeMap<RequestId, Vec<Option<Sent>>>,
-    /// Batches each of which came behind the one before it: at most those that matter.
-    runs: BTreeMap<(RaftGroupId, ProducerId), Vec<Came>>,
+    /// The current run of consecutive batches per partition and producer, without its settled prefix.
+    runs: BTreeMap<(RaftGroupId, ProducerId), Vec<Arrival>>,
 }
 
-impl Line {
-    fn comes(&mut self, request: RequestId, batch: Sent) {
+impl Connection {
+    fn push(&mut self, request: RequestId, batch: Sent) {
         let run = self.runs.entry((batch.group, batch.producer)).or_default();
-        // No producer goes back to an older epoch: one that does is promised nothing, nor for what it sent before.
+        // A correct producer never returns to an older epoch. One that does gets no guarantees, even for earlier
+        // batches.
         let goes_back = run.last().is_some_and(|last| batch.epoch < last.batch.epoch);
         if run.len() > RUN_MAX || run.last().is_some_and(|last| !batch.follows(last.batch)) {
             run.clear();
         }
-        run.push(Came { request, batch, refused: None, lost: goes_back, gap: false, taken: false });
-        let settled = |came: &&Came| came.refused.is_none() && !came.lost && !self.open.contains_key(&came.request);
+        run.push(Arrival { request, batch, rejected: None, lost: goes_back, gap: false, taken: false });
+        let settled = |arrival: &&Arrival| {
+            arrival.rejected.is_none() && !arrival.lost && !self.open.contains_key(&arrival.request)
+        };
         let settled = run.iter().take_while(settled).count();
         run.drain(..settled.min(run.len() - 1));
     }
 
-    /// A batch was not taken. If it is called out of order: the one that it had to wait for, and why.
-    fn refused(&mut self, request: RequestId, batch: Sent, error: ErrorCode) -> Option<(Sent, ErrorCode)> {
+    /// Records the result for a batch. If it is a spurious out-of-order error, returns the earlier batch that awaits a
+    /// retry, with its error.
+    fn rejected(&mut self, request: RequestId, batch: Sent, error: ErrorCode) -> Option<(Sent, ErrorCode)> {
         let run = self.runs.get_mut(&(batch.group, batch.producer))?;
-        let at = run.iter().position(|came| came.request == request && came.batch == batch)?;
-        // What is in the log is not sent again.
+        let at = run.iter().position(|arrival| arrival.request == request && arrival.batch == batch)?;
+        // A batch that is already in the log leaves no gap.
         if error.is_retriable() && error != ErrorCode::NotEnoughReplicasAfterAppend {
-            run[at].refused = Some(error);
+            run[at].rejected = Some(error);
         }
         if error != ErrorCode::OutOfOrderSequenceNumber {
             let taken = [ErrorCode::None, ErrorCode::DuplicateSequenceNumber].contains(&error);
             run[at].lost |= !error.is_retriable() && !taken;
             return None;
         }
-        if run[..at].iter().any(|came| came.lost) {
+        if run[..at].iter().any(|arrival| arrival.lost) {
             return None;
         }
-        // A producer that sends so many batches behind the first has heard of the first.
-        let heard =
-            run[..at].iter().position(|came| came.refused.is_some()).is_some_and(|first| at - first > BEHIND_MAX);
+        // A producer that has sent this many batches behind the failed one must have received its error.
+        let producer_knows = run[..at]
+            .iter()
+            .position(|arrival| arrival.rejected.is_some())
+            .is_some_and(|first| at - first > BEHIND_MAX);
         let (first, why) = run
             .iter()
             .enumerate()
-            .filter(|(_, came)| !came.gap && !came.taken && !heard)
-            .find_map(|(first, came)| Some((first, came.refused?)))?;
+            .filter(|(_, arrival)| !arrival.gap && !arrival.taken && !producer_knows)
+            .find_map(|(first, arrival)| Some((first, arrival.rejected?)))?;
         (first < at).then(|| (run[first].batch, why))
     }
 }
 
-/// The checker. See the [module](self).
+/// The pipelined batch checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Sequences {
-    lines: BTreeMap<(NodeId, ConnId), Line>,
-    verdict: Verdict,
+    connections: BTreeMap<(NodeId, ConnId), Connection>,
+    violations: Violations,
 }
 
 impl Sequences {
-    /// A checker that has seen nothing.
+    /// Creates a checker with no recorded events.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A produce request reached `node`, which owes an answer: its batches in order, nothing for those without a sequence.
+    /// Records a produce request that expects a response. `batches` is in request order, with `None` for a batch
+    /// without a sequence number.
     pub fn sent(&mut self, node: NodeId, conn: ConnId, id: RequestId, batches: Vec<Option<Sent>>) {
-        let line = self.lines.entry((node, conn)).or_default();
-        line.open.insert(id, batches.clone());
-        batches.into_iter().flatten().for_each(|batch| line.comes(id, batch));
+        let connection = self.connections.entry((node, conn)).or_default();
+        connection.open.insert(id, batches.clone());
+        batches.into_iter().flatten().for_each(|batch| connection.push(id, batch));
     }
 
-    /// `node` answered it, with these error codes in the order of the batches.
+    /// Checks a produce response, given the error code of each batch in request order.
     pub fn answered(&mut self, node: NodeId, conn: ConnId, id: RequestId, errors: impl IntoIterator<Item = i16>) {
-        let Some(line) = self.lines.get_mut(&(node, conn)) else { return };
-        let Some(batches) = line.open.remove(&id) else { return };
-        let mut wrong = Vec::new();
+        let Some(connection) = self.connections.get_mut(&(node, conn)) else { return };
+        let Some(batches) = connection.open.remove(&id) else { return };
+        let mut spurious = Vec::new();
         for (batch, code) in batches.into_iter().zip(errors) {
             let (Some(batch), Some(error)) = (batch, ErrorCode::from_code(code)) else { continue };
-            let before = line.refused(id, batch, error);
-            wrong.extend(before.map(|(before, why)| (batch, before, why)));
+            let before = connection.rejected(id, batch, error);
+            spurious.extend(before.map(|(before, why)| (batch, before, why)));
         }
-        for (batch, before, why) in wrong {
+        for (batch, before, why) in spurious {
             self.add(node, conn, batch, before, why);
         }
     }
 
-    /// A partition has found a batch out of order, whatever its producer is told of it.
+    /// Records that a partition found a batch to be out of order, regardless of the response.
     pub fn out_of_order(&mut self, batch: Sent) {
-        let runs = self.lines.values_mut().filter_map(|line| line.runs.get_mut(&(batch.group, batch.producer)));
-        runs.flatten().filter(|came| came.batch == batch).for_each(|came| came.gap = true);
+        let runs = self
+            .connections
+            .values_mut()
+            .filter_map(|connection| connection.runs.get_mut(&(batch.group, batch.producer)));
+        runs.flatten().filter(|arrival| arrival.batch == batch).for_each(|arrival| arrival.gap = true);
     }
 
-    /// A partition has a batch in its log, or others of its sequences, whatever its producer is told of it: what comes behind it is judged
-    /// by itself.
+    /// Records that a batch or its duplicate is in the log, regardless of the response. It then no longer excuses the
+    /// batches behind it.
     pub fn taken(&mut self, batch: Sent) {
-        let runs = self.lines.values_mut().filter_map(|line| line.runs.get_mut(&(batch.group, batch.producer)));
-        runs.flatten().filter(|came| came.batch == batch).for_each(|came| came.taken = true);
+        let runs = self
+            .connections
+            .values_mut()
+            .filter_map(|connection| connection.runs.get_mut(&(batch.group, batch.producer)));
+        runs.flatten().filter(|arrival| arrival.batch == batch).for_each(|arrival| arrival.taken = true);
     }
 
-    /// The connection is closed, by the client or by the broker.
+    /// Records that the client or the broker closed a connection.
     pub fn closed(&mut self, node: NodeId, conn: ConnId) {
-        self.lines.remove(&(node, conn));
+        self.connections.remove(&(node, conn));
     }
 
-    /// `node` is gone, and its connections with it.
+    /// Records that `node` crashed, which closes its connections.
     pub fn crashed(&mut self, node: NodeId) {
-        self.lines.retain(|(of, _), _| *of != node);
+        self.connections.retain(|(of, _), _| *of != node);
     }
 
-    /// Whether no promise was broken so far.
+    /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
-        self.verdict.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The promises broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 
     fn add(&mut self, node: NodeId, conn: ConnId, batch: Sent, before: Sent, why: ErrorCode) {
         let Sent { group, producer, epoch, first, .. } = batch;
         let subject = format!("{node:?} {conn:?} {group:?} {producer:?}");
-        self.verdict.add("called-out-of-order", subject, || {
-            let sentence = format!(
+        self.violations.add("called-out-of-order", subject, || {
+            let message = format!(
                 "Broker {node} called the batch from sequence {first} for Group {group} out of order, although the one from {} \
                  before it was to be sent again.",
                 before.first
             );
-            let told = format!("producer {producer}, epoch {epoch}: the one from {} was told {}", before.first, why.name());
-            (sentence, vec![told])
+            let detail = format!("producer {producer}, epoch {epoch}: the one from {} was told {}", before.first, why.name());
+            (message, vec![detail])
         });
     }
 }

@@ -1,36 +1,37 @@
-//! Judges what stands in topics that bound the times of their records: each record was once offered to a broker whose clock
-//! allowed it, in a batch of which the same holds.
+//! Checks topics with timestamp limits: a stored record must have reached some broker in a batch whose timestamps were
+//! all within the limits, according to that broker's clock.
 //!
-//! Feed it every batch that reaches a broker for such a topic, with the clock of that broker, and then everything that consumers
-//! read there.
+//! Call it with every batch that reaches a broker for such a topic, and then with every record that consumers read from
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use tidelog_core::id::NodeId;
 
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 
-/// The timestamp of a record without one: it is never too old.
+/// Marks a record without a timestamp, to which the limits do not apply.
 const NONE: i64 = -1;
 
-/// The checker. See the [module](self).
+/// The timestamp limit checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Timestamps {
-    /// Values that a broker was allowed to take.
+    /// Values that some broker was allowed to accept.
     allowed: BTreeSet<u64>,
-    /// The last offer of a value that no broker was allowed to take.
-    refused: BTreeMap<u64, String>,
-    verdict: Verdict,
+    /// For each value, a description of the last batch that a broker had to reject.
+    disallowed: BTreeMap<u64, String>,
+    violations: Violations,
 }
 
 impl Timestamps {
-    /// A checker that has seen nothing.
+    /// Creates a checker with no recorded events.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A batch of these values and timestamps reaches `node`, which may take timestamps of this range now.
+    /// Records a batch of (value, timestamp) pairs that reached `node`. `range` holds the timestamps that the broker
+    /// may accept at that moment.
     pub fn offered(&mut self, node: NodeId, records: &[(u64, i64)], range: &RangeInclusive<i64>) {
         let outside = records.iter().find(|(_, timestamp)| *timestamp != NONE && !range.contains(timestamp));
         for (value, timestamp) in records {
@@ -43,30 +44,30 @@ impl Timestamps {
                         range.start(),
                         range.end()
                     );
-                    self.refused.insert(*value, offer);
+                    self.disallowed.insert(*value, offer);
                 }
             }
         }
     }
 
-    /// A consumer has read this value in `topic`, whose bounds never change.
+    /// Checks a value that a consumer read from `topic`. The topic's limits must not change during the run.
     pub fn read(&mut self, topic: &str, value: u64) {
         if self.allowed.contains(&value) {
             return;
         }
-        let Some(offer) = self.refused.get(&value) else { return };
-        self.verdict.add("misdated", topic.to_owned(), || {
-            let sentence = format!(
+        let Some(offer) = self.disallowed.get(&value) else { return };
+        self.violations.add("misdated", topic.to_owned(), || {
+            let message = format!(
                 "Value {value} stands in {topic}, although its batch had a record older or younger than the topic allows by the clock \
                  of every broker that it ever reached."
             );
-            (sentence, vec![offer.clone()])
+            (message, vec![offer.clone()])
         });
     }
 
-    /// The promises broken so far.
+    /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 }
 
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_clock_allowed_must_not_be_read() {
+    fn record_outside_the_limits_must_not_be_read() {
         let mut times = Timestamps::new();
         times.offered(NodeId(1), &[(1, 10), (2, 30)], &(0..=20));
         times.offered(NodeId(1), &[(3, 20), (4, -1)], &(5..=20));
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn another_clock_may_allow_it() {
+    fn one_broker_clock_within_the_limits_is_enough() {
         let mut times = Timestamps::new();
         times.offered(NodeId(1), &[(1, 10)], &(20..=30));
         times.offered(NodeId(2), &[(1, 10)], &(10..=30));

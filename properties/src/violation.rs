@@ -1,16 +1,16 @@
-//! A broken promise: its name, one sentence for a user of Kafka, and the events that prove it.
+//! The result type of all checkers.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A promise was broken.
+/// A violated property, with a description and evidence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// The name of the promise, as the scoreboards list it (`lost-write`).
+    /// The name of the property, such as `lost-write`.
     pub kind: &'static str,
-    /// What happened, in one sentence.
+    /// A one-sentence description of what happened.
     pub sentence: String,
-    /// The events that prove it, oldest first; about six lines at most.
+    /// The events that show the violation, oldest first. About six lines at most.
     pub evidence: Vec<String>,
 }
 
@@ -21,7 +21,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The kinds in `violations`, sorted, each once.
+/// Returns the distinct property names in `violations`, sorted.
 pub fn kinds(violations: &[Violation]) -> Vec<&'static str> {
     let mut kinds: Vec<_> = violations.iter().map(|violation| violation.kind).collect();
     kinds.sort_unstable();
@@ -29,33 +29,38 @@ pub fn kinds(violations: &[Violation]) -> Vec<&'static str> {
     kinds
 }
 
-/// Gathers violations, keeps the first of each kind and place whole, and counts the others: a broken log breaks a promise
-/// ten thousand times, and ten thousand proofs are too many to read.
+/// Collects violations. One bug can violate a property thousands of times, so only the first violation of each property
+/// and subject is kept, and the rest are counted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Verdict {
+pub(crate) struct Violations {
     found: Vec<(Violation, u64)>,
-    places: BTreeMap<(&'static str, String), usize>,
+    by_subject: BTreeMap<(&'static str, String), usize>,
 }
 
-impl Verdict {
-    /// Adds a violation of `kind` at `place`. `proof` is asked only for the first.
-    pub(crate) fn add(&mut self, kind: &'static str, place: String, proof: impl FnOnce() -> (String, Vec<String>)) {
-        if let Some(&at) = self.places.get(&(kind, place.clone())) {
+impl Violations {
+    /// Adds a violation of `kind` for `subject`, such as a partition. `describe` returns the message and the evidence,
+    /// and is called only for the first one.
+    pub(crate) fn add(
+        &mut self,
+        kind: &'static str,
+        subject: String,
+        describe: impl FnOnce() -> (String, Vec<String>),
+    ) {
+        if let Some(&at) = self.by_subject.get(&(kind, subject.clone())) {
             self.found[at].1 += 1;
             return;
         }
-        let (sentence, evidence) = proof();
-        self.places.insert((kind, place), self.found.len());
+        let (sentence, evidence) = describe();
+        self.by_subject.insert((kind, subject), self.found.len());
         self.found.push((Violation { kind, sentence, evidence }, 0));
     }
 
-    /// Whether nothing was found.
     pub(crate) fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
 
-    /// The violations, in the order found.
-    pub(crate) fn into_violations(self) -> Vec<Violation> {
+    /// Returns the violations in the order in which they were found.
+    pub(crate) fn into_vec(self) -> Vec<Violation> {
         let finish = |(mut violation, more): (Violation, u64)| {
             if more > 0 {
                 violation.evidence.push(format!("and {more} more like this in the same place"));

@@ -1,49 +1,51 @@
-//! Judges the events of all brokers of a cluster as they happen: what consensus and the disks beneath it promise.
+//! Checks Raft safety and storage invariants on the live event stream of all brokers in a cluster.
 //!
-//! Feed [`Whitebox::observe`] every event of every broker in the order in which they happened, from the first formatting on,
-//! [`Whitebox::crashed`] whenever a broker's life ends, however it ends, and [`Whitebox::wiped`] when its disk is replaced. Each event costs O(log n).
+//! Call [`Whitebox::observe`] with every event of every broker, in order, starting when the disks are first formatted.
+//! Call [`Whitebox::crashed`] whenever a broker stops for any reason, and [`Whitebox::wiped`] when its disk is
+//! replaced. Each event takes O(log n).
 //!
-//! | kind | promise |
+//! | property | invariant |
 //! |---|---|
-//! | `spoke-early` | a message leaves only when the term it is of is durable |
-//! | `too-few-copies` | what is acknowledged under min.insync.replicas is durable on so many replicas |
-//! | `two-leaders` | at most one leader in a term of a group |
-//! | `vote-twice` | a vote once durable is neither given again nor forgotten in its term, across restarts |
-//! | `elected-without-votes` | a leader has durable votes of a quorum (its own is taken as given) |
-//! | `leader-incomplete` | a leader holds everything committed in earlier terms |
-//! | `served-early` | a leader serves only when it has applied an entry of its own term |
-//! | `term-went-back` | terms never go back, across restarts |
-//! | `log-mismatch` | entries of one index and term are equal on all replicas, and so is all that stands before them |
-//! | `log-gap` | a log has no holes |
-//! | `needless-truncation` | a log is only cut where it conflicts |
-//! | `committed-dropped` | no replica drops what is committed |
-//! | `persisted-unknown` | what is called durable was appended before |
-//! | `durable-lost` | what was called durable is there after a restart |
-//! | `commit-without-quorum` | what is applied is durable on a quorum |
-//! | `applied-out-of-order` | entries are applied one after the other |
-//! | `applied-other-entry` | what is applied is what stands in the log |
-//! | `divergence` | all replicas have the same state, next offset and log start at the same index |
-//! | `offset-went-back` | next offset and log start never go back, nor pass each other |
-//! | `checkpoint-ahead` | a checkpoint covers only what is applied |
-//! | `checkpoint-lost` | after a restart a replica knows at least its last checkpoint, and nothing it never had |
+//! | `spoke-early` | a message is sent only after its term is durable |
+//! | `too-few-copies` | an acknowledged record is durable on `min.insync.replicas` replicas |
+//! | `two-leaders` | a Raft group has at most one leader per term |
+//! | `vote-twice` | a durable vote is not changed or lost within its term, even across restarts |
+//! | `elected-without-votes` | a leader has durable votes from a quorum (its own vote is assumed) |
+//! | `leader-incomplete` | a leader has every entry committed in earlier terms |
+//! | `served-early` | a leader serves requests only after applying an entry of its own term |
+//! | `term-went-back` | terms never decrease, even across restarts |
+//! | `log-mismatch` | logs that share an index and term are identical up to that entry |
+//! | `log-gap` | a log has no gaps |
+//! | `needless-truncation` | a log is truncated only at a conflicting entry |
+//! | `committed-dropped` | no replica discards a committed entry |
+//! | `persisted-unknown` | an entry that is reported durable was appended before |
+//! | `durable-lost` | an entry that was reported durable survives a restart |
+//! | `commit-without-quorum` | an applied entry is durable on a quorum |
+//! | `applied-out-of-order` | entries are applied in index order, without gaps |
+//! | `applied-other-entry` | the applied entry is the one in the log |
+//! | `divergence` | all replicas have the same state, log end offset and log start offset at the same index |
+//! | `offset-went-back` | the log start and end offsets never decrease, and the start never passes the end |
+//! | `checkpoint-ahead` | a checkpoint covers only applied entries |
+//! | `checkpoint-lost` | a replica recovers at least its last checkpoint, and no more than it ever applied |
 //! | `snapshot-regress` | a snapshot never replaces newer state |
-//! | `configuration-split` | one index has one configuration |
-//! | `configuration-jump` | quorums of successive configurations overlap |
-//! | `configuration-forgotten` | a replica that comes back goes by the last configuration it had applied |
-//! | `state-differs` | replicas that applied as much remember the same, down to the last producer |
-//! | `epochs-wrong` | each leader epoch began where its first entry stands |
-//! | `files-damaged` | files hold what the replica says of them |
-//! | `file-orphaned` | no file stays that nothing knows of |
-//! | `journal-kept` | a journal lets go of what checkpoints cover |
-//! | `lease-overdue` | files are kept for a follower only as long as it copies them |
-//! | `journal-unsealed` | a journal that is idle can tell damage from a torn write |
-//! | `identity-reused` | a replica id of a group is only ever used by one disk |
-//! | `charters-overlap` | no two brokers are members of different clusters that count on the same disk |
-//! | `command-twice` | the controller decides a command once, however often it stands in its log |
-//! | `command-ignored` | it takes none for a repetition that it has not decided, unless many later ones came first |
-//! | `unexplained` | every event fits into a life |
+//! | `configuration-split` | all replicas have the same configuration at the same index |
+//! | `configuration-jump` | the quorums of successive configurations overlap |
+//! | `configuration-forgotten` | a restarted replica uses the last configuration that it applied |
+//! | `state-differs` | replicas at the same applied index have the same state, including producer state |
+//! | `segments-differ` | replicas at the same applied index have the same uncompacted segment boundaries |
+//! | `epochs-wrong` | each leader epoch starts at the offset of its first entry |
+//! | `files-damaged` | a replica's files match its in-memory state |
+//! | `file-orphaned` | every file on disk is referenced |
+//! | `journal-kept` | journal files are released once checkpoints cover them |
+//! | `lease-overdue` | files are pinned only during a snapshot transfer |
+//! | `journal-unsealed` | an idle journal is sealed, so that damage can be distinguished from a torn write |
+//! | `identity-reused` | a replica id of a Raft group is only ever used by one disk |
+//! | `charters-overlap` | the bootstrap records of different clusters never list the same disk |
+//! | `command-twice` | the controller executes a command once, even if its log contains it several times |
+//! | `command-ignored` | a command is skipped as a duplicate only if it was executed, or many later ones overtook it |
+//! | `unexplained` | every event is possible in the broker's current state |
 //!
-//! Does not know clients, records, or what entries mean.
+//! The checker knows nothing about clients, records or the contents of entries.
 
 mod commands;
 mod config;
@@ -57,32 +59,33 @@ use tidelog_core::broker::Audit;
 use tidelog_core::event::Event;
 use tidelog_core::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
 
-use crate::violation::{Verdict, Violation};
+use crate::violation::{Violation, Violations};
 use commands::Commands;
 use group::{At, Group};
 use identity::Identities;
 
-/// The checker. See the [module](self).
+/// The Raft and storage checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Whitebox {
-    /// Groups of different clusters have nothing to do with each other. The cluster is zero where no broker named it.
+    /// Keyed by cluster too, because Raft groups of different clusters are unrelated. The cluster id is zero until a
+    /// broker reports one.
     groups: BTreeMap<(ClusterId, RaftGroupId), Group>,
     identities: Identities,
     commands: Commands,
-    /// The groups a broker has told of in this life.
-    living: BTreeMap<NodeId, BTreeSet<RaftGroupId>>,
+    /// The Raft groups for which each broker has emitted events since it last started.
+    active_groups: BTreeMap<NodeId, BTreeSet<RaftGroupId>>,
     started: BTreeSet<NodeId>,
-    verdict: Verdict,
+    violations: Violations,
     work: u64,
 }
 
 impl Whitebox {
-    /// A checker of a cluster that has not begun.
+    /// Creates a checker for a cluster that has not started yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// `node` says `event` at `now` (microseconds, for people only).
+    /// Checks an event from `node`. `now` is in microseconds and is used only in messages.
     pub fn observe(&mut self, now: u64, node: NodeId, event: &Event) {
         self.work += 1;
         let group = match event {
@@ -102,10 +105,10 @@ impl Whitebox {
             Event::Started => return self.start(now, node),
             Event::Chartered { cluster, directory, replica, members, .. } => {
                 let disk = (*cluster, *directory);
-                return self.identities.chartered(At { now, node }, disk, *replica, members, &mut self.verdict);
+                return self.identities.bootstrapped(At { now, node }, disk, *replica, members, &mut self.violations);
             }
             Event::Commanded { index, origin, ruling } => {
-                return self.commands.ruled(At { now, node }, *index, *origin, *ruling, &mut self.verdict);
+                return self.commands.applied(At { now, node }, *index, *origin, *ruling, &mut self.violations);
             }
             Event::Judged { .. }
             | Event::Sometimes(_)
@@ -116,86 +119,89 @@ impl Whitebox {
             | Event::Progress(_) => return,
         };
         if let Event::Recovered { replica, .. } = event {
-            self.identities.uses(At { now, node }, group, *replica, &mut self.verdict);
+            self.identities.uses(At { now, node }, group, *replica, &mut self.violations);
         }
-        self.living.entry(node).or_default().insert(group);
+        self.active_groups.entry(node).or_default().insert(group);
         let started = self.started.contains(&node);
         let cluster = self.identities.cluster(node);
         let state = self.groups.entry((cluster, group)).or_insert_with(|| Group::new(group));
-        state.observe(At { now, node }, event, started, &mut self.verdict, &mut self.work);
+        state.observe(At { now, node }, event, started, &mut self.violations, &mut self.work);
     }
 
-    /// `node` sends something of `group` in `term` to another broker, a pre-vote excepted, which does not bind its sender.
+    /// Checks that `term` is durable when `node` sends a Raft message in it. Do not call this for pre-votes, which do
+    /// not bind the sender.
     pub fn spoke(&mut self, now: u64, node: NodeId, group: RaftGroupId, term: Term) {
         self.work += 1;
         if let Some(state) = self.groups.get(&(self.identities.cluster(node), group)) {
-            state.spoke(At { now, node }, term, &mut self.verdict);
+            state.sent(At { now, node }, term, &mut self.violations);
         }
     }
 
-    /// `node` tells a client that the record at `offset` is held by at least `needed` replicas.
+    /// Checks that the record at `offset` is durable on at least `needed` replicas when `node` acknowledges it.
     pub fn promised(&mut self, now: u64, node: NodeId, group: RaftGroupId, offset: Offset, needed: usize) {
         self.work += 1;
         let holders = self.groups.get(&(self.identities.cluster(node), group)).and_then(|group| group.holders(offset));
         if let Some(holders) = holders.filter(|holders| *holders < needed) {
-            self.verdict.add("too-few-copies", format!("{group:?}"), || {
-                let sentence = format!(
+            self.violations.add("too-few-copies", format!("{group:?}"), || {
+                let message = format!(
                     "Group {group}, broker {node}: offset {offset} is acknowledged as held by {needed} replicas, and {holders} hold it durably."
                 );
-                (sentence, vec![At { now, node }.says(format_args!("acknowledges offset {offset}"))])
+                (message, vec![At { now, node }.describe(format_args!("acknowledges offset {offset}"))])
             });
         }
     }
 
-    /// `node` was looked into: it holds this. Meaningful at any moment of its life, and costs as much as reading its files.
+    /// Checks an audit of the state and files of `node`. An audit is valid at any time while the broker runs, but
+    /// requires reading its files.
     pub fn audited(&mut self, now: u64, node: NodeId, audit: &Audit) {
         let cluster = self.identities.cluster(node);
         for held in &audit.groups {
             self.work += 1;
             if let Some(state) = self.groups.get_mut(&(cluster, held.group)) {
-                state.audited(At { now, node }, held, &mut self.verdict);
+                state.audited(At { now, node }, held, &mut self.violations);
             }
         }
     }
 
-    /// `node`, which had nothing to do for seconds and was to use at most `target` journal files, holds this.
+    /// Checks an audit of a broker that has been idle for several seconds and should use at most `target` journal
+    /// files.
     pub fn rested(&mut self, now: u64, node: NodeId, audit: &Audit, target: u64) {
         if audit.journal_files > target {
-            self.verdict.add("journal-kept", format!("{node:?}"), || {
-                let sentence = format!(
+            self.violations.add("journal-kept", format!("{node:?}"), || {
+                let message = format!(
                     "Broker {node} can not let go of {} journal files, and {target} ought to be enough.",
                     audit.journal_files
                 );
-                (sentence, vec![At { now, node }.says("has nothing to do")])
+                (message, vec![At { now, node }.describe("has nothing to do")])
             });
         }
         if audit.overdue_leases > 0 {
-            self.verdict.add("lease-overdue", format!("{node:?}"), || {
-                let sentence = format!("Broker {node} keeps files for a follower that needs them no more, or is gone.");
-                (sentence, vec![At { now, node }.says("has nothing to do")])
+            self.violations.add("lease-overdue", format!("{node:?}"), || {
+                let message = format!("Broker {node} keeps files for a follower that needs them no more, or is gone.");
+                (message, vec![At { now, node }.describe("has nothing to do")])
             });
         }
         if audit.unsealed {
-            self.verdict.add("journal-unsealed", format!("{node:?}"), || {
-                let sentence = format!("Broker {node} is idle and leaves the last block of its journal unsealed.");
-                (sentence, vec![At { now, node }.says("has nothing to do")])
+            self.violations.add("journal-unsealed", format!("{node:?}"), || {
+                let message = format!("Broker {node} is idle and leaves the last block of its journal unsealed.");
+                (message, vec![At { now, node }.describe("has nothing to do")])
             });
         }
     }
 
-    /// A file is on the disk of `node` that it does not know, although it has nothing to do with its disk any more.
+    /// Reports a file that `node` does not reference, although it has no pending disk operations.
     pub fn orphaned(&mut self, now: u64, node: NodeId, file: FileId) {
-        self.verdict.add("file-orphaned", format!("{node:?}"), || {
-            let sentence = format!("Nothing on broker {node} knows of {file}, which takes space on its disk.");
-            (sentence, vec![At { now, node }.says(format_args!("does not know {file}"))])
+        self.violations.add("file-orphaned", format!("{node:?}"), || {
+            let message = format!("Nothing on broker {node} knows of {file}, which takes space on its disk.");
+            (message, vec![At { now, node }.describe(format_args!("does not know {file}"))])
         });
     }
 
-    /// `node`'s life has ended: killed, halted or stopped.
+    /// Records that `node` was killed, halted or stopped.
     pub fn crashed(&mut self, node: NodeId) {
         self.started.remove(&node);
         let cluster = self.identities.cluster(node);
-        for group in self.living.remove(&node).unwrap_or_default() {
+        for group in self.active_groups.remove(&node).unwrap_or_default() {
             self.work += 1;
             if let Some(group) = self.groups.get_mut(&(cluster, group)) {
                 group.crashed(node);
@@ -203,34 +209,35 @@ impl Whitebox {
         }
     }
 
-    /// The disk of `node`, whose life has ended, was replaced by an empty one: what was durable there is no longer expected of it.
+    /// Records that the disk of the stopped broker `node` was replaced by an empty one, so its durable state is no
+    /// longer expected.
     pub fn wiped(&mut self, node: NodeId) {
         self.identities.wiped(node);
     }
 
-    /// Whether no promise was broken so far.
+    /// Whether no violation has been found so far.
     pub fn is_clean(&self) -> bool {
-        self.verdict.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The promises broken so far, the first of each kind and group.
+    /// Returns the violations found so far: the first of each property in each Raft group.
     pub fn violations(&self) -> Vec<Violation> {
-        self.verdict.clone().into_violations()
+        self.violations.clone().into_vec()
     }
 
-    /// How many things were looked at: the cost, without a clock.
+    /// Returns the number of items examined, a deterministic measure of the cost.
     pub fn work(&self) -> u64 {
         self.work
     }
 
     fn start(&mut self, now: u64, node: NodeId) {
         if !self.started.insert(node) {
-            self.verdict.add("unexplained", format!("{node:?}"), || {
-                (format!("Broker {node} started twice in one life."), vec![At { now, node }.says("Started")])
+            self.violations.add("unexplained", format!("{node:?}"), || {
+                (format!("Broker {node} started twice in one life."), vec![At { now, node }.describe("Started")])
             });
         }
         let cluster = self.identities.cluster(node);
-        for group in self.living.get(&node).into_iter().flatten() {
+        for group in self.active_groups.get(&node).into_iter().flatten() {
             if let Some(group) = self.groups.get_mut(&(cluster, *group)) {
                 group.started(node, &mut self.work);
             }

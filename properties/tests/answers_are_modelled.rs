@@ -10,29 +10,29 @@ use tidelog_properties::model::{Cluster, Exchange, Model, Placed};
 const TOPIC: &str = "exam-log";
 
 /// One broker, with or without the topic.
-fn cluster(made: bool) -> Cluster {
+fn cluster(created: bool) -> Cluster {
     let placed = Placed { replicas: vec![1], leader: 1, epoch: 1 };
-    let topics = made.then(|| (TOPIC.to_owned(), (TopicId([1; 16]), vec![placed]))).into_iter().collect();
+    let topics = created.then(|| (TOPIC.to_owned(), (TopicId([1; 16]), vec![placed]))).into_iter().collect();
     Cluster { level: 4, clocks: [(1, 1_000)].into(), topics, ..Cluster::default() }
 }
 
 /// Whether the model takes an answer, after which the topic is there.
-fn takes(model: &mut Model, api_version: i16, asked: RequestBody, told: ResponseBody) -> bool {
+fn accepts(model: &mut Model, api_version: i16, asked: RequestBody, told: ResponseBody) -> bool {
     let header = RequestHeader { api_key: asked.api_key(), api_version, correlation_id: 0, client_id: None };
     let request = decode_request(encode_request(&header, &asked).concat().split_off(4).into()).unwrap();
-    model.judge(&Exchange { node: 1, request, told, took_ms: 1 }, cluster(true)).is_ok()
+    model.check(&Exchange { node: 1, request, told, took_ms: 1 }, cluster(true)).is_ok()
 }
 
-fn creates(model: &mut Model, validate_only: bool, error_code: i16, words: Option<&str>) -> bool {
+fn creates(model: &mut Model, validate_only: bool, error_code: i16, message: Option<&str>) -> bool {
     let topic = CreatableTopic { name: TOPIC.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     let told = CreatableTopicResult {
         name: TOPIC.into(),
         error_code,
-        error_message: words.map(Into::into),
+        error_message: message.map(Into::into),
         ..Default::default()
     };
     let asked = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1, validate_only };
-    takes(model, 4, asked.into(), CreateTopicsResponse { throttle_time_ms: 0, topics: vec![told] }.into())
+    accepts(model, 4, asked.into(), CreateTopicsResponse { throttle_time_ms: 0, topics: vec![told] }.into())
 }
 
 fn with_topic() -> Model {
@@ -49,7 +49,7 @@ fn appends(model: &mut Model, times: &[i64], base_offset: i64) -> bool {
     let partition_responses = vec![PartitionProduceResponse { base_offset, ..Default::default() }];
     let responses = vec![TopicProduceResponse { name: TOPIC.into(), partition_responses, ..Default::default() }];
     let asked = ProduceRequest { acks: 1, topic_data, ..Default::default() };
-    takes(model, 3, asked.into(), ProduceResponse { responses, ..Default::default() }.into())
+    accepts(model, 3, asked.into(), ProduceResponse { responses, ..Default::default() }.into())
 }
 
 fn is_newest(model: &mut Model, offset: i64, timestamp: i64) -> bool {
@@ -58,15 +58,15 @@ fn is_newest(model: &mut Model, offset: i64, timestamp: i64) -> bool {
         ListOffsetsRequest { topics: vec![ListOffsetsTopic { name: TOPIC.into(), partitions }], ..Default::default() };
     let partitions = vec![ListOffsetsPartitionResponse { offset, timestamp, leader_epoch: 1, ..Default::default() }];
     let topics = vec![ListOffsetsTopicResponse { name: TOPIC.into(), partitions }];
-    takes(model, 7, asked.into(), ListOffsetsResponse { throttle_time_ms: 0, topics }.into())
+    accepts(model, 7, asked.into(), ListOffsetsResponse { throttle_time_ms: 0, topics }.into())
 }
 
 #[test]
 fn an_error_has_its_code_and_any_words() {
     let model = &mut with_topic();
     assert!(creates(model, false, 36, Some("It is \"there\".")));
-    for (code, words) in [(0, None), (3, Some("It is there.")), (36, None), (36, Some(""))] {
-        assert!(!creates(model, false, code, words), "{code} {words:?}");
+    for (code, message) in [(0, None), (3, Some("It is there.")), (36, None), (36, Some(""))] {
+        assert!(!creates(model, false, code, message), "{code} {message:?}");
     }
 }
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use tidelog_properties::client::judge_counting;
+use tidelog_properties::check_history;
+use tidelog_properties::client::check_history_counting;
 use tidelog_properties::history::{History, Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
-use tidelog_properties::judge;
 
 const PARTITIONS: usize = 2;
 const PRODUCERS: usize = 4;
@@ -277,7 +277,7 @@ proptest! {
         let mut world = World::new(None);
         actions.into_iter().for_each(|action| world.act(action));
         world.finish();
-        let violations = judge(&world.history);
+        let violations = check_history(&world.history);
         prop_assert!(violations.is_empty(), "{violations:#?}");
     }
 
@@ -306,7 +306,7 @@ proptest! {
         let (partition, value) = (send.partition as usize, send.value);
         world.logs[partition].retain(|seen| seen.value != Some(value));
         world.finish();
-        prop_assert!(!judge(&world.history).is_empty());
+        prop_assert!(!check_history(&world.history).is_empty());
     }
 }
 
@@ -327,13 +327,13 @@ fn the_looks_grow_with_the_history_and_no_faster() {
     let counted = |actions| {
         let world = long(None, actions);
         let events: usize = world.history.records().iter().map(weight).sum();
-        let (violations, looks) = judge_counting(&world.history);
+        let (violations, work) = check_history_counting(&world.history);
         assert!(violations.is_empty(), "{violations:#?}");
         assert!(world.logs.iter().all(|log| log.len() > actions / 20), "the run got somewhere");
-        (events as u64, looks)
+        (events as u64, work)
     };
-    for (events, looks) in [counted(500), counted(5_000)] {
-        assert!(looks < events * 12, "{looks} looks at {events} events and records");
+    for (events, work) in [counted(500), counted(5_000)] {
+        assert!(work < events * 12, "{work} looks at {events} events and records");
     }
 }
 
@@ -359,7 +359,7 @@ fn each_planted_bug_is_found_by_the_promise_it_breaks() {
         (Bug::LatestFlaps, "latest-goes-back"),
         (Bug::LookupLate, "time-lookup"),
     ] {
-        let violations = judge(&long(Some(bug), 1_500).history);
+        let violations = check_history(&long(Some(bug), 1_500).history);
         assert!(violations.iter().any(|violation| violation.kind == expected), "{bug:?}: {violations:#?}");
     }
 }

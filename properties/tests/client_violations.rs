@@ -1,7 +1,7 @@
 //! Each client-visible promise, broken by a history that breaks no other.
 
+use tidelog_properties::check_history;
 use tidelog_properties::history::{History, Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
-use tidelog_properties::judge;
 use tidelog_properties::violation::kinds;
 
 /// Writes small histories: time moves one microsecond per event.
@@ -74,8 +74,8 @@ impl Script {
     }
 
     #[track_caller]
-    fn breaks(&self, expected: &[&str]) {
-        let violations = judge(&self.history);
+    fn assert_violations(&self, expected: &[&str]) {
+        let violations = check_history(&self.history);
         assert_eq!(kinds(&violations), expected, "{violations:#?}");
         for violation in &violations {
             assert!(!violation.sentence.is_empty() && !violation.evidence.is_empty(), "{violation}");
@@ -83,7 +83,7 @@ impl Script {
         }
         let again = History::from_json_lines(&self.history.to_json_lines()).expect("what was written can be read");
         if expected != ["unexplained"] {
-            assert_eq!(judge(&again), violations);
+            assert_eq!(check_history(&again), violations);
         }
     }
 }
@@ -130,14 +130,14 @@ fn a_good_history_breaks_nothing() {
     script.asked(9, Which::Time(15), Some(2), Some(20));
     script.asked(9, Which::Time(21), None, None);
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
 fn lost_write_is_an_acknowledged_value_that_readers_passed() {
     let mut script = three();
     script.final_read(&[(0, 100), (2, 102)]);
-    script.breaks(&["lost-write"]);
+    script.assert_violations(&["lost-write"]);
 }
 
 #[test]
@@ -145,14 +145,14 @@ fn lost_write_where_another_value_took_the_place() {
     let mut script = three();
     script.unknown(2, 200);
     script.final_read(&[(0, 100), (1, 101), (2, 200)]);
-    script.breaks(&["lost-write"]);
+    script.assert_violations(&["lost-write"]);
 }
 
 #[test]
 fn unseen_is_an_acknowledged_value_beyond_the_final_end() {
     let mut script = three();
     script.final_read(&[(0, 100), (1, 101)]);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn unseen_where_no_offset_was_told() {
     let id = script.invoke(2, Op::Send(send(2, 200)));
     script.end(id, Outcome::Sent { offset: None });
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn unseen_is_also_what_was_read_once_and_is_gone() {
     script.unknown(2, 200);
     script.polled(9, 0, &[(0, 100), (1, 101), (2, 102), (3, 200)]);
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn a_partition_nobody_read_at_the_end_is_unseen() {
     let id = script.invoke(1, Op::Send(other));
     script.ack(id, 0);
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn fire_and_forget_may_be_lost_and_deleted_topics_are_not_read() {
     let id = script.invoke(5, Op::DeleteTopic { topic: "gone".into() });
     script.end(id, Outcome::Unknown { error: "timeout".into() });
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -203,10 +203,10 @@ fn deleted_records_are_excused_and_what_is_above_is_not() {
     script.end(id, Outcome::Done);
     script.asked(5, Which::Earliest, Some(2), None);
     script.polled_with(99, 2, vec![seen(2, 102)], 3, true);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
     let id = script.invoke(1, Op::Send(send(1, 103)));
     script.ack(id, 3);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 }
 
 /// Found at seed 0x4c4bcb.
@@ -218,7 +218,7 @@ fn what_goes_while_the_last_reader_is_on_its_way_is_excused() {
         let id = script.invoke(5, Op::DeleteRecords { topic: "t".into(), partition: 0, before });
         script.end(id, Outcome::Done);
         script.polled_with(98, 2, vec![seen(2, 102)], 3, true);
-        script.breaks(kinds);
+        script.assert_violations(kinds);
     }
 }
 
@@ -229,7 +229,7 @@ fn no_more_goes_than_was_deleted_and_that_stays_so() {
         let id = script.invoke(5, Op::DeleteRecords { topic: "t".into(), partition: 0, before: 2 });
         script.end(id, Outcome::Done);
         script.asked(6, Which::Earliest, Some(start), None);
-        script.breaks(kinds);
+        script.assert_violations(kinds);
     }
 }
 
@@ -237,7 +237,7 @@ fn no_more_goes_than_was_deleted_and_that_stays_so() {
 fn records_that_go_without_leave_break_retention() {
     let mut script = three();
     script.asked(5, Which::Earliest, Some(1), None);
-    script.breaks(&["retention"]);
+    script.assert_violations(&["retention"]);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn a_log_start_that_goes_back_breaks_retention() {
     script.end(id, Outcome::Done);
     script.asked(5, Which::Earliest, Some(2), None);
     script.asked(5, Which::Earliest, Some(1), None);
-    script.breaks(&["deletion-forgotten", "retention"]);
+    script.assert_violations(&["deletion-forgotten", "retention"]);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn failed_write_visible() {
     let id = script.invoke(2, Op::Send(send(2, 200)));
     script.end(id, Outcome::Failed { error: "MESSAGE_TOO_LARGE".into() });
     script.final_read(&[(0, 100), (1, 101), (2, 102), (3, 200)]);
-    script.breaks(&["failed-write-visible"]);
+    script.assert_violations(&["failed-write-visible"]);
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn a_sequence_that_is_next_in_line_is_never_refused() {
     let error = format!("a record was sent, but {}", tidelog_core::client::SEQUENCE_BROKEN);
     script.end(id, Outcome::Unknown { error });
     script.final_read(&[(0, 100), (1, 101), (2, 102), (3, 200)]);
-    script.breaks(&["sequence-broken"]);
+    script.assert_violations(&["sequence-broken"]);
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn inconsistent_offsets_are_two_values_at_one_place() {
     script.unknown(2, 200);
     script.polled(8, 0, &[(0, 100)]);
     script.polled(9, 0, &[(0, 200)]);
-    script.breaks(&["inconsistent-offsets"]);
+    script.assert_violations(&["inconsistent-offsets"]);
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn inconsistent_offsets_in_acknowledgements_alone() {
     let mut script = Script::new();
     script.sent(1, 100, 0);
     script.sent(2, 200, 0);
-    script.breaks(&["inconsistent-offsets"]);
+    script.assert_violations(&["inconsistent-offsets"]);
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn duplicate_of_an_idempotent_producer_even_after_a_retry() {
     script.retry(id);
     script.ack(id, 1);
     script.final_read(&[(0, 100), (1, 100)]);
-    script.breaks(&["duplicate"]);
+    script.assert_violations(&["duplicate"]);
 }
 
 #[test]
@@ -304,12 +304,12 @@ fn duplicate_without_idempotence_only_without_a_retry() {
     script.retry(id);
     script.ack(id, 1);
     script.final_read(&[(0, 100), (1, 100)]);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 
     let mut script = Script::new();
     script.sent(1, 100, 1);
     script.final_read(&[(0, 100), (1, 100)]);
-    script.breaks(&["duplicate"]);
+    script.assert_violations(&["duplicate"]);
 }
 
 #[test]
@@ -317,18 +317,18 @@ fn nonmonotonic_poll_between_polls_and_within_one() {
     let mut script = three();
     script.polled(9, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.polled(9, 3, &[(1, 101), (2, 102)]);
-    script.breaks(&["nonmonotonic-poll"]);
+    script.assert_violations(&["nonmonotonic-poll"]);
 
     let mut script = three();
     script.polled_with(9, 0, vec![seen(1, 101), seen(0, 100), seen(2, 102)], 3, false);
     script.polled(8, 1, &[(1, 101), (2, 102)]);
-    let kinds = kinds(&judge(&script.history));
+    let kinds = kinds(&check_history(&script.history));
     assert!(kinds.contains(&"nonmonotonic-poll"), "{kinds:?}");
 
     let mut script = three();
     script.polled(9, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.polled_with(9, 3, vec![], 1, false);
-    script.breaks(&["nonmonotonic-poll"]);
+    script.assert_violations(&["nonmonotonic-poll"]);
 }
 
 #[test]
@@ -340,7 +340,7 @@ fn a_seek_or_a_new_assignment_may_go_back() {
     script.polled(9, 1, &[(1, 101), (2, 102)]);
     script.invoke(9, Op::Assign { consumer: 9, topic: "t".into(), partition: 0 });
     script.polled(9, 0, &[(0, 100)]);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn poll_skip_within_a_poll() {
     let mut script = three();
     script.polled(8, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.polled(9, 0, &[(0, 100), (2, 102)]);
-    script.breaks(&["poll-skip"]);
+    script.assert_violations(&["poll-skip"]);
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn poll_skip_between_polls() {
     script.polled(8, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.polled(9, 0, &[(0, 100)]);
     script.polled(9, 1, &[(2, 102)]);
-    script.breaks(&["poll-skip"]);
+    script.assert_violations(&["poll-skip"]);
 }
 
 #[test]
@@ -365,13 +365,13 @@ fn poll_skip_by_an_empty_poll_that_moves_on_and_after_a_seek() {
     let mut script = three();
     script.polled(8, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.polled_with(9, 0, vec![], 2, false);
-    script.breaks(&["poll-skip"]);
+    script.assert_violations(&["poll-skip"]);
 
     let mut script = three();
     script.polled(8, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.invoke(9, Op::Seek { consumer: 9, topic: "t".into(), partition: 0, offset: 0 });
     script.polled(9, 1, &[(1, 101)]);
-    script.breaks(&["poll-skip"]);
+    script.assert_violations(&["poll-skip"]);
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn nonmonotonic_send_of_one_producer_one_at_a_time() {
     let mut script = Script::new();
     script.sent(1, 100, 5);
     script.sent(1, 101, 4);
-    script.breaks(&["nonmonotonic-send"]);
+    script.assert_violations(&["nonmonotonic-send"]);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn nonmonotonic_send_of_an_idempotent_pipeline() {
     let second = script.invoke(1, Op::Send(Send { idempotent: true, ..send(1, 101) }));
     script.ack(first, 1);
     script.ack(second, 0);
-    script.breaks(&["nonmonotonic-send"]);
+    script.assert_violations(&["nonmonotonic-send"]);
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn a_pipeline_without_idempotence_may_be_reordered() {
     let second = script.invoke(1, Op::Send(send(1, 101)));
     script.ack(first, 1);
     script.ack(second, 0);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -410,7 +410,7 @@ fn order_of_one_session_where_outcomes_are_unknown() {
         script.end(id, Outcome::Unknown { error: "timeout".into() });
     }
     script.final_read(&[(0, 101), (1, 100)]);
-    script.breaks(&["order"]);
+    script.assert_violations(&["order"]);
 }
 
 #[test]
@@ -422,7 +422,7 @@ fn order_of_fire_and_forget_on_one_connection() {
             script.end(id, Outcome::Sent { offset: None });
         }
         script.final_read(&[(0, 101), (1, 100)]);
-        script.breaks(expected);
+        script.assert_violations(expected);
     }
 }
 
@@ -431,7 +431,7 @@ fn real_time_order_between_producers() {
     let mut script = Script::new();
     script.sent(1, 100, 5);
     script.sent(2, 200, 4);
-    script.breaks(&["real-time-order"]);
+    script.assert_violations(&["real-time-order"]);
 }
 
 /// A value that was sent again without a sequence stands twice, and only its second copy was read before the topic was deleted.
@@ -443,7 +443,7 @@ fn a_later_copy_is_not_where_a_value_stands() {
     script.ack(id, 0);
     script.sent(2, 200, 1);
     script.polled(3, 1, &[(1, 200), (2, 100)]);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -453,7 +453,7 @@ fn concurrent_producers_have_no_order() {
     let second = script.invoke(2, Op::Send(send(2, 200)));
     script.ack(first, 5);
     script.ack(second, 4);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -461,7 +461,7 @@ fn wrong_bytes_are_a_digest_that_nobody_sent() {
     let mut script = three();
     let records = vec![seen(0, 100), Seen { digest: 7, ..seen(1, 101) }, seen(2, 102)];
     script.polled_with(9, 0, records, 3, false);
-    script.breaks(&["wrong-bytes"]);
+    script.assert_violations(&["wrong-bytes"]);
 }
 
 #[test]
@@ -470,7 +470,7 @@ fn wrong_bytes_are_values_that_nobody_sent_or_nobody_can_read() {
         let mut script = three();
         let alien = Seen { value, ..seen(3, 0) };
         script.polled_with(9, 0, vec![seen(0, 100), seen(1, 101), seen(2, 102), alien], 4, false);
-        script.breaks(&["wrong-bytes"]);
+        script.assert_violations(&["wrong-bytes"]);
     }
 }
 
@@ -481,7 +481,7 @@ fn wrong_bytes_are_values_in_the_wrong_partition_or_topic() {
         let id = script.invoke(1, Op::Send(Send { topic: topic.into(), partition, ..send(1, 200) }));
         script.end(id, Outcome::Unknown { error: "timeout".into() });
         script.polled(9, 0, &[(0, 100), (1, 101), (2, 102), (3, 200)]);
-        script.breaks(&["wrong-bytes"]);
+        script.assert_violations(&["wrong-bytes"]);
     }
 }
 
@@ -490,7 +490,7 @@ fn wrong_bytes_are_an_acknowledged_offset_that_is_not_the_real_one() {
     let mut script = three();
     script.sent(2, 200, 7);
     script.final_read(&[(0, 100), (1, 101), (2, 102), (3, 200)]);
-    script.breaks(&["wrong-bytes"]);
+    script.assert_violations(&["wrong-bytes"]);
 }
 
 #[test]
@@ -500,7 +500,7 @@ fn wrong_bytes_are_a_key_in_two_partitions() {
         let id = script.invoke(1, Op::Send(Send { partition, key_hash: Some(5), ..send(1, value) }));
         script.ack(id, 0);
     }
-    script.breaks(&["wrong-bytes"]);
+    script.assert_violations(&["wrong-bytes"]);
 }
 
 #[test]
@@ -509,7 +509,7 @@ fn latest_goes_back_for_whoever_asks() {
         let mut script = three();
         script.asked(8, Which::Latest, Some(3), None);
         script.asked(process, Which::Latest, Some(2), None);
-        script.breaks(&["latest-goes-back"]);
+        script.assert_violations(&["latest-goes-back"]);
     }
 }
 
@@ -518,7 +518,7 @@ fn latest_goes_back_if_the_final_end_is_below_it() {
     let mut script = three();
     script.asked(8, Which::Latest, Some(4), None);
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&["latest-goes-back"]);
+    script.assert_violations(&["latest-goes-back"]);
 }
 
 #[test]
@@ -526,7 +526,7 @@ fn time_lookup_that_names_a_place_without_a_record() {
     let mut script = three();
     script.polled_with(9, 0, vec![seen(0, 100), seen(1, 101), seen(2, 102)], 4, false);
     script.asked(9, Which::Time(25), Some(3), Some(30));
-    script.breaks(&["time-lookup"]);
+    script.assert_violations(&["time-lookup"]);
 }
 
 #[test]
@@ -535,44 +535,44 @@ fn time_lookup_too_late_too_early_and_with_the_wrong_stamp() {
         let mut script = three();
         script.polled(9, 0, &[(0, 100), (1, 101), (2, 102)]);
         script.asked(9, Which::Time(5), offset, stamp);
-        script.breaks(&["time-lookup"]);
+        script.assert_violations(&["time-lookup"]);
     }
     let mut script = three();
     script.polled(9, 0, &[(0, 100), (1, 101), (2, 102)]);
     script.asked(7, Which::Time(5), None, None);
     script.asked(9, Which::Time(5), Some(1), Some(10));
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
 fn what_fits_nothing_is_unexplained() {
     let mut script = three();
     script.end(OpId(55), Outcome::Done);
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 
     let mut script = three();
     script.ack(OpId(0), 0);
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 
     let mut script = three();
     script.invoke(1, Op::Send(send(1, 100)));
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 
     let mut script = three();
     let id = script.invoke(1, Op::Send(send(1, 200)));
     script.end(id, Outcome::Done);
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 
     let mut script = three();
     script.history.invoke(Process(1), 0, Op::DeleteTopic { topic: "x".into() });
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 }
 
 #[test]
 fn a_flood_of_one_kind_is_one_violation_with_a_count() {
     let mut script = three();
     script.final_read(&[]);
-    let violations = judge(&script.history);
+    let violations = check_history(&script.history);
     assert_eq!(kinds(&violations), ["unseen"]);
     assert_eq!(violations.len(), 1);
     assert_eq!(violations[0].evidence.last().map(String::as_str), Some("and 2 more like this in the same place"));
@@ -582,19 +582,19 @@ fn a_flood_of_one_kind_is_one_violation_with_a_count() {
 fn an_end_is_stale_if_anybody_knew_of_a_later_one() {
     let mut script = three();
     script.asked(8, Which::Latest, Some(2), None);
-    script.breaks(&["latest-goes-back"]);
+    script.assert_violations(&["latest-goes-back"]);
 
     let mut script = three();
     script.asked(7, Which::Latest, Some(3), None);
     script.asked(8, Which::Latest, Some(3), None);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 
     // Asked before the last acknowledgement, answered after it.
     let mut script = three();
     let asked = script.invoke(8, Op::Offsets { topic: "t".into(), partition: 0, which: Which::Latest });
     script.sent(1, 103, 3);
     script.end(asked, Outcome::Offsets { offset: Some(3), timestamp: None });
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -604,25 +604,25 @@ fn an_offset_that_was_read_is_not_out_of_range() {
         let poll = Poll { consumer: 9, topic: "t".into(), partition: 0, from_offset: from, is_final: false };
         let id = script.invoke(9, Op::Poll(poll));
         script.end(id, Outcome::Failed { error: "OFFSET_OUT_OF_RANGE".into() });
-        script.breaks(kinds);
+        script.assert_violations(kinds);
     }
 }
 
 /// A topic that is deleted and made again: sends bear its name, and what took them may be either life.
-struct Reborn(Script);
+struct Recreated(Script);
 
-impl Reborn {
-    fn sent(&mut self, value: u64, offset: i64, life: Option<&str>) {
+impl Recreated {
+    fn sent(&mut self, value: u64, offset: i64, incarnation: Option<&str>) {
         let id = self.0.invoke(1, Op::Send(send(1, value)));
-        if let Some(life) = life {
-            self.0.history.relabel(id, life);
+        if let Some(incarnation) = incarnation {
+            self.0.history.relabel(id, incarnation);
         }
         self.0.ack(id, offset);
     }
 
-    fn read(&mut self, life: &str, records: &[(i64, u64)]) {
+    fn read(&mut self, incarnation: &str, records: &[(i64, u64)]) {
         let next = records.last().map_or(0, |&(offset, _)| offset + 1);
-        let poll = Poll { consumer: 99, topic: life.into(), partition: 0, from_offset: 0, is_final: true };
+        let poll = Poll { consumer: 99, topic: incarnation.into(), partition: 0, from_offset: 0, is_final: true };
         let id = self.0.invoke(99, Op::Poll(poll));
         let records = records.iter().map(|&(offset, value)| seen(offset, value)).collect();
         self.0.end(id, Outcome::Polled { records, next });
@@ -632,49 +632,49 @@ impl Reborn {
 #[test]
 fn an_acknowledgement_counts_in_the_life_that_gave_it() {
     // Into the old life, which is gone; into the new one; and into one of them, unknown which.
-    let mut script = Reborn(Script::new());
+    let mut script = Recreated(Script::new());
     script.sent(100, 0, Some("t#1"));
     let id = script.0.invoke(7, Op::DeleteTopic { topic: "t#1".into() });
     script.0.end(id, Outcome::Done);
     script.sent(101, 0, Some("t#2"));
     script.sent(102, 7, None);
     script.read("t#2", &[(0, 101)]);
-    script.0.breaks(&[]);
+    script.0.assert_violations(&[]);
 
-    let mut script = Reborn(Script::new());
+    let mut script = Recreated(Script::new());
     script.sent(100, 0, Some("t#1"));
     script.sent(101, 1, Some("t#2"));
     script.read("t#1", &[(0, 100)]);
     script.read("t#2", &[]);
-    script.0.breaks(&["unseen"]);
+    script.0.assert_violations(&["unseen"]);
 
-    let mut script = Reborn(Script::new());
+    let mut script = Recreated(Script::new());
     script.sent(100, 3, Some("t#2"));
     script.sent(101, 4, Some("t#2"));
     script.read("t#1", &[]);
     script.read("t#2", &[(3, 100), (5, 101)]);
-    script.0.breaks(&["wrong-bytes"]);
+    script.0.assert_violations(&["wrong-bytes"]);
 }
 
 #[test]
 fn a_value_may_stand_in_two_lives_but_once_in_each() {
-    let mut script = Reborn(Script::new());
+    let mut script = Recreated(Script::new());
     script.sent(100, 0, Some("t#2"));
     script.read("t#1", &[(5, 100)]);
     script.read("t#2", &[(0, 100)]);
-    script.0.breaks(&[]);
+    script.0.assert_violations(&[]);
 
-    let mut script = Reborn(Script::new());
+    let mut script = Recreated(Script::new());
     script.sent(100, 0, Some("t#2"));
     script.read("t#2", &[(0, 100), (1, 100)]);
-    script.0.breaks(&["duplicate"]);
+    script.0.assert_violations(&["duplicate"]);
 }
 
 #[test]
 fn a_label_of_another_topic_fits_nothing() {
     let mut script = three();
     script.history.relabel(OpId(0), "x#1");
-    script.breaks(&["unexplained"]);
+    script.assert_violations(&["unexplained"]);
 }
 
 #[test]
@@ -684,12 +684,12 @@ fn a_reader_that_hangs_tells_nothing_of_the_end() {
     script.asked(8, Which::Latest, Some(3), None);
     script.asked(99, Which::Latest, Some(3), None);
     script.final_read(&[(0, 100), (1, 101)]);
-    script.breaks(&["unseen"]);
+    script.assert_violations(&["unseen"]);
 
     // One that came as far as it was told to says that others were told too much.
     let mut script = three();
     script.asked(8, Which::Latest, Some(4), None);
     script.asked(8, Which::Latest, Some(4), None);
     script.final_read(&[(0, 100), (1, 101), (2, 102)]);
-    script.breaks(&["latest-goes-back"]);
+    script.assert_violations(&["latest-goes-back"]);
 }

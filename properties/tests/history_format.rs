@@ -2,7 +2,7 @@
 
 use tidelog_properties::history::{Op, Outcome, ReadError};
 use tidelog_properties::violation::kinds;
-use tidelog_properties::{History, judge};
+use tidelog_properties::{History, check_history};
 
 const GOLDEN: &str = include_str!("golden/history-v1.jsonl");
 
@@ -15,7 +15,7 @@ fn the_golden_history_reads_and_writes_the_same() {
     assert_eq!(history.records()[1].retries, 1);
     assert!(matches!(history.records()[2].completed, Some((_, Outcome::Unknown { .. }))));
     assert!(history.records()[10].completed.is_none());
-    assert_eq!(kinds(&judge(&history)), ["lost-write"]);
+    assert_eq!(kinds(&check_history(&history)), ["lost-write"]);
 }
 
 #[test]

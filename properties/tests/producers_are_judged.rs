@@ -5,7 +5,7 @@ use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, R
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Timestamp;
 use tidelog_properties::Producers;
-use tidelog_properties::gaps::Stands;
+use tidelog_properties::gaps::StoredBatch;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::violation::kinds;
 
@@ -49,13 +49,13 @@ impl Log {
     }
 
     #[track_caller]
-    fn breaks(&self, expected: &[&str]) {
+    fn assert_violations(&self, expected: &[&str]) {
         assert_eq!(kinds(&self.0.violations()), expected, "{:#?}", self.0.violations());
         assert_eq!(self.0.is_clean(), expected.is_empty());
     }
 
     /// A request with one batch is answered.
-    fn told(&mut self, id: u64, offer: Offer, answer: (ErrorCode, i64)) -> &mut Self {
+    fn round_trip(&mut self, id: u64, offer: Offer, answer: (ErrorCode, i64)) -> &mut Self {
         self.0.sent(NODE, CONN, RequestId(id), vec![Some(offer)]);
         self.0.answered(NODE, CONN, RequestId(id), [(answer.0.code(), answer.1)]);
         self
@@ -83,7 +83,7 @@ fn what_brokers_promise_is_right() {
         .batch((2, 0, MAX, 3), at(9))
         .batch((2, 0, 2, 1), at(12))
         .batch((2, 0, MAX, 3), known(9));
-    log.breaks(&[]);
+    log.assert_violations(&[]);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn who_is_forgotten_begins_anywhere() {
     assert!(log.0.began_anew(TOPIC, 0, 3) && !log.0.began_anew(TOPIC, 0, 2));
     log.pass(999).batch((8, 0, 6, 1), at(5)).pass(999).batch((8, 0, 6, 1), known(5)).pass(1).batch((8, 0, 6, 1), at(6));
     log.batch((10, 0, 6, 1), GAP);
-    log.breaks(&[]);
+    log.assert_violations(&[]);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn time_of_entries_without_a_batch_counts() {
     // The clock of the next leader is behind.
     log.pass(-800).batch((9, 0, 1, 1), at(1));
     log.pass(1_100).batch((9, 0, 1, 1), known(1));
-    log.breaks(&[]);
+    log.assert_violations(&[]);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn each_wrong_judgement_is_told() {
         let mut log = Log::new();
         log.batch((9, 0, 0, 2), at(0)).batch((9, 0, 2, 1), at(2));
         wrong(&mut log);
-        log.breaks(&["producer-misjudged"]);
+        log.assert_violations(&["producer-misjudged"]);
     };
     wrong(&|log| {
         log.batch((9, 0, 0, 2), at(3));
@@ -163,29 +163,33 @@ fn answers_are_what_was_decided() {
     log.0.sent(NODE, CONN, RequestId(1), vec![Some(offer(4, 1))]);
     log.batch((9, 0, 0, 2), at(0)).batch((9, 0, 4, 1), GAP);
     log.0.answered(NODE, CONN, RequestId(1), [(ErrorCode::OutOfOrderSequenceNumber.code(), -1)]);
-    log.told(2, offer(0, 2), (ErrorCode::None, 0)).told(3, offer(2, 1), (ErrorCode::NotLeaderOrFollower, -1));
-    log.breaks(&[]);
-    log.told(4, offer(0, 2), (ErrorCode::None, 1)).breaks(&["answer-untrue"]);
+    log.round_trip(2, offer(0, 2), (ErrorCode::None, 0)).round_trip(
+        3,
+        offer(2, 1),
+        (ErrorCode::NotLeaderOrFollower, -1),
+    );
+    log.assert_violations(&[]);
+    log.round_trip(4, offer(0, 2), (ErrorCode::None, 1)).assert_violations(&["answer-untrue"]);
     for (error, base) in [(ErrorCode::None, 0), (ErrorCode::OutOfOrderSequenceNumber, -1)] {
         let mut log = Log::new();
         log.batch((9, 0, 0, 2), at(0)).batch((9, 0, 4, 1), GAP);
-        log.told(1, offer(4, 1), (error, base)).breaks(&["answer-untrue"]);
+        log.round_trip(1, offer(4, 1), (error, base)).assert_violations(&["answer-untrue"]);
     }
     let mut log = Log::new();
     log.0.sent(NODE, CONN, RequestId(1), vec![None, None]);
     log.0.answered(NODE, CONN, RequestId(1), [(0, 0)]);
-    log.breaks(&["batch-unanswered"]);
+    log.assert_violations(&["batch-unanswered"]);
 }
 
 #[test]
 fn what_is_read_was_put_there() {
-    let stands = |base, first| Stands { base, count: 2, sequence: Some((ProducerId(9), 0, first)) };
+    let stands = |base, first| StoredBatch { base, count: 2, sequence: Some((ProducerId(9), 0, first)) };
     let mut log = Log::new();
     log.batch((9, 0, 0, 2), at(0));
     log.0.shown(TOPIC, 0, stands(0, 0));
-    log.breaks(&[]);
+    log.assert_violations(&[]);
     log.0.shown(TOPIC, 0, stands(2, 2));
-    log.breaks(&["shown-otherwise"]);
+    log.assert_violations(&["shown-otherwise"]);
 }
 
 #[test]
@@ -194,7 +198,7 @@ fn no_id_is_given_twice() {
     log.0.given(NODE, -1, 5, 0);
     log.0.given(NODE, 5, 6, 0);
     log.0.given(NODE, 6, 6, 1);
-    log.breaks(&[]);
+    log.assert_violations(&[]);
     log.0.given(NODE, 6, 6, 0);
-    log.breaks(&["producer-id-twice"]);
+    log.assert_violations(&["producer-id-twice"]);
 }

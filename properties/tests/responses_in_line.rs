@@ -8,80 +8,80 @@ const NODE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(4);
 
 /// Two requests that want an answer, and between them one that does not.
-fn asked() -> Responses {
-    let mut judge = Responses::new();
-    for (id, expects_answer) in [(1, true), (2, false), (3, true)] {
-        judge.request(NODE, CONN, RequestId(id), expects_answer);
+fn with_pending_requests() -> Responses {
+    let mut checker = Responses::new();
+    for (id, expects_response) in [(1, true), (2, false), (3, true)] {
+        checker.request(NODE, CONN, RequestId(id), expects_response);
     }
-    judge
+    checker
 }
 
 #[track_caller]
-fn breaks(mut judge: Responses, expected: &[&str]) {
-    judge.finish();
-    assert_eq!(kinds(&judge.violations()), expected, "{:#?}", judge.violations());
-    assert_eq!(judge.is_clean(), expected.is_empty());
+fn assert_violations(mut checker: Responses, expected: &[&str]) {
+    checker.finish();
+    assert_eq!(kinds(&checker.violations()), expected, "{:#?}", checker.violations());
+    assert_eq!(checker.is_clean(), expected.is_empty());
 }
 
 #[test]
 fn answers_in_line_are_right() {
-    let mut judge = asked();
-    judge.response(NODE, CONN, RequestId(1));
-    judge.response(NODE, CONN, RequestId(3));
-    breaks(judge, &[]);
+    let mut checker = with_pending_requests();
+    checker.response(NODE, CONN, RequestId(1));
+    checker.response(NODE, CONN, RequestId(3));
+    assert_violations(checker, &[]);
 }
 
 #[test]
 fn a_closed_or_crashed_connection_owes_nothing() {
-    let mut judge = asked();
-    judge.closed(NODE, CONN);
-    breaks(judge, &[]);
+    let mut checker = with_pending_requests();
+    checker.closed(NODE, CONN);
+    assert_violations(checker, &[]);
 
-    let mut judge = asked();
-    judge.crashed(NODE);
-    judge.request(NODE, CONN, RequestId(1), true);
-    judge.response(NODE, CONN, RequestId(1));
-    breaks(judge, &[]);
+    let mut checker = with_pending_requests();
+    checker.crashed(NODE);
+    checker.request(NODE, CONN, RequestId(1), true);
+    checker.response(NODE, CONN, RequestId(1));
+    assert_violations(checker, &[]);
 }
 
 #[test]
 fn a_request_that_is_never_answered() {
-    let mut judge = asked();
-    judge.response(NODE, CONN, RequestId(1));
-    breaks(judge, &["never-answered"]);
+    let mut checker = with_pending_requests();
+    checker.response(NODE, CONN, RequestId(1));
+    assert_violations(checker, &["never-answered"]);
 }
 
 #[test]
 fn answers_that_overtake() {
-    let mut judge = asked();
-    judge.response(NODE, CONN, RequestId(3));
-    judge.response(NODE, CONN, RequestId(1));
-    breaks(judge, &["answered-out-of-order"]);
+    let mut checker = with_pending_requests();
+    checker.response(NODE, CONN, RequestId(3));
+    checker.response(NODE, CONN, RequestId(1));
+    assert_violations(checker, &["answered-out-of-order"]);
 }
 
 #[test]
 fn answers_twice_or_to_nobody() {
     for again in [1, 2, 9] {
-        let mut judge = asked();
-        judge.response(NODE, CONN, RequestId(1));
-        judge.response(NODE, CONN, RequestId(again));
-        judge.response(NODE, CONN, RequestId(3));
-        breaks(judge, &["answered-twice"]);
+        let mut checker = with_pending_requests();
+        checker.response(NODE, CONN, RequestId(1));
+        checker.response(NODE, CONN, RequestId(again));
+        checker.response(NODE, CONN, RequestId(3));
+        assert_violations(checker, &["answered-twice"]);
     }
 }
 
 #[test]
 fn answers_after_the_close() {
-    let mut judge = asked();
-    judge.closed(NODE, CONN);
-    judge.response(NODE, CONN, RequestId(1));
-    breaks(judge, &["answered-after-close"]);
+    let mut checker = with_pending_requests();
+    checker.closed(NODE, CONN);
+    checker.response(NODE, CONN, RequestId(1));
+    assert_violations(checker, &["answered-after-close"]);
 }
 
 #[test]
 fn requests_out_of_line_are_unexplained() {
-    let mut judge = Responses::new();
-    judge.request(NODE, CONN, RequestId(2), false);
-    judge.request(NODE, CONN, RequestId(1), false);
-    breaks(judge, &["unexplained"]);
+    let mut checker = Responses::new();
+    checker.request(NODE, CONN, RequestId(2), false);
+    checker.request(NODE, CONN, RequestId(1), false);
+    assert_violations(checker, &["unexplained"]);
 }

@@ -17,19 +17,19 @@ fn sent(epoch: i16, first: i32) -> Sent {
 }
 
 /// What one connection says of batches, one a request.
-struct Talk(Sequences, ConnId, u64);
+struct Pipeline(Sequences, ConnId, u64);
 
-impl Talk {
+impl Pipeline {
     fn new() -> Self {
         Self(Sequences::new(), ConnId(4), 0)
     }
 
-    fn told(&mut self, batch: Sent, error: ErrorCode) {
-        let request = self.asked(batch);
+    fn round_trip(&mut self, batch: Sent, error: ErrorCode) {
+        let request = self.send(batch);
         self.answered(request, error);
     }
 
-    fn asked(&mut self, batch: Sent) -> RequestId {
+    fn send(&mut self, batch: Sent) -> RequestId {
         self.2 += 1;
         self.0.sent(NODE, self.1, RequestId(self.2), vec![None, Some(batch)]);
         RequestId(self.2)
@@ -40,7 +40,7 @@ impl Talk {
     }
 
     #[track_caller]
-    fn breaks(&self, expected: &[&str]) {
+    fn assert_violations(&self, expected: &[&str]) {
         assert_eq!(kinds(&self.0.violations()), expected, "{:#?}", self.0.violations());
         assert_eq!(self.0.is_clean(), expected.is_empty());
     }
@@ -48,167 +48,167 @@ impl Talk {
 
 #[test]
 fn a_gap_is_a_gap() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 0), OK);
-    talk.told(sent(0, 2), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 0), OK);
+    pipeline.round_trip(sent(0, 2), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn the_second_is_early_because_of_the_first() {
     for why in [AWAY, FULL, ErrorCode::NotEnoughReplicas, ErrorCode::RequestTimedOut] {
-        let mut talk = Talk::new();
-        talk.told(sent(0, 1), why);
-        talk.told(sent(0, 2), why);
-        talk.told(sent(0, 3), EARLY);
-        talk.breaks(&["called-out-of-order"]);
+        let mut pipeline = Pipeline::new();
+        pipeline.round_trip(sent(0, 1), why);
+        pipeline.round_trip(sent(0, 2), why);
+        pipeline.round_trip(sent(0, 3), EARLY);
+        pipeline.assert_violations(&["called-out-of-order"]);
     }
 }
 
 /// What is never taken leaves a gap, whatever is sent again before it.
 #[test]
 fn one_that_is_refused_for_good_leaves_a_gap() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 1), ErrorCode::RequestTimedOut);
-    talk.told(sent(0, 2), ErrorCode::InvalidTimestamp);
-    talk.told(sent(0, 3), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 1), ErrorCode::RequestTimedOut);
+    pipeline.round_trip(sent(0, 2), ErrorCode::InvalidTimestamp);
+    pipeline.round_trip(sent(0, 3), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn sequences_go_round() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, i32::MAX), AWAY);
-    talk.told(sent(0, 0), EARLY);
-    talk.breaks(&["called-out-of-order"]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, i32::MAX), AWAY);
+    pipeline.round_trip(sent(0, 0), EARLY);
+    pipeline.assert_violations(&["called-out-of-order"]);
 }
 
 #[test]
 fn one_before_it_that_was_on_its_way_does_not_make_up_for_it() {
-    let mut talk = Talk::new();
-    let (first, second, third) = (talk.asked(sent(0, 1)), talk.asked(sent(0, 2)), talk.asked(sent(0, 3)));
-    talk.answered(first, OK);
-    talk.answered(second, AWAY);
-    talk.answered(third, EARLY);
-    talk.breaks(&["called-out-of-order"]);
+    let mut pipeline = Pipeline::new();
+    let (first, second, third) = (pipeline.send(sent(0, 1)), pipeline.send(sent(0, 2)), pipeline.send(sent(0, 3)));
+    pipeline.answered(first, OK);
+    pipeline.answered(second, AWAY);
+    pipeline.answered(third, EARLY);
+    pipeline.assert_violations(&["called-out-of-order"]);
 }
 
 #[test]
 fn another_epoch_or_connection_is_another_story() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 3), AWAY);
-    talk.told(sent(1, 4), EARLY);
-    talk.told(sent(0, 3), AWAY);
-    talk.1 = ConnId(5);
-    talk.told(sent(0, 4), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 3), AWAY);
+    pipeline.round_trip(sent(1, 4), EARLY);
+    pipeline.round_trip(sent(0, 3), AWAY);
+    pipeline.1 = ConnId(5);
+    pipeline.round_trip(sent(0, 4), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn a_producer_that_goes_back_to_an_older_epoch_is_promised_nothing() {
-    let mut talk = Talk::new();
-    talk.told(sent(1, 6), AWAY);
-    talk.told(sent(0, 0), AWAY);
-    talk.told(sent(0, 10), EARLY);
-    talk.told(sent(1, 9), EARLY);
-    talk.breaks(&[]);
-    talk.told(sent(1, 12), AWAY);
-    talk.told(sent(1, 13), EARLY);
-    talk.breaks(&["called-out-of-order"]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(1, 6), AWAY);
+    pipeline.round_trip(sent(0, 0), AWAY);
+    pipeline.round_trip(sent(0, 10), EARLY);
+    pipeline.round_trip(sent(1, 9), EARLY);
+    pipeline.assert_violations(&[]);
+    pipeline.round_trip(sent(1, 12), AWAY);
+    pipeline.round_trip(sent(1, 13), EARLY);
+    pipeline.assert_violations(&["called-out-of-order"]);
 }
 
 #[test]
 fn who_has_heard_of_the_first_may_be_out_of_order() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 3), AWAY);
-    talk.told(sent(0, 4), AWAY);
-    talk.told(sent(0, 4), EARLY);
-    talk.told(sent(0, 3), AWAY);
-    talk.told(sent(0, 3), OK);
-    talk.told(sent(0, 5), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 3), AWAY);
+    pipeline.round_trip(sent(0, 4), AWAY);
+    pipeline.round_trip(sent(0, 4), EARLY);
+    pipeline.round_trip(sent(0, 3), AWAY);
+    pipeline.round_trip(sent(0, 3), OK);
+    pipeline.round_trip(sent(0, 5), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn more_than_can_be_under_way_may_be_out_of_order() {
     for (last, expected) in [(5, &["called-out-of-order"][..]), (6, &[])] {
-        let mut talk = Talk::new();
-        (1..last).for_each(|first| talk.told(sent(0, first), AWAY));
-        talk.told(sent(0, last), EARLY);
-        talk.breaks(expected);
+        let mut pipeline = Pipeline::new();
+        (1..last).for_each(|first| pipeline.round_trip(sent(0, first), AWAY));
+        pipeline.round_trip(sent(0, last), EARLY);
+        pipeline.assert_violations(expected);
     }
 }
 
 #[test]
 fn what_is_in_the_log_is_not_to_be_sent_again() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 1), AWAY);
-    talk.told(sent(0, 1), ErrorCode::NotEnoughReplicasAfterAppend);
-    talk.told(sent(0, 2), ErrorCode::MessageTooLarge);
-    talk.told(sent(0, 3), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 1), AWAY);
+    pipeline.round_trip(sent(0, 1), ErrorCode::NotEnoughReplicasAfterAppend);
+    pipeline.round_trip(sent(0, 2), ErrorCode::MessageTooLarge);
+    pipeline.round_trip(sent(0, 3), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn a_connection_that_is_gone_is_forgotten() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 1), AWAY);
-    talk.0.closed(NODE, talk.1);
-    talk.told(sent(0, 2), EARLY);
-    talk.told(sent(0, 1), AWAY);
-    talk.0.crashed(NODE);
-    talk.told(sent(0, 2), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 1), AWAY);
+    pipeline.0.closed(NODE, pipeline.1);
+    pipeline.round_trip(sent(0, 2), EARLY);
+    pipeline.round_trip(sent(0, 1), AWAY);
+    pipeline.0.crashed(NODE);
+    pipeline.round_trip(sent(0, 2), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn a_producer_that_goes_on_behind_five_has_heard_of_the_first_whatever_its_partition_found() {
-    let mut talk = Talk::new();
-    let five: Vec<_> = (0..5).map(|at| talk.asked(sent(0, at))).collect();
-    five.into_iter().for_each(|request| talk.answered(request, AWAY));
-    talk.0.out_of_order(sent(0, 0));
-    talk.told(sent(0, 5), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    let five: Vec<_> = (0..5).map(|at| pipeline.send(sent(0, at))).collect();
+    five.into_iter().for_each(|request| pipeline.answered(request, AWAY));
+    pipeline.0.out_of_order(sent(0, 0));
+    pipeline.round_trip(sent(0, 5), EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 #[test]
 fn what_a_partition_found_out_of_order_excuses_nobody() {
-    let mut talk = Talk::new();
-    let (first, second) = (talk.asked(sent(0, 4)), talk.asked(sent(0, 5)));
-    talk.answered(first, ErrorCode::RequestTimedOut);
-    talk.0.out_of_order(sent(0, 4));
-    talk.answered(second, EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    let (first, second) = (pipeline.send(sent(0, 4)), pipeline.send(sent(0, 5)));
+    pipeline.answered(first, ErrorCode::RequestTimedOut);
+    pipeline.0.out_of_order(sent(0, 4));
+    pipeline.answered(second, EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 /// It was appended after its time was over. A batch behind it that begins inside it has no gap before it.
 #[test]
 fn one_that_was_appended_after_all_excuses_no_batch_behind_it() {
-    let mut talk = Talk::new();
-    let (first, second) = (talk.asked(sent(0, 12)), talk.asked(sent(0, 13)));
-    talk.answered(first, ErrorCode::RequestTimedOut);
-    talk.0.taken(sent(0, 12));
-    talk.answered(second, EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    let (first, second) = (pipeline.send(sent(0, 12)), pipeline.send(sent(0, 13)));
+    pipeline.answered(first, ErrorCode::RequestTimedOut);
+    pipeline.0.taken(sent(0, 12));
+    pipeline.answered(second, EARLY);
+    pipeline.assert_violations(&[]);
 }
 
 /// The first of them was appended after all: its producer has heard of it all the same.
 #[test]
 fn five_are_counted_from_the_first_that_was_refused_even_if_it_was_appended() {
     for (last, expected) in [(5, &["called-out-of-order"][..]), (6, &[])] {
-        let mut talk = Talk::new();
-        (1..last).for_each(|first| talk.told(sent(0, first), AWAY));
-        talk.0.taken(sent(0, 1));
-        talk.told(sent(0, last), EARLY);
-        talk.breaks(expected);
+        let mut pipeline = Pipeline::new();
+        (1..last).for_each(|first| pipeline.round_trip(sent(0, first), AWAY));
+        pipeline.0.taken(sent(0, 1));
+        pipeline.round_trip(sent(0, last), EARLY);
+        pipeline.assert_violations(expected);
     }
 }
 
 /// Its producer gave up what was refused long ago, and begins farther on.
 #[test]
 fn a_batch_that_leaves_a_gap_of_its_own_is_not_behind_the_last() {
-    let mut talk = Talk::new();
-    talk.told(sent(0, 1), AWAY);
-    talk.told(sent(0, 3), EARLY);
-    talk.breaks(&[]);
+    let mut pipeline = Pipeline::new();
+    pipeline.round_trip(sent(0, 1), AWAY);
+    pipeline.round_trip(sent(0, 3), EARLY);
+    pipeline.assert_violations(&[]);
 }

@@ -48,21 +48,21 @@ enum Bug {
 struct Cluster {
     bug: Option<Bug>,
     nodes: Vec<Node>,
-    judge: Whitebox,
+    checker: Whitebox,
     time: u64,
 }
 
 impl Cluster {
     fn new(bug: Option<Bug>) -> Self {
         let mut cluster =
-            Self { bug, nodes: (0..NODES).map(|_| Node::default()).collect(), judge: Whitebox::new(), time: 0 };
+            Self { bug, nodes: (0..NODES).map(|_| Node::default()).collect(), checker: Whitebox::new(), time: 0 };
         (0..NODES).for_each(|node| cluster.come_back(node, true));
         cluster
     }
 
-    fn say(&mut self, node: usize, event: Event) {
+    fn emit(&mut self, node: usize, event: Event) {
         self.time += 1;
-        self.judge.observe(self.time, NodeId(node as u32 + 1), &event);
+        self.checker.observe(self.time, NodeId(node as u32 + 1), &event);
     }
 
     fn come_back(&mut self, at: usize, starts: bool) {
@@ -76,11 +76,11 @@ impl Cluster {
             applied: Index(node.checkpoint as u64),
             last: Index(node.log.len() as u64),
         };
-        self.say(at, event);
+        self.emit(at, event);
         let voters = (0..NODES).map(|node| (NodeId(node as u32 + 1), replica(node))).collect();
-        self.say(at, Event::Configured { group: GROUP, index: Index(0), voters, outgoing: Vec::new() });
+        self.emit(at, Event::Configured { group: GROUP, index: Index(0), voters, outgoing: Vec::new() });
         if starts {
-            self.say(at, Event::Started);
+            self.emit(at, Event::Started);
             let node = &mut self.nodes[at];
             node.durable = node.log.clone();
             node.pending.clear();
@@ -93,7 +93,7 @@ impl Cluster {
         node.log.push(term);
         node.pending.push_back((index, term));
         let digest = index as u64 * 1_000 + term;
-        self.say(at, Event::Appended { group: GROUP, index: Index(index as u64), term: Term(term), digest });
+        self.emit(at, Event::Appended { group: GROUP, index: Index(index as u64), term: Term(term), digest });
     }
 
     /// Takes part in `term`, for `vote`.
@@ -102,9 +102,9 @@ impl Cluster {
         let led = std::mem::take(&mut node.leads) && node.term < term;
         (node.term, node.vote) = (term, vote);
         if led {
-            self.say(at, Event::Deposed { group: GROUP, term: Term(term) });
+            self.emit(at, Event::Deposed { group: GROUP, term: Term(term) });
         }
-        self.say(at, Event::HardStatePersisted { group: GROUP, term: Term(term), vote: ReplicaId(vote) });
+        self.emit(at, Event::HardStatePersisted { group: GROUP, term: Term(term), vote: ReplicaId(vote) });
     }
 
     fn elect(&mut self, at: usize, other: usize) {
@@ -119,7 +119,7 @@ impl Cluster {
         self.adopt(at, term, replica(at).0);
         self.adopt(other, term, replica(at).0);
         (self.nodes[at].leads, self.nodes[at].served) = (true, false);
-        self.say(at, Event::Elected { group: GROUP, term: Term(term) });
+        self.emit(at, Event::Elected { group: GROUP, term: Term(term) });
         self.append(at, self.nodes[at].log.len() + 1, term);
     }
 
@@ -157,7 +157,7 @@ impl Cluster {
             last = Some((index, term));
         }
         if let Some((index, term)) = last {
-            self.say(at, Event::Persisted { group: GROUP, index: Index(index as u64), term: Term(term) });
+            self.emit(at, Event::Persisted { group: GROUP, index: Index(index as u64), term: Term(term) });
         }
     }
 
@@ -197,7 +197,7 @@ impl Cluster {
             let chain = |sum: u64, term: &u64| sum.wrapping_mul(31).wrapping_add(*term);
             let digest =
                 node.log[..index].iter().fold(if bug == Some(Bug::ApplyReadsName) { at as u64 } else { 7 }, chain);
-            self.say(
+            self.emit(
                 at,
                 Event::Applied {
                     group: GROUP,
@@ -209,7 +209,7 @@ impl Cluster {
                 },
             );
             if serves {
-                self.say(at, Event::Serving { group: GROUP, term: Term(term) });
+                self.emit(at, Event::Serving { group: GROUP, term: Term(term) });
             }
         }
     }
@@ -220,7 +220,7 @@ impl Cluster {
         let applied = Index(node.applied as u64);
         // A checkpoint names only what the journal before it made durable.
         self.sync(at, usize::MAX);
-        self.say(at, Event::Checkpointed { group: GROUP, applied });
+        self.emit(at, Event::Checkpointed { group: GROUP, applied });
     }
 
     /// A power loss that leaves `kept` of the writes in flight, and another one before the start if asked for.
@@ -234,7 +234,7 @@ impl Cluster {
     }
 
     fn fall(&mut self, at: usize, kept: usize) {
-        self.judge.crashed(NodeId(at as u32 + 1));
+        self.checker.crashed(NodeId(at as u32 + 1));
         let (bug, node) = (self.bug, &mut self.nodes[at]);
         node.pending.truncate(kept);
         if bug == Some(Bug::VoteForgotten) {
@@ -284,7 +284,7 @@ proptest! {
         for action in actions {
             cluster.act(action);
         }
-        prop_assert!(cluster.judge.is_clean(), "{:#?}", cluster.judge.violations());
+        prop_assert!(cluster.checker.is_clean(), "{:#?}", cluster.checker.violations());
     }
 }
 
@@ -295,7 +295,7 @@ fn run(bug: Option<Bug>, actions: usize) -> Cluster {
     for _ in 0..actions {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         cluster.act(((state >> 40) as u8, (state >> 48) as u8, (state >> 56) as u8));
-        if !cluster.judge.is_clean() {
+        if !cluster.checker.is_clean() {
             break;
         }
     }
@@ -306,7 +306,7 @@ fn run(bug: Option<Bug>, actions: usize) -> Cluster {
 fn a_long_run_gets_somewhere_and_breaks_nothing() {
     let cluster = run(None, 20_000);
     let node = cluster.nodes.iter().max_by_key(|node| node.commit).expect("there are nodes");
-    assert!(cluster.judge.is_clean(), "{:#?}", cluster.judge.violations());
+    assert!(cluster.checker.is_clean(), "{:#?}", cluster.checker.violations());
     assert!(node.commit > 100 && node.term > 20, "commit {}, term {}", node.commit, node.term);
 }
 
@@ -321,7 +321,7 @@ fn each_planted_bug_is_found_by_the_promise_it_breaks_first() {
         (Bug::SyncLies, "durable-lost"),
         (Bug::ApplyReadsName, "divergence"),
     ] {
-        let found = run(Some(bug), 20_000).judge.violations();
+        let found = run(Some(bug), 20_000).checker.violations();
         assert_eq!(found.first().map(|violation| violation.kind), Some(expected), "{bug:?}: {found:#?}");
     }
 }

@@ -7,12 +7,12 @@ use tidelog_core::id::{Index, NodeId};
 use tidelog_properties::whitebox::Whitebox;
 
 /// What is wrong with a log of these numbers and rulings, which two brokers apply one after the other.
-fn wrong(log: &[(u64, CommandOutcome)]) -> Vec<String> {
+fn violations_of(log: &[(u64, CommandOutcome)]) -> Vec<String> {
     let mut whitebox = Whitebox::new();
     for node in [NodeId(1), NodeId(2)] {
-        for (index, (sequence, ruling)) in (1..).zip(log) {
+        for (index, (sequence, outcome)) in (1..).zip(log) {
             let origin = Origin { node: NodeId(3), boot: 1, sequence: *sequence };
-            whitebox.observe(index, node, &Event::Commanded { index: Index(index), origin, ruling: *ruling });
+            whitebox.observe(index, node, &Event::Commanded { index: Index(index), origin, ruling: *outcome });
         }
     }
     whitebox.violations().iter().map(|violation| violation.kind.to_string()).collect()
@@ -27,15 +27,15 @@ fn a_command_may_stand_in_the_log_often_and_is_decided_once() {
         (7, CommandOutcome::Repeated),
         (8, CommandOutcome::Stands),
     ];
-    assert!(wrong(&once).is_empty());
+    assert!(violations_of(&once).is_empty());
     for first in [CommandOutcome::Decided, CommandOutcome::Stands] {
-        assert_eq!(wrong(&[(7, first), (7, CommandOutcome::Decided)]), ["command-twice"]);
+        assert_eq!(violations_of(&[(7, first), (7, CommandOutcome::Decided)]), ["command-twice"]);
     }
 }
 
 #[test]
 fn a_new_command_is_taken_for_a_repetition_only_behind_many_later_ones_of_its_disk() {
-    let behind = |by| wrong(&[(7 + by, CommandOutcome::Decided), (7, CommandOutcome::Repeated)]);
+    let behind = |by| violations_of(&[(7 + by, CommandOutcome::Decided), (7, CommandOutcome::Repeated)]);
     assert!(behind(ORIGIN_WINDOW).is_empty());
     assert_eq!(behind(ORIGIN_WINDOW - 1), ["command-ignored"]);
     assert_eq!(behind(1 << 40), ["command-ignored"]);

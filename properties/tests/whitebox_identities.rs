@@ -7,18 +7,18 @@ use tidelog_properties::violation::kinds;
 use tidelog_properties::whitebox::Whitebox;
 
 struct Script {
-    judge: Whitebox,
+    checker: Whitebox,
     time: u64,
 }
 
 impl Script {
     fn new() -> Self {
-        Self { judge: Whitebox::new(), time: 0 }
+        Self { checker: Whitebox::new(), time: 0 }
     }
 
-    fn say(&mut self, node: u32, event: Event) -> &mut Self {
+    fn emit(&mut self, node: u32, event: Event) -> &mut Self {
         self.time += 1;
-        self.judge.observe(self.time, NodeId(node), &event);
+        self.checker.observe(self.time, NodeId(node), &event);
         self
     }
 
@@ -32,7 +32,7 @@ impl Script {
         let seat = |(node, disk): (u32, u8)| (NodeId(node), self::directory(disk), ReplicaId(u64::from(node)));
         let members = (1..).zip(disks).map(seat).collect();
         let cluster = ClusterId([cluster; 16]);
-        self.say(
+        self.emit(
             node,
             Event::Chartered { cluster, directory, replica: ReplicaId(replica), members, level: FeatureLevel::FIRST },
         )
@@ -48,17 +48,17 @@ impl Script {
             applied: Index(0),
             last: Index(0),
         };
-        self.say(node, event)
+        self.emit(node, event)
     }
 
     fn wiped(&mut self, node: u32) -> &mut Self {
-        self.judge.crashed(NodeId(node));
-        self.judge.wiped(NodeId(node));
+        self.checker.crashed(NodeId(node));
+        self.checker.wiped(NodeId(node));
         self
     }
 
-    fn breaks(&self, expected: &[&str]) {
-        let violations = self.judge.violations();
+    fn assert_violations(&self, expected: &[&str]) {
+        let violations = self.checker.violations();
         assert_eq!(kinds(&violations), expected, "{violations:#?}");
     }
 }
@@ -75,11 +75,11 @@ fn members_that_come_back_and_observers_break_nothing() {
     for _ in 0..2 {
         for node in 1..=3 {
             script.member(node, 1, DISKS).recovers(node, 0, u64::from(node), 0);
-            script.judge.crashed(NodeId(node));
+            script.checker.crashed(NodeId(node));
         }
     }
     script.wiped(2).chartered(2, 1, directory(22), 0, DISKS);
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }
 
 #[test]
@@ -87,14 +87,14 @@ fn a_member_on_another_disk_reuses_an_identity() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).member(2, 1, DISKS).wiped(2);
     script.chartered(2, 1, directory(22), 2, DISKS);
-    script.breaks(&["identity-reused"]);
+    script.assert_violations(&["identity-reused"]);
 }
 
 #[test]
 fn a_member_that_never_spoke_has_its_identity_all_the_same() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).chartered(2, 1, directory(22), 2, DISKS);
-    script.breaks(&["identity-reused"]);
+    script.assert_violations(&["identity-reused"]);
 }
 
 #[test]
@@ -102,14 +102,14 @@ fn a_partition_replica_on_another_disk_reuses_an_identity() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).recovers(1, 7, 30, 0).wiped(1);
     script.chartered(1, 1, directory(21), 4, DISKS).recovers(1, 7, 30, 0);
-    script.breaks(&["identity-reused"]);
+    script.assert_violations(&["identity-reused"]);
 }
 
 #[test]
 fn two_clusters_of_the_same_disks_overlap() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).member(2, 2, [21, 12, 13]);
-    script.breaks(&["charters-overlap"]);
+    script.assert_violations(&["charters-overlap"]);
 }
 
 /// A founder that was wiped before another broker took its charter founds another cluster of the others' disks; what it alone had
@@ -118,10 +118,10 @@ fn two_clusters_of_the_same_disks_overlap() {
 fn a_charter_is_gone_with_its_disk() {
     let mut script = Script::new();
     script.member(1, 1, DISKS).recovers(1, 0, 1, 0);
-    script.say(1, Event::HardStatePersisted { group: RaftGroupId(0), term: Term(3), vote: ReplicaId(1) });
+    script.emit(1, Event::HardStatePersisted { group: RaftGroupId(0), term: Term(3), vote: ReplicaId(1) });
     script.wiped(1);
     for node in 1..=3 {
         script.member(node, 2, [21, 12, 13]).recovers(node, 0, u64::from(node), 0);
     }
-    script.breaks(&[]);
+    script.assert_violations(&[]);
 }

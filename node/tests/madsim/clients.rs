@@ -86,7 +86,7 @@ impl Desk {
 
     /// What is wrong with what clients saw.
     pub(crate) fn judge(&self) -> Vec<String> {
-        let violations = self.shared(|shared, _| tidelog_properties::judge(&shared.history));
+        let violations = self.shared(|shared, _| tidelog_properties::check_history(&shared.history));
         violations.iter().map(ToString::to_string).collect()
     }
 

@@ -1,122 +1,130 @@
-//! Order of writes: of one producer as it sent them, and of all by real time.
+//! Checks that records are stored in the order in which they were sent.
 //!
-//! - `nonmonotonic-send`: two acknowledged values of one producer stand the wrong way round.
-//! - `order`: the same where one of them was not acknowledged (acks=0, or an unknown outcome) and yet is read.
-//! - `real-time-order`: a value sent after another producer's was acknowledged stands before it.
+//! - `nonmonotonic-send`: two acknowledged values of one producer are stored in reverse order.
+//! - `order`: the same, but one of the values was read without having been acknowledged (acks=0, or an unknown
+//!   outcome).
+//! - `real-time-order`: a value is stored before another producer's value that was acknowledged before it was sent.
 //!
-//! Sends of one producer are ordered if one ended before the other began; idempotent ones, and those with acks=0, also if they
-//! share a session. An unknown send without idempotence may land at any time after it began.
+//! Two sends of one producer are ordered if the first completed before the second was invoked. Idempotent sends and
+//! sends with acks=0 are also ordered if they share a session. A non-idempotent send with an unknown outcome may be
+//! appended at any time after its invocation.
 
 use std::collections::BTreeMap;
 
 use super::view::{Partition, Sent, View};
-use crate::violation::Verdict;
+use crate::violation::Violations;
 
-/// A value that stands somewhere, which later ones must not undercut.
+/// A send and its offset. Sends that are ordered after it must not have a lower offset.
 #[derive(Clone, Copy)]
-struct Mark<'a> {
-    place: i64,
+struct Written<'a> {
+    offset: i64,
     sent: Sent<'a>,
 }
 
-fn raise<'a>(mark: Option<Mark<'a>>, new: Mark<'a>) -> Option<Mark<'a>> {
-    mark.filter(|mark| mark.place >= new.place).or(Some(new))
+fn higher<'a>(written: Option<Written<'a>>, new: Written<'a>) -> Option<Written<'a>> {
+    written.filter(|written| written.offset >= new.offset).or(Some(new))
 }
 
-/// The highest acknowledged place, and the highest of any other producer.
+/// The acknowledged send with the highest offset, and the highest one from any other producer.
 #[derive(Default)]
 struct Top<'a> {
-    first: Option<Mark<'a>>,
-    second: Option<Mark<'a>>,
+    first: Option<Written<'a>>,
+    second: Option<Written<'a>>,
 }
 
 impl<'a> Top<'a> {
-    fn add(&mut self, new: Mark<'a>) {
+    fn add(&mut self, new: Written<'a>) {
         let producer = new.sent.send.producer;
         match self.first {
-            Some(first) if first.sent.send.producer == producer => self.first = raise(self.first, new),
-            Some(first) if first.place < new.place => {
+            Some(first) if first.sent.send.producer == producer => self.first = higher(self.first, new),
+            Some(first) if first.offset < new.offset => {
                 self.second = Some(first);
                 self.first = Some(new);
             }
             Some(_) => {
-                // The second is of any producer but the first's.
-                self.second = raise(self.second, new);
+                // `second` never has the same producer as `first`.
+                self.second = higher(self.second, new);
             }
             None => self.first = Some(new),
         }
     }
 
-    fn of_others(&self, producer: u64) -> Option<Mark<'a>> {
-        self.first.filter(|mark| mark.sent.send.producer != producer).or(self.second)
+    fn of_others(&self, producer: u64) -> Option<Written<'a>> {
+        self.first.filter(|written| written.sent.send.producer != producer).or(self.second)
     }
 }
 
-pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, verdict: &mut Verdict, looks: &mut u64) {
+pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
     let mut moments = Vec::with_capacity(partition.sends.len() * 2);
     for (at, sent) in partition.sends.iter().enumerate() {
         moments.push((sent.record.invoked.seq, false, at));
-        if let (Some((moment, _)), Some(_)) = (&sent.record.completed, sent.ended_well()) {
+        if let (Some((moment, _)), Some(_)) = (&sent.record.completed, sent.success()) {
             moments.push((moment.seq, true, at));
         }
     }
     moments.sort_unstable();
     let mut top = Top::default();
-    let mut ended: BTreeMap<u64, Mark<'_>> = BTreeMap::new();
-    let mut sessions: BTreeMap<(u64, u64, bool), Mark<'_>> = BTreeMap::new();
+    let mut ended: BTreeMap<u64, Written<'_>> = BTreeMap::new();
+    let mut sessions: BTreeMap<(u64, u64, bool), Written<'_>> = BTreeMap::new();
     for (_, is_end, at) in moments {
-        *looks += 1;
+        *work += 1;
         let sent = partition.sends[at];
-        let Some(place) = partition.place(&sent) else { continue };
-        let mark = Mark { place, sent };
+        let Some(offset) = partition.offset_of(&sent) else { continue };
+        let written = Written { offset, sent };
         let producer = sent.send.producer;
         if is_end {
             if sent.acknowledged() {
-                top.add(mark);
-                ended.entry(producer).and_modify(|old| *old = raise(Some(*old), mark).unwrap_or(mark)).or_insert(mark);
+                top.add(written);
+                ended
+                    .entry(producer)
+                    .and_modify(|old| *old = higher(Some(*old), written).unwrap_or(written))
+                    .or_insert(written);
             }
             continue;
         }
         let mut before = ended.get(&producer).copied();
         if sent.send.idempotent || sent.send.acks == 0 {
             let session = (producer, sent.send.session, sent.send.idempotent);
-            before = sessions.get(&session).copied().map_or(before, |mark| raise(before, mark));
-            sessions.entry(session).and_modify(|old| *old = raise(Some(*old), mark).unwrap_or(mark)).or_insert(mark);
+            before = sessions.get(&session).copied().map_or(before, |written| higher(before, written));
+            sessions
+                .entry(session)
+                .and_modify(|old| *old = higher(Some(*old), written).unwrap_or(written))
+                .or_insert(written);
         }
-        report(view, partition, verdict, mark, before, top.of_others(producer));
+        report(view, partition, violations, written, before, top.of_others(producer));
     }
 }
 
 fn report(
     view: &View<'_>,
     partition: &Partition<'_>,
-    verdict: &mut Verdict,
-    mark: Mark<'_>,
-    before: Option<Mark<'_>>,
-    others: Option<Mark<'_>>,
+    violations: &mut Violations,
+    written: Written<'_>,
+    before: Option<Written<'_>>,
+    others: Option<Written<'_>>,
 ) {
     let name = partition.name();
-    let (value, place) = (mark.sent.send.value, mark.place);
-    if let Some(before) = before.filter(|before| before.place > place) {
-        let both = before.sent.acknowledged() && mark.sent.acknowledged();
-        verdict.add(if both { "nonmonotonic-send" } else { "order" }, name.clone(), || {
+    let (value, offset) = (written.sent.send.value, written.offset);
+    if let Some(before) = before.filter(|before| before.offset > offset) {
+        let both = before.sent.acknowledged() && written.sent.acknowledged();
+        violations.add(if both { "nonmonotonic-send" } else { "order" }, name.clone(), || {
             (
                 format!(
-                    "Producer {} sent value {} before value {value}, and in {name} they stand the other way round, at {} and {place}.",
-                    mark.sent.send.producer, before.sent.send.value, before.place
+                    "Producer {} sent value {} before value {value}, and in {name} they stand the other way round, at {} and {offset}.",
+                    written.sent.send.producer, before.sent.send.value, before.offset
                 ),
-                vec![view.line(before.sent.id), view.line(mark.sent.id)],
+                vec![view.line(before.sent.id), view.line(written.sent.id)],
             )
         });
     }
-    if let Some(earlier) = others.filter(|earlier| earlier.place > place) {
-        verdict.add("real-time-order", name.clone(), || {
+    if let Some(earlier) = others.filter(|earlier| earlier.offset > offset) {
+        violations.add("real-time-order", name.clone(), || {
             (
                 format!(
-                    "Value {value} was sent to {name} after value {} had been acknowledged, and stands before it, at {place} and not after {}.",
-                    earlier.sent.send.value, earlier.place
+                    "Value {value} was sent to {name} after value {} had been acknowledged, and stands before it, at {offset} and not after {}.",
+                    earlier.sent.send.value, earlier.offset
                 ),
-                vec![view.line(earlier.sent.id), view.line(mark.sent.id)],
+                vec![view.line(earlier.sent.id), view.line(written.sent.id)],
             )
         });
     }

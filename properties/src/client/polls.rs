@@ -1,20 +1,23 @@
-//! A consumer reads forward, and leaves nothing out.
+//! Checks that each consumer reads in offset order and skips no records.
 //!
-//! Its position begins where an assignment's first poll or a seek puts it, and moves past what it reads. A record below the
-//! position is `nonmonotonic-poll`; a jump over an offset that any consumer ever read is `poll-skip`.
+//! A consumer's position is set by a seek or by the first poll after an assignment, and advances past each record that
+//! it reads. A record below the position is `nonmonotonic-poll`. Skipping an offset that any consumer has read is
+//! `poll-skip`.
 
-use super::view::{Partition, Polled, Turn, View};
-use crate::violation::Verdict;
+use super::view::{ConsumerStep, Partition, Polled, View};
+use crate::violation::Violations;
 
-pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, verdict: &mut Verdict, looks: &mut u64) {
-    for (&consumer, turns) in &partition.turns {
+pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
+    for (&consumer, steps) in &partition.steps {
         let mut reader = Reader { view, partition, consumer, position: None, last: None };
-        for turn in turns {
-            *looks += 1;
-            match turn {
-                Turn::Assign => (reader.position, reader.last) = (None, None),
-                Turn::Seek(offset) => (reader.position, reader.last) = (Some(*offset).filter(|&o| o >= 0), None),
-                Turn::Polled(polled) => reader.poll(polled, verdict, looks),
+        for step in steps {
+            *work += 1;
+            match step {
+                ConsumerStep::Assign => (reader.position, reader.last) = (None, None),
+                ConsumerStep::Seek(offset) => {
+                    (reader.position, reader.last) = (Some(*offset).filter(|&o| o >= 0), None)
+                }
+                ConsumerStep::Polled(polled) => reader.poll(polled, violations, work),
             }
         }
     }
@@ -29,19 +32,19 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn poll(&mut self, polled: &Polled<'a>, verdict: &mut Verdict, looks: &mut u64) {
+    fn poll(&mut self, polled: &Polled<'a>, violations: &mut Violations, work: &mut u64) {
         let mut position = self.position.unwrap_or(polled.poll.from_offset);
         let mut inside = false;
         for seen in polled.records {
-            *looks += 1;
+            *work += 1;
             if seen.offset < position {
                 self.went_back(
                     polled,
-                    verdict,
+                    violations,
                     format!("read offset {} after everything below {position}", seen.offset),
                 );
             } else {
-                self.skipped(polled, verdict, position, seen.offset, inside);
+                self.skipped(polled, violations, position, seen.offset, inside);
                 position = seen.offset.saturating_add(1);
             }
             inside = true;
@@ -49,29 +52,29 @@ impl<'a> Reader<'a> {
         if polled.next < position {
             self.went_back(
                 polled,
-                verdict,
+                violations,
                 format!("had read everything below {position} and went on from {}", polled.next),
             );
         } else {
-            self.skipped(polled, verdict, position, polled.next, true);
+            self.skipped(polled, violations, position, polled.next, true);
         }
         self.position = Some(polled.next.max(position));
         self.last = Some(*polled);
     }
 
-    fn went_back(&self, polled: &Polled<'_>, verdict: &mut Verdict, what: String) {
+    fn went_back(&self, polled: &Polled<'_>, violations: &mut Violations, detail: String) {
         let name = self.partition.name();
-        verdict.add("nonmonotonic-poll", name.clone(), || {
-            (format!("Consumer {} of {name} went back: it {what}.", self.consumer), self.evidence(polled))
+        violations.add("nonmonotonic-poll", name.clone(), || {
+            (format!("Consumer {} of {name} went back: it {detail}.", self.consumer), self.evidence(polled))
         });
     }
 
-    fn skipped(&self, polled: &Polled<'_>, verdict: &mut Verdict, from: i64, to: i64, inside: bool) {
+    fn skipped(&self, polled: &Polled<'_>, violations: &mut Violations, from: i64, to: i64, inside: bool) {
         let Some(missed) = self.partition.known_between(from, to) else {
             return;
         };
         let name = self.partition.name();
-        verdict.add("poll-skip", name.clone(), || {
+        violations.add("poll-skip", name.clone(), || {
             let mut evidence = self.evidence(polled);
             evidence.extend(self.partition.seen.get(&missed).map(|there| self.view.seen_line(there.poll, missed)));
             let how = if inside { "within one poll" } else { "between two polls" };

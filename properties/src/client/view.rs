@@ -1,27 +1,27 @@
-//! A history sorted by partition, and what its polls say about each, gathered once for all checkers.
+//! An index of a history by partition, built once and shared by all client checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::client::SEQUENCE_BROKEN;
 
 use crate::history::{History, Op, OpId, Outcome, Poll, Record, Seen, Send, Which, name_of};
-use crate::violation::Verdict;
+use crate::violation::Violations;
 
-/// How Kafka names the error of an offset that a partition does not hold.
+/// Kafka's name for the error on a fetch offset outside the log.
 const OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
 
-/// A send and what became of it.
+/// A send and its outcome.
 #[derive(Clone, Copy)]
 pub(super) struct Sent<'a> {
     pub(super) id: OpId,
     pub(super) send: &'a Send,
     pub(super) record: &'a Record,
-    /// Whether what it was told was said by this life of the topic: a name may have led it elsewhere.
-    pub(super) here: bool,
+    /// Whether the outcome came from this incarnation of the topic. A send by name may have reached another one.
+    pub(super) same_incarnation: bool,
 }
 
 impl Sent<'_> {
-    /// Why it failed, if a broker refused the sequence of a batch that was next in line.
+    /// Returns the error if a broker rejected the sequence number of the producer's next batch.
     pub(super) fn broken_sequence(&self) -> Option<&str> {
         match &self.record.completed {
             Some((_, Outcome::Unknown { error } | Outcome::Failed { error })) => {
@@ -31,22 +31,23 @@ impl Sent<'_> {
         }
     }
 
-    /// Completed with `Sent`: with acks=0 this is no promise that anything was kept.
-    pub(super) fn ended_well(&self) -> Option<Option<i64>> {
+    /// Returns the reported offset, if any, of a send that completed with `Sent`. With acks=0, the record may still be
+    /// lost.
+    pub(super) fn success(&self) -> Option<Option<i64>> {
         match self.record.completed {
-            Some((_, Outcome::Sent { offset })) if self.here => Some(offset),
+            Some((_, Outcome::Sent { offset })) if self.same_incarnation => Some(offset),
             _ => None,
         }
     }
 
-    /// Whether the cluster promised to keep the value.
+    /// Whether the cluster guaranteed to keep the value.
     pub(super) fn acknowledged(&self) -> bool {
-        self.send.acks != 0 && self.ended_well().is_some()
+        self.send.acks != 0 && self.success().is_some()
     }
 
     /// The offset in the acknowledgement.
     pub(super) fn ack_offset(&self) -> Option<i64> {
-        if self.send.acks == 0 { None } else { self.ended_well().flatten() }
+        if self.send.acks == 0 { None } else { self.success().flatten() }
     }
 
     pub(super) fn failed(&self) -> bool {
@@ -54,7 +55,7 @@ impl Sent<'_> {
     }
 }
 
-/// A poll that returned.
+/// A successful poll.
 #[derive(Clone, Copy)]
 pub(super) struct Polled<'a> {
     pub(super) id: OpId,
@@ -64,17 +65,17 @@ pub(super) struct Polled<'a> {
     pub(super) next: i64,
 }
 
-/// A step of one consumer in one partition.
+/// An operation that sets or advances a consumer's position in a partition.
 #[derive(Clone, Copy)]
-pub(super) enum Turn<'a> {
+pub(super) enum ConsumerStep<'a> {
     Assign,
     Seek(i64),
     Polled(Polled<'a>),
 }
 
-/// A ListOffsets that was answered.
+/// A successful ListOffsets call.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct OffsetLookup<'a> {
     pub(super) id: OpId,
     pub(super) record: &'a Record,
     pub(super) which: Which,
@@ -82,23 +83,23 @@ pub(super) struct Asked<'a> {
     pub(super) timestamp: Option<i64>,
 }
 
-/// The first time an offset was seen.
+/// The first read of an offset.
 #[derive(Clone, Copy)]
-pub(super) struct Sighting {
+pub(super) struct Observation {
     pub(super) value: Option<u64>,
     pub(super) timestamp: i64,
     pub(super) poll: OpId,
 }
 
-/// Where a value was seen: its lowest offset, another if there is one, and whether a final read saw it.
+/// Where a value was read: its lowest offset, another offset if it is duplicated, and whether a final read returned it.
 #[derive(Clone, Copy)]
-pub(super) struct Spots {
+pub(super) struct Locations {
     pub(super) lowest: (i64, OpId),
     pub(super) other: Option<(i64, OpId)>,
     pub(super) in_final: bool,
 }
 
-/// Ranges of offsets, merged.
+/// Sorted, disjoint, half-open ranges of offsets.
 #[derive(Default)]
 pub(super) struct Ranges(Vec<(i64, i64)>);
 
@@ -121,33 +122,34 @@ impl Ranges {
     }
 }
 
-/// One partition of one life of a topic.
+/// One partition of one incarnation of a topic.
 #[derive(Default)]
 pub(super) struct Partition<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) sends: Vec<Sent<'a>>,
     pub(super) polls: Vec<Polled<'a>>,
-    pub(super) turns: BTreeMap<u64, Vec<Turn<'a>>>,
-    pub(super) asked: Vec<Asked<'a>>,
-    /// Polls that were told that their offset is out of range.
+    pub(super) steps: BTreeMap<u64, Vec<ConsumerStep<'a>>>,
+    pub(super) lookups: Vec<OffsetLookup<'a>>,
+    /// Polls that failed with `OFFSET_OUT_OF_RANGE`.
     pub(super) out_of_range: Vec<(OpId, &'a Poll, &'a Record)>,
     /// Every offset that any poll returned, ascending.
-    pub(super) seen: BTreeMap<i64, Sighting>,
-    /// The keys of `seen`, for counting.
+    pub(super) seen: BTreeMap<i64, Observation>,
+    /// The keys of `seen`, for access by position.
     pub(super) known: Vec<i64>,
-    pub(super) spots: BTreeMap<u64, Spots>,
-    /// Offsets that some poll passed, returned or not.
+    pub(super) locations: BTreeMap<u64, Locations>,
+    /// Offsets that a poll advanced past, whether or not it returned a record for them.
     pub(super) covered: Ranges,
-    /// Offsets that some final read passed.
+    /// Like `covered`, for final reads only.
     pub(super) covered_final: Ranges,
-    /// Below this offset records may go: by DeleteRecords, or anywhere by retention.
-    pub(super) may_start: i64,
-    /// Records below an offset were deleted, from this moment on.
-    pub(super) starts: Vec<(u64, i64, OpId)>,
-    /// Somebody asked for the topic's end.
+    /// Records below this offset may have been deleted by DeleteRecords. `i64::MAX` if the topic has retention.
+    pub(super) deletable_below: i64,
+    /// Successful DeleteRecords calls: the sequence number of the completion, the new log start offset, and the
+    /// operation.
+    pub(super) deletions: Vec<(u64, i64, OpId)>,
+    /// Whether the topic may have been deleted.
     pub(super) deleted: bool,
-    /// Other lives of the topic have its name: what bears the name alone says nothing for sure of this one.
+    /// Whether the topic was recreated, so that an operation by name may refer to another incarnation.
     pub(super) shares_name: bool,
 }
 
@@ -156,15 +158,18 @@ impl Partition<'_> {
         format!("{}/{}", self.topic, self.partition)
     }
 
-    /// Where a send's value stands, as far as clients were told: what was read counts more than what was acknowledged, unless only a
-    /// later copy of what was sent twice has been read.
-    pub(super) fn place(&self, sent: &Sent<'_>) -> Option<i64> {
-        let (read, told) = (self.spots.get(&sent.send.value).map(|spots| spots.lowest.0), sent.ack_offset());
-        match (read, told) {
-            (Some(read), Some(told)) if told < read && !sent.send.idempotent && !self.covered.contains(told) => {
-                Some(told)
+    /// Returns the offset of a send's value, as clients observed it.
+    ///
+    /// A read takes precedence over the acknowledgement, unless consumers have only read a later duplicate of a
+    /// non-idempotent send.
+    pub(super) fn offset_of(&self, sent: &Sent<'_>) -> Option<i64> {
+        let (read, acked) =
+            (self.locations.get(&sent.send.value).map(|locations| locations.lowest.0), sent.ack_offset());
+        match (read, acked) {
+            (Some(read), Some(acked)) if acked < read && !sent.send.idempotent && !self.covered.contains(acked) => {
+                Some(acked)
             }
-            (Some(place), _) | (None, Some(place)) => Some(place),
+            (Some(offset), _) | (None, Some(offset)) => Some(offset),
             (None, None) => None,
         }
     }
@@ -176,161 +181,163 @@ impl Partition<'_> {
     }
 }
 
-/// The whole history, sorted.
+/// The indexed history.
 pub(super) struct View<'a> {
     history: &'a History,
     pub(super) partitions: BTreeMap<(&'a str, i32), Partition<'a>>,
     pub(super) sends: BTreeMap<u64, Sent<'a>>,
     /// The first value sent with each key of a topic.
-    pub(super) homes: BTreeMap<(&'a str, u64), u64>,
-    /// Whether there was a phase of final reads: then everything must have been read.
+    pub(super) first_by_key: BTreeMap<(&'a str, u64), u64>,
+    /// Whether the history has final reads, in which case every acknowledged value must have been read.
     pub(super) final_reads: bool,
 }
 
-/// What concerns whole topics, and is settled only after the last operation of the history.
+/// Facts about whole topics, which can only be applied to partitions after the last operation is indexed.
 #[derive(Default)]
-struct Unsettled<'a> {
-    /// The labels of all lives of every topic that has several under one name.
-    lives: BTreeMap<&'a str, BTreeSet<&'a str>>,
+struct TopicFacts<'a> {
+    /// The incarnation labels of each recreated topic, by topic name.
+    incarnations: BTreeMap<&'a str, BTreeSet<&'a str>>,
     /// Topics with retention.
     retained: BTreeSet<&'a str>,
-    /// Topics whose end was asked for.
+    /// Topics that may have been deleted.
     deleted: BTreeSet<&'a str>,
-    /// Sends to a name that several lives of a topic bear.
-    astray: Vec<Sent<'a>>,
+    /// Sends to recreated topics.
+    ambiguous: Vec<Sent<'a>>,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(history: &'a History, verdict: &mut Verdict, looks: &mut u64) -> Self {
+    pub(super) fn new(history: &'a History, violations: &mut Violations, work: &mut u64) -> Self {
         let mut view = Self {
             history,
             partitions: BTreeMap::new(),
             sends: BTreeMap::new(),
-            homes: BTreeMap::new(),
+            first_by_key: BTreeMap::new(),
             final_reads: false,
         };
-        let mut unsettled = Unsettled { lives: lives(history), ..Unsettled::default() };
+        let mut facts = TopicFacts { incarnations: incarnations(history), ..TopicFacts::default() };
         for (at, record) in (0u64..).zip(history.records()) {
-            *looks += 1;
-            view.add(OpId(at), record, &mut unsettled, verdict);
+            *work += 1;
+            view.add(OpId(at), record, &mut facts, violations);
         }
         for partition in view.partitions.values_mut() {
-            if unsettled.retained.contains(partition.topic) {
-                partition.may_start = i64::MAX;
+            if facts.retained.contains(partition.topic) {
+                partition.deletable_below = i64::MAX;
             }
-            partition.deleted = unsettled.deleted.contains(partition.topic);
-            partition.shares_name = unsettled.lives.contains_key(name_of(partition.topic));
-            partition.digest_polls(looks);
+            partition.deleted = facts.deleted.contains(partition.topic);
+            partition.shares_name = facts.incarnations.contains_key(name_of(partition.topic));
+            partition.index_polls(work);
         }
-        view.place_astray(&unsettled, looks);
+        view.assign_ambiguous(&facts, work);
         view
     }
 
-    /// Sorts one operation into its partition.
-    fn add(&mut self, id: OpId, record: &'a Record, unsettled: &mut Unsettled<'a>, verdict: &mut Verdict) {
+    /// Adds one operation to the index of its partition.
+    fn add(&mut self, id: OpId, record: &'a Record, facts: &mut TopicFacts<'a>, violations: &mut Violations) {
         match (&record.op, record.completed.as_ref().map(|(_, outcome)| outcome)) {
             (Op::Send(send), None | Some(Outcome::Sent { .. } | Outcome::Failed { .. } | Outcome::Unknown { .. })) => {
-                self.add_send(Sent { id, send, record, here: true }, unsettled, verdict);
+                self.add_send(Sent { id, send, record, same_incarnation: true }, facts, violations);
             }
-            // It is unknown which life of the topic it was about.
+            // Without a label, the operation could refer to any incarnation of the topic.
             (
                 Op::Poll(Poll { topic, .. })
                 | Op::Assign { topic, .. }
                 | Op::Seek { topic, .. }
                 | Op::Offsets { topic, .. },
                 _,
-            ) if unsettled.lives.contains_key(topic.as_str()) => {}
+            ) if facts.incarnations.contains_key(topic.as_str()) => {}
             (Op::Poll(poll), Some(Outcome::Polled { records, next })) => {
                 let polled = Polled { id, poll, record, records, next: *next };
                 self.final_reads |= poll.is_final;
                 let partition = self.partition(&poll.topic, poll.partition);
                 partition.polls.push(polled);
-                partition.turns.entry(poll.consumer).or_default().push(Turn::Polled(polled));
+                partition.steps.entry(poll.consumer).or_default().push(ConsumerStep::Polled(polled));
             }
             (Op::Poll(poll), Some(Outcome::Failed { error })) if error.contains(OUT_OF_RANGE) => {
                 self.partition(&poll.topic, poll.partition).out_of_range.push((id, poll, record));
             }
             (Op::Poll(_), None | Some(Outcome::Failed { .. } | Outcome::Unknown { .. })) => {}
             (Op::Assign { consumer, topic, partition }, None | Some(Outcome::Done)) => {
-                self.partition(topic, *partition).turns.entry(*consumer).or_default().push(Turn::Assign);
+                self.partition(topic, *partition).steps.entry(*consumer).or_default().push(ConsumerStep::Assign);
             }
             (Op::Seek { consumer, topic, partition, offset }, None | Some(Outcome::Done)) => {
-                let turn = Turn::Seek(*offset);
-                self.partition(topic, *partition).turns.entry(*consumer).or_default().push(turn);
+                let step = ConsumerStep::Seek(*offset);
+                self.partition(topic, *partition).steps.entry(*consumer).or_default().push(step);
             }
             (Op::Offsets { topic, partition, which }, Some(Outcome::Offsets { offset, timestamp })) => {
-                let asked = Asked { id, record, which: *which, offset: *offset, timestamp: *timestamp };
-                self.partition(topic, *partition).asked.push(asked);
+                let lookup = OffsetLookup { id, record, which: *which, offset: *offset, timestamp: *timestamp };
+                self.partition(topic, *partition).lookups.push(lookup);
             }
             (Op::Offsets { .. }, None | Some(Outcome::Failed { .. } | Outcome::Unknown { .. })) => {}
             (
                 Op::CreateTopic { .. } | Op::DeleteTopic { .. } | Op::DeleteRecords { .. },
                 None | Some(Outcome::Done | Outcome::Failed { .. } | Outcome::Unknown { .. }),
-            ) => self.add_topic_change(id, record, unsettled),
-            (_, Some(_)) => self.odd(id, "An operation ended in a way that is not its own.", verdict),
+            ) => self.add_topic_change(id, record, facts),
+            (_, Some(_)) => self.unexplained(id, "An operation ended in a way that is not its own.", violations),
         }
     }
 
-    fn add_send(&mut self, sent: Sent<'a>, unsettled: &mut Unsettled<'a>, verdict: &mut Verdict) {
+    fn add_send(&mut self, sent: Sent<'a>, facts: &mut TopicFacts<'a>, violations: &mut Violations) {
         let Sent { id, send, .. } = sent;
         if !matches!(send.acks, -1..=1) {
-            self.odd(id, "A send asked for acknowledgements that Kafka does not know.", verdict);
+            self.unexplained(id, "A send asked for acknowledgements that Kafka does not know.", violations);
         }
         if self.sends.insert(send.value, sent).is_some() {
-            self.odd(id, "Two sends carry one value, so that nothing can be said of either.", verdict);
+            self.unexplained(id, "Two sends carry one value, so that nothing can be said of either.", violations);
         }
-        if unsettled.lives.contains_key(name_of(&send.topic)) {
-            unsettled.astray.push(sent);
+        if facts.incarnations.contains_key(name_of(&send.topic)) {
+            facts.ambiguous.push(sent);
             return;
         }
         if let Some(hash) = send.key_hash {
-            self.homes.entry((&send.topic, hash)).or_insert(send.value);
+            self.first_by_key.entry((&send.topic, hash)).or_insert(send.value);
         }
         self.partition(&send.topic, send.partition).sends.push(sent);
     }
 
-    /// Notes what an administrator's call lets go of: records by retention or DeleteRecords, or a whole topic.
-    fn add_topic_change(&mut self, id: OpId, record: &'a Record, unsettled: &mut Unsettled<'a>) {
+    /// Records which data an admin operation allows to disappear: records (by retention or DeleteRecords) or a whole
+    /// topic.
+    fn add_topic_change(&mut self, id: OpId, record: &'a Record, facts: &mut TopicFacts<'a>) {
         let failed = matches!(record.completed, Some((_, Outcome::Failed { .. })));
         match &record.op {
             Op::CreateTopic { topic, retention: true, .. } => {
-                unsettled.retained.insert(topic);
+                facts.retained.insert(topic);
             }
             Op::DeleteTopic { topic } if !failed => {
-                unsettled.deleted.insert(topic);
-                unsettled.deleted.extend(unsettled.lives.get(topic.as_str()).into_iter().flatten());
+                facts.deleted.insert(topic);
+                facts.deleted.extend(facts.incarnations.get(topic.as_str()).into_iter().flatten());
             }
             Op::DeleteRecords { topic, partition, before } if !failed => {
                 let partition = self.partition(topic, *partition);
-                partition.may_start = partition.may_start.max(*before);
+                partition.deletable_below = partition.deletable_below.max(*before);
                 if let Some((moment, Outcome::Done)) = &record.completed {
-                    partition.starts.push((moment.seq, *before, id));
+                    partition.deletions.push((moment.seq, *before, id));
                 }
             }
             _ => {}
         }
     }
 
-    fn odd(&self, id: OpId, sentence: &str, verdict: &mut Verdict) {
-        verdict.add("unexplained", "history".into(), || (sentence.into(), vec![self.line(id)]));
+    fn unexplained(&self, id: OpId, message: &str, violations: &mut Violations) {
+        violations.add("unexplained", "history".into(), || (message.into(), vec![self.line(id)]));
     }
 
-    /// Sorts the sends to names that several lives of a topic bear into the life they name, and those where their value was read.
-    fn place_astray(&mut self, unsettled: &Unsettled<'a>, looks: &mut u64) {
-        for sent in &unsettled.astray {
-            *looks += 1;
-            for life in unsettled.lives.get(name_of(&sent.send.topic)).into_iter().flatten() {
-                let here = *life == sent.send.topic;
-                if here {
-                    self.partition(life, sent.send.partition);
+    /// Assigns each send to a recreated topic to the incarnation in its label, and to any incarnation from which its
+    /// value was read.
+    fn assign_ambiguous(&mut self, facts: &TopicFacts<'a>, work: &mut u64) {
+        for sent in &facts.ambiguous {
+            *work += 1;
+            for incarnation in facts.incarnations.get(name_of(&sent.send.topic)).into_iter().flatten() {
+                let same_incarnation = *incarnation == sent.send.topic;
+                if same_incarnation {
+                    self.partition(incarnation, sent.send.partition);
                 }
-                let Some(partition) = self.partitions.get_mut(&(*life, sent.send.partition)) else {
+                let Some(partition) = self.partitions.get_mut(&(*incarnation, sent.send.partition)) else {
                     continue;
                 };
-                if here || partition.spots.contains_key(&sent.send.value) {
-                    partition.sends.push(Sent { here, ..*sent });
+                if same_incarnation || partition.locations.contains_key(&sent.send.value) {
+                    partition.sends.push(Sent { same_incarnation, ..*sent });
                     partition.shares_name = true;
-                    partition.deleted = unsettled.deleted.contains(life);
+                    partition.deleted = facts.deleted.contains(incarnation);
                 }
             }
         }
@@ -341,32 +348,32 @@ impl<'a> View<'a> {
         self.partitions.entry((topic, partition)).or_insert_with(make)
     }
 
-    /// One operation as a line of evidence.
+    /// Formats an operation as a line of evidence.
     pub(super) fn line(&self, id: OpId) -> String {
         view_line(self.history, id)
     }
 
-    /// One record of a poll as a line of evidence.
+    /// Formats one record of a poll as a line of evidence.
     pub(super) fn seen_line(&self, poll: OpId, offset: i64) -> String {
         let value = self.history.record(poll).and_then(|record| match &record.completed {
             Some((_, Outcome::Polled { records, .. })) => records.iter().find(|seen| seen.offset == offset),
             _ => None,
         });
-        let what = match value.map(|seen| seen.value) {
+        let description = match value.map(|seen| seen.value) {
             Some(Some(value)) => format!("value {value} at offset {offset}"),
             Some(None) => format!("something unreadable at offset {offset}"),
             None => format!("nothing at offset {offset}"),
         };
-        format!("{}; in it {what}", self.line(poll))
+        format!("{}; in it {description}", self.line(poll))
     }
 }
 
 impl Partition<'_> {
-    fn digest_polls(&mut self, looks: &mut u64) {
+    fn index_polls(&mut self, work: &mut u64) {
         let mut covered = Vec::new();
         let mut covered_final = Vec::new();
         for polled in &self.polls {
-            *looks += 1;
+            *work += 1;
             if polled.poll.from_offset < polled.next {
                 covered.push((polled.poll.from_offset, polled.next));
                 if polled.poll.is_final {
@@ -374,19 +381,19 @@ impl Partition<'_> {
                 }
             }
             for seen in polled.records {
-                *looks += 1;
-                let sighting = Sighting { value: seen.value, timestamp: seen.timestamp, poll: polled.id };
-                self.seen.entry(seen.offset).or_insert(sighting);
+                *work += 1;
+                let observation = Observation { value: seen.value, timestamp: seen.timestamp, poll: polled.id };
+                self.seen.entry(seen.offset).or_insert(observation);
                 let Some(value) = seen.value else { continue };
-                let here = (seen.offset, polled.id);
-                let fresh = Spots { lowest: here, other: None, in_final: false };
-                let spots = self.spots.entry(value).or_insert(fresh);
-                spots.in_final |= polled.poll.is_final;
-                if here.0 < spots.lowest.0 {
-                    spots.other = Some(spots.lowest);
-                    spots.lowest = here;
-                } else if here.0 > spots.lowest.0 && spots.other.is_none() {
-                    spots.other = Some(here);
+                let location = (seen.offset, polled.id);
+                let fresh = Locations { lowest: location, other: None, in_final: false };
+                let locations = self.locations.entry(value).or_insert(fresh);
+                locations.in_final |= polled.poll.is_final;
+                if location.0 < locations.lowest.0 {
+                    locations.other = Some(locations.lowest);
+                    locations.lowest = location;
+                } else if location.0 > locations.lowest.0 && locations.other.is_none() {
+                    locations.other = Some(location);
                 }
             }
         }
@@ -396,9 +403,9 @@ impl Partition<'_> {
     }
 }
 
-/// The labels of all lives of every topic that has several under one name.
-fn lives(history: &History) -> BTreeMap<&str, BTreeSet<&str>> {
-    let mut lives: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+/// Returns the incarnation labels of each recreated topic, by topic name.
+fn incarnations(history: &History) -> BTreeMap<&str, BTreeSet<&str>> {
+    let mut incarnations: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for record in history.records() {
         let label = match &record.op {
             Op::Send(Send { topic, .. })
@@ -412,13 +419,13 @@ fn lives(history: &History) -> BTreeMap<&str, BTreeSet<&str>> {
         };
         let name = name_of(label);
         if name != label {
-            lives.entry(name).or_default().insert(label);
+            incarnations.entry(name).or_default().insert(label);
         }
     }
-    lives
+    incarnations
 }
 
-/// A time in microseconds as seconds.
+/// Formats microseconds as seconds.
 fn seconds(time: u64) -> String {
     format!("{}.{:06}s", time / 1_000_000, time % 1_000_000)
 }
@@ -427,7 +434,7 @@ fn view_line(history: &History, id: OpId) -> String {
     let Some(record) = history.record(id) else {
         return format!("operation {}", id.0);
     };
-    let what = match &record.op {
+    let description = match &record.op {
         Op::Send(send) => format!(
             "producer {} sends value {} to {}/{} (acks={}{})",
             send.producer,
@@ -474,5 +481,5 @@ fn view_line(history: &History, id: OpId) -> String {
         }
     };
     let retries = if record.retries > 0 { format!(", retried {} times", record.retries) } else { String::new() };
-    format!("{} process {}: {what}{retries}; {end}", seconds(record.invoked.time), record.process.0)
+    format!("{} process {}: {description}{retries}; {end}", seconds(record.invoked.time), record.process.0)
 }

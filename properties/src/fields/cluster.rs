@@ -1,4 +1,4 @@
-//! Metadata, DescribeCluster, DescribeQuorum and ApiVersions: which brokers there are, what they lead, and what they serve.
+//! Checks Metadata, DescribeCluster, DescribeQuorum and ApiVersions responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,130 +10,144 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, SUPPORTED};
 
-use super::{Fields, Groups, Line, Topic, is};
+use super::{Connection, Fields, Groups, Topic, expect_eq};
 
-/// The value of the authorized operations when the client did not ask for them.
-const NOT_ASKED: i32 = i32::MIN;
+/// The value of an authorized operations field that the client did not request.
+const NOT_REQUESTED: i32 = i32::MIN;
 
-/// What was said of the cluster.
+/// Cluster metadata from earlier responses.
 #[derive(Debug, Default)]
-pub(super) struct Said {
+pub(super) struct ClusterInfo {
     id: Option<String>,
-    /// Where each broker listens, as it was said first: no broker of a run moves.
+    /// The first reported address of each broker. Addresses do not change during a run.
     addresses: BTreeMap<i32, (String, i32)>,
-    /// How many brokers there were last on a connection: none is ever struck off.
-    brokers: BTreeMap<Line, usize>,
-    /// The epoch of the controller's leader, and what it had committed.
-    quorum: BTreeMap<Line, (i32, i64)>,
+    /// The last reported broker count on each connection. Brokers are never unregistered.
+    brokers: BTreeMap<Connection, usize>,
+    /// The last reported leader epoch and high watermark of the controller quorum on each connection.
+    quorum: BTreeMap<Connection, (i32, i64)>,
 }
 
-impl Said {
-    /// Connections are gone.
-    pub(super) fn forget(&mut self, gone: impl Fn(&Line) -> bool) {
-        self.brokers.retain(|line, _| !gone(line));
-        self.quorum.retain(|line, _| !gone(line));
+impl ClusterInfo {
+    /// Drops the state of closed connections.
+    pub(super) fn forget(&mut self, gone: impl Fn(&Connection) -> bool) {
+        self.brokers.retain(|connection, _| !gone(connection));
+        self.quorum.retain(|connection, _| !gone(connection));
     }
 
-    /// Judges a list of brokers: number, host and port.
-    fn brokers(&mut self, line: Line, told: &[(i32, &str, i32)]) -> Result<BTreeSet<i32>, String> {
-        let brokers: BTreeSet<i32> = told.iter().map(|broker| broker.0).collect();
-        is("the number of different brokers", brokers.len(), told.len())?;
-        for (node, host, port) in told {
+    /// Checks a list of (id, host, port) and returns the ids.
+    fn brokers(&mut self, connection: Connection, listed: &[(i32, &str, i32)]) -> Result<BTreeSet<i32>, String> {
+        let brokers: BTreeSet<i32> = listed.iter().map(|broker| broker.0).collect();
+        expect_eq("the number of different brokers", brokers.len(), listed.len())?;
+        for (node, host, port) in listed {
             if host.is_empty() || !(1..=65_535).contains(port) {
                 return Err(format!("broker {node} has no address"));
             }
-            self.is_at(*node, host, *port)?;
+            self.check_address(*node, host, *port)?;
             self.addresses.entry(*node).or_insert_with(|| ((*host).to_owned(), *port));
         }
-        let before = self.brokers.insert(line, told.len()).unwrap_or(0);
-        match told.len() < before {
-            true => Err(format!("{} brokers are told, and there were {before}", told.len())),
+        let before = self.brokers.insert(connection, listed.len()).unwrap_or(0);
+        match listed.len() < before {
+            true => Err(format!("{} brokers are told, and there were {before}", listed.len())),
             false => Ok(brokers),
         }
     }
 
-    /// Whether a broker is where it was said to be first, if that was said.
-    pub(super) fn is_at(&self, node: i32, host: &str, port: i32) -> Result<(), String> {
-        match self.addresses.get(&node).filter(|(known, at)| (known.as_str(), *at) != (host, port)) {
-            Some((known, at)) => Err(format!("broker {node} is said to be at {host}:{port}, and was at {known}:{at}")),
+    /// Checks that a broker's address equals its first reported address, if there is one.
+    pub(super) fn check_address(&self, node: i32, host: &str, port: i32) -> Result<(), String> {
+        match self
+            .addresses
+            .get(&node)
+            .filter(|(known_host, known_port)| (known_host.as_str(), *known_port) != (host, port))
+        {
+            Some((known_host, known_port)) => {
+                Err(format!("broker {node} is said to be at {host}:{port}, and was at {known_host}:{known_port}"))
+            }
             None => Ok(()),
         }
     }
 
-    /// Judges the id of a cluster of these brokers. One without any may come to nothing, if its founder loses its disk before another
-    /// broker has heard of it.
-    fn cluster(&mut self, told: &str, brokers: &BTreeSet<i32>) -> Result<(), String> {
+    /// Checks that the cluster id never changes. A cluster without registered brokers is exempt: it is abandoned if its
+    /// initial voter loses its disk before another broker learns of it.
+    fn cluster(&mut self, cluster_id: &str, brokers: &BTreeSet<i32>) -> Result<(), String> {
         if self.id.is_none() && brokers.is_empty() {
             return Ok(());
         }
-        is("its cluster", told, self.id.get_or_insert_with(|| told.to_owned()).as_str())
+        expect_eq("its cluster", cluster_id, self.id.get_or_insert_with(|| cluster_id.to_owned()).as_str())
     }
 }
 
 impl Fields {
-    /// The broker that was elected last to lead a group, and its epoch, if every broker has heard of it.
-    fn newest(&self, group: RaftGroupId, known: u64) -> Option<(i32, i32)> {
-        self.elected.get(&group).filter(|(.., at)| *at < known).map(|(node, epoch, _)| (*node, *epoch))
+    /// Returns the latest leader and its epoch, if the election is old enough for every broker to know of it.
+    fn newest(&self, group: RaftGroupId, settled_before: u64) -> Option<(i32, i32)> {
+        self.elected.get(&group).filter(|(.., at)| *at < settled_before).map(|(node, epoch, _)| (*node, *epoch))
     }
 
-    /// Whether this broker was elected in this epoch, whatever came after.
-    pub(super) fn won(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), String> {
+    /// Checks that `node` was elected in `epoch`, which need not be the latest epoch.
+    pub(super) fn check_leader(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), String> {
         match self.winners.get(&(group, epoch)) {
             Some(winner) if *winner == node => Ok(()),
             winner => Err(format!("{node} is said to lead in epoch {epoch}, and {winner:?} was elected in that")),
         }
     }
 
-    fn controller(&self, told: i32, brokers: &BTreeSet<i32>, known: u64) -> Result<(), String> {
-        if !(brokers.contains(&told) || (told == -1 && brokers.is_empty())) {
-            return Err(format!("controller {told} is none of its brokers"));
+    fn controller(&self, controller_id: i32, brokers: &BTreeSet<i32>, settled_before: u64) -> Result<(), String> {
+        if !(brokers.contains(&controller_id) || (controller_id == -1 && brokers.is_empty())) {
+            return Err(format!("controller {controller_id} is none of its brokers"));
         }
-        let elected = self.newest(RaftGroupId::CONTROLLER, known);
-        elected.map_or(Ok(()), |(node, _)| is("the controller", told, node))
+        let elected = self.newest(RaftGroupId::CONTROLLER, settled_before);
+        elected.map_or(Ok(()), |(node, _)| expect_eq("the controller", controller_id, node))
     }
 
     pub(super) fn metadata(
         &mut self,
-        line: Line,
-        asked: &MetadataRequest,
-        told: &MetadataResponse,
-        known: u64,
+        connection: Connection,
+        request: &MetadataRequest,
+        response: &MetadataResponse,
+        settled_before: u64,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        is("its throttle time", told.throttle_time_ms, 0)?;
-        let brokers: Vec<_> = told.brokers.iter().map(|it| (it.node_id, it.host.as_str(), it.port)).collect();
-        let brokers = self.cluster.brokers(line, &brokers)?;
-        self.controller(told.controller_id, &brokers, known)?;
-        self.cluster.cluster(told.cluster_id.as_deref().unwrap_or(""), &brokers)?;
-        if !asked.include_cluster_authorized_operations {
-            is("what may be done to the cluster", told.cluster_authorized_operations, NOT_ASKED)?;
+        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        let brokers: Vec<_> = response.brokers.iter().map(|it| (it.node_id, it.host.as_str(), it.port)).collect();
+        let brokers = self.cluster.brokers(connection, &brokers)?;
+        self.controller(response.controller_id, &brokers, settled_before)?;
+        self.cluster.cluster(response.cluster_id.as_deref().unwrap_or(""), &brokers)?;
+        if !request.include_cluster_authorized_operations {
+            expect_eq("what may be done to the cluster", response.cluster_authorized_operations, NOT_REQUESTED)?;
         }
-        for topic in &told.topics {
+        for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or("");
             let wanted = |want: &MetadataRequestTopic| {
                 want.name.as_deref() == Some(name)
                     || (topic.topic_id != TopicId::ZERO && want.topic_id == topic.topic_id)
             };
-            if asked.topics.as_ref().is_some_and(|all| !all.iter().any(wanted)) {
+            if request.topics.as_ref().is_some_and(|all| !all.iter().any(wanted)) {
                 return Err(format!("nobody asked for {name}"));
             }
-            if !asked.include_topic_authorized_operations {
-                is(format_args!("what may be done to {name}"), topic.topic_authorized_operations, NOT_ASKED)?;
+            if !request.include_topic_authorized_operations {
+                expect_eq(
+                    format_args!("what may be done to {name}"),
+                    topic.topic_authorized_operations,
+                    NOT_REQUESTED,
+                )?;
             }
             if topic.error_code != 0 {
-                is(format_args!("the number of partitions of {name}, which is not known,"), topic.partitions.len(), 0)?;
+                expect_eq(
+                    format_args!("the number of partitions of {name}, which is not known,"),
+                    topic.partitions.len(),
+                    0,
+                )?;
                 continue;
             }
             if topic.is_internal && !name.starts_with("__") {
                 return Err(format!("{name} is called internal"));
             }
             let replicas = topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len());
-            self.topics.stands(topic.topic_id, name, topic.partitions.len(), replicas)?;
+            self.topics.check_topic(topic.topic_id, name, topic.partitions.len(), replicas)?;
             for (next, partition) in (0..).zip(&topic.partitions) {
-                is("the next partition", partition.partition_index, next)?;
+                expect_eq("the next partition", partition.partition_index, next)?;
                 let group = groups(Topic::of(name, topic.topic_id), partition.partition_index);
-                let wrong = self.partition(line, partition, known, group);
-                wrong.map_err(|what| format!("{name}-{next} {what}"))?;
+                let checked = self.partition(connection, partition, settled_before, group);
+                checked.map_err(|problem| format!("{name}-{next} {problem}"))?;
             }
         }
         Ok(())
@@ -141,27 +155,27 @@ impl Fields {
 
     fn partition(
         &mut self,
-        line: Line,
-        told: &MetadataResponsePartition,
-        known: u64,
+        connection: Connection,
+        partition: &MetadataResponsePartition,
+        settled_before: u64,
         group: Option<RaftGroupId>,
     ) -> Result<(), String> {
-        let replicas: BTreeSet<i32> = told.replica_nodes.iter().copied().collect();
+        let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
         let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
-        if replicas.is_empty() || replicas.len() != told.replica_nodes.len() {
-            return Err(format!("is held by {:?}", told.replica_nodes));
+        if replicas.is_empty() || replicas.len() != partition.replica_nodes.len() {
+            return Err(format!("is held by {:?}", partition.replica_nodes));
         }
-        if !within(&told.isr_nodes) || !within(&told.offline_replicas) {
+        if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
             return Err(format!("is held by {replicas:?}, and others are called in sync or down"));
         }
-        let (leader, epoch, error) = (told.leader_id, told.leader_epoch, told.error_code);
+        let (leader, epoch, error) = (partition.leader_id, partition.leader_epoch, partition.error_code);
         if (leader == -1) != (error == ErrorCode::LeaderNotAvailable.code()) || (leader >= 0 && error != 0) {
             return Err(format!("is led by {leader}, beside error {error}"));
         }
         if leader == -1 {
-            // A broker that has just started hears of leaders soon.
-            let hears = self.started.get(&line.0).is_some_and(|at| *at < known);
-            return match group.filter(|_| hears).and_then(|group| self.newest(group, known)) {
+            // A broker that has just started may not know the leaders yet.
+            let has_settled = self.started.get(&connection.0).is_some_and(|at| *at < settled_before);
+            return match group.filter(|_| has_settled).and_then(|group| self.newest(group, settled_before)) {
                 Some((node, epoch)) if group.and_then(|group| self.campaigns.get(&group)) <= Some(&epoch) => {
                     Err(format!("is said to have no leader, and {node} was elected in epoch {epoch} long ago"))
                 }
@@ -172,12 +186,12 @@ impl Fields {
             return Err(format!("is held by {replicas:?}, and led by {leader} in epoch {epoch}"));
         }
         let Some(group) = group else { return Ok(()) };
-        self.won(group, leader, epoch)?;
-        let before = self.epochs.insert((line, group), epoch).unwrap_or(0);
+        self.check_leader(group, leader, epoch)?;
+        let before = self.epochs.insert((connection, group), epoch).unwrap_or(0);
         if epoch < before {
             return Err(format!("went back from epoch {before} to {epoch}"));
         }
-        match self.newest(group, known).filter(|elected| *elected != (leader, epoch)) {
+        match self.newest(group, settled_before).filter(|elected| *elected != (leader, epoch)) {
             Some((node, newest)) => Err(format!(
                 "is said to be led by {leader} in epoch {epoch}, and {node} was elected in {newest} long ago"
             )),
@@ -187,57 +201,62 @@ impl Fields {
 
     pub(super) fn describe_cluster(
         &mut self,
-        line: Line,
-        asked: &DescribeClusterRequest,
-        told: &DescribeClusterResponse,
-        known: u64,
+        connection: Connection,
+        request: &DescribeClusterRequest,
+        response: &DescribeClusterResponse,
+        settled_before: u64,
     ) -> Result<(), String> {
-        is("its throttle time", told.throttle_time_ms, 0)?;
-        is("the type of its endpoints", told.endpoint_type, asked.endpoint_type)?;
-        is("whether it tells what went wrong", told.error_message.is_some(), told.error_code != 0)?;
-        if told.error_code != 0 {
+        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("the type of its endpoints", response.endpoint_type, request.endpoint_type)?;
+        expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)?;
+        if response.error_code != 0 {
             return Ok(());
         }
-        let brokers: Vec<_> = told.brokers.iter().map(|it| (it.broker_id, it.host.as_str(), it.port)).collect();
-        let brokers = self.cluster.brokers(line, &brokers)?;
-        self.controller(told.controller_id, &brokers, known)?;
-        self.cluster.cluster(&told.cluster_id, &brokers)?;
-        let operations = told.cluster_authorized_operations != NOT_ASKED;
-        is("whether it tells what may be done", operations, asked.include_cluster_authorized_operations)
+        let brokers: Vec<_> = response.brokers.iter().map(|it| (it.broker_id, it.host.as_str(), it.port)).collect();
+        let brokers = self.cluster.brokers(connection, &brokers)?;
+        self.controller(response.controller_id, &brokers, settled_before)?;
+        self.cluster.cluster(&response.cluster_id, &brokers)?;
+        let operations = response.cluster_authorized_operations != NOT_REQUESTED;
+        expect_eq("whether it tells what may be done", operations, request.include_cluster_authorized_operations)
     }
 
     pub(super) fn quorum(
         &mut self,
-        line: Line,
-        asked: &DescribeQuorumRequest,
-        told: &DescribeQuorumResponse,
-        known: u64,
+        connection: Connection,
+        request: &DescribeQuorumRequest,
+        response: &DescribeQuorumResponse,
+        settled_before: u64,
     ) -> Result<(), String> {
-        is("whether it tells what went wrong", told.error_message.is_some(), told.error_code != 0)?;
-        if told.error_code != 0 {
+        expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)?;
+        if response.error_code != 0 {
             return Ok(());
         }
         let ports = |port: i16| i32::from(u16::from_be_bytes(port.to_be_bytes()));
-        let listeners = told.nodes.iter().flat_map(|node| node.listeners.iter().map(|it| (node.node_id, it)));
+        let listeners = response.nodes.iter().flat_map(|node| node.listeners.iter().map(|it| (node.node_id, it)));
         let nodes: Vec<_> = listeners.map(|(node, it)| (node, it.host.as_str(), ports(it.port))).collect();
-        self.cluster.brokers(line, &nodes)?;
-        let wanted = asked.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
-        let given = told.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
-        let (wanted, given): (Vec<_>, Vec<_>) = (wanted.collect(), given.collect());
-        is("the number of its partitions", given.len(), wanted.len())?;
-        for ((name, want), (told_name, data)) in wanted.into_iter().zip(given) {
-            if (name, want.partition_index) != (told_name, data.partition_index) {
-                return Err(format!("{told_name}-{} is told, and nobody asked for it", data.partition_index));
+        self.cluster.brokers(connection, &nodes)?;
+        let wanted = request.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
+        let returned = response.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
+        let (wanted, returned): (Vec<_>, Vec<_>) = (wanted.collect(), returned.collect());
+        expect_eq("the number of its partitions", returned.len(), wanted.len())?;
+        for ((name, want), (response_name, data)) in wanted.into_iter().zip(returned) {
+            if (name, want.partition_index) != (response_name, data.partition_index) {
+                return Err(format!("{response_name}-{} is told, and nobody asked for it", data.partition_index));
             }
-            self.members(line, data, known)?;
+            self.members(connection, data, settled_before)?;
         }
         Ok(())
     }
 
-    fn members(&mut self, line: Line, told: &DescribeQuorumPartitionState, known: u64) -> Result<(), String> {
-        let members = || told.current_voters.iter().chain(&told.observers);
-        let places: BTreeSet<_> = members().map(|it| (it.replica_id, it.replica_directory_id)).collect();
-        is("the number of different members", places.len(), members().count())?;
+    fn members(
+        &mut self,
+        connection: Connection,
+        state: &DescribeQuorumPartitionState,
+        settled_before: u64,
+    ) -> Result<(), String> {
+        let members = || state.current_voters.iter().chain(&state.observers);
+        let replicas: BTreeSet<_> = members().map(|it| (it.replica_id, it.replica_directory_id)).collect();
+        expect_eq("the number of different members", replicas.len(), members().count())?;
         if members().any(|it| it.replica_id < 1 || it.replica_directory_id == TopicId::ZERO || it.log_end_offset < -1) {
             return Err("a member is nobody, nowhere, or has less than nothing".to_owned());
         }
@@ -246,11 +265,11 @@ impl Fields {
         if let Some(DescribeQuorumReplica { replica_id, log_end_offset, .. }) = ahead {
             return Err(format!("broker {replica_id} is said to have entry {log_end_offset}, and never had it"));
         }
-        if told.current_voters.is_empty() {
+        if state.current_voters.is_empty() {
             return Err("nobody votes".to_owned());
         }
-        let (leader, epoch, committed) = (told.leader_id, told.leader_epoch, told.high_watermark);
-        let before = self.cluster.quorum.get(&line).copied().unwrap_or((0, 0));
+        let (leader, epoch, committed) = (state.leader_id, state.leader_epoch, state.high_watermark);
+        let before = self.cluster.quorum.get(&connection).copied().unwrap_or((0, 0));
         if committed < before.1 || (leader >= 0 && epoch < before.0.max(1)) {
             let (epoch_before, committed_before) = before;
             return Err(format!(
@@ -258,42 +277,42 @@ impl Fields {
             ));
         }
         if leader >= 0 {
-            self.won(RaftGroupId::CONTROLLER, leader, epoch)?;
+            self.check_leader(RaftGroupId::CONTROLLER, leader, epoch)?;
         }
-        self.cluster.quorum.insert(line, (epoch.max(before.0), committed));
-        let Some((node, newest)) = self.newest(RaftGroupId::CONTROLLER, known).filter(|_| leader >= 0) else {
+        self.cluster.quorum.insert(connection, (epoch.max(before.0), committed));
+        let Some((node, newest)) = self.newest(RaftGroupId::CONTROLLER, settled_before).filter(|_| leader >= 0) else {
             return Ok(());
         };
         if (leader, epoch) != (node, newest) {
             return Err(format!("{leader} is said to lead in epoch {epoch}, and {node} was elected in {newest}"));
         }
-        // Only the leader knows how far the others are.
+        // Only the leader knows the progress of the other voters.
         let has_all = |it: &&DescribeQuorumReplica| it.log_end_offset >= committed;
-        let holders = told.current_voters.iter().filter(has_all).count();
-        match NodeId(leader.unsigned_abs()) == line.0 && holders * 2 <= told.current_voters.len() {
+        let holders = state.current_voters.iter().filter(has_all).count();
+        match NodeId(leader.unsigned_abs()) == connection.0 && holders * 2 <= state.current_voters.len() {
             true => Err(format!("{committed} is said to be committed, and {holders} voters are said to have it")),
             false => Ok(()),
         }
     }
 }
 
-/// What a broker says that it serves; `known` is whether it knew the version of the question.
-pub(super) fn versions(told: &ApiVersionsResponse, known: bool) -> Result<(), String> {
-    is("its throttle time", told.throttle_time_ms, 0)?;
-    let error = if known { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
-    is("its error", told.error_code, error.code())?;
-    let served = told.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version));
+/// Checks the advertised API versions. `supported_version` is whether the broker supports the version of the request.
+pub(super) fn versions(response: &ApiVersionsResponse, supported_version: bool) -> Result<(), String> {
+    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    let error = if supported_version { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
+    expect_eq("its error", response.error_code, error.code())?;
+    let served = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version));
     match served.eq(SUPPORTED.iter().map(|(api, low, high)| (api.code(), *low, *high))) {
-        true => levels(told),
+        true => levels(response),
         false => Err("other versions are told than are served".to_owned()),
     }
 }
 
-/// What a broker says of the feature level.
-fn levels(told: &ApiVersionsResponse) -> Result<(), String> {
-    let in_force = told.finalized_features.iter().map(|feature| feature.max_version_level).max();
-    let known = told.supported_features.iter().map(|feature| feature.max_version).max();
-    match in_force <= known {
+/// Checks that the broker supports the finalized feature level.
+fn levels(response: &ApiVersionsResponse) -> Result<(), String> {
+    let finalized = response.finalized_features.iter().map(|feature| feature.max_version_level).max();
+    let supported = response.supported_features.iter().map(|feature| feature.max_version).max();
+    match finalized <= supported {
         true => Ok(()),
         false => Err("a feature level is in force that the broker does not know".to_owned()),
     }

@@ -1,4 +1,5 @@
-//! CreateTopics, DeleteTopics and DescribeConfigs: topics are what a client asked for, and stay that as long as they exist.
+//! Checks CreateTopics, DeleteTopics and DescribeConfigs responses: a topic has the partitions, replicas and configs
+//! that a client requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,35 +13,35 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::level::FeatureLevel;
 
-use super::{Fields, Groups, Topic, is};
+use super::{Fields, Groups, Topic, expect_eq};
 
-/// Where a value comes from: the topic, or the default.
+/// Config sources.
 const FROM_TOPIC: i8 = 1;
 const FROM_DEFAULT: i8 = 5;
-/// What has a configuration.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// What topics shall be, and what they were said to be.
+/// The requested and the reported state of topics.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    /// Every creation that was asked for, by name, whatever came of it.
+    /// Every requested creation by topic name, whether or not it succeeded.
     requested: BTreeMap<String, Vec<CreatableTopic>>,
-    /// Values that a config of a topic was to get later, whatever came of it; none is the default.
+    /// Every requested config change, whether or not it succeeded. `None` resets to the default.
     altered: BTreeMap<String, BTreeSet<(String, Option<String>)>>,
-    /// How many partitions a topic was to get later.
+    /// The partition counts requested by CreatePartitions.
     grown: BTreeMap<String, BTreeSet<usize>>,
-    /// The feature level may have been raised, and with it the defaults.
+    /// Whether the feature level may have been raised, which changes defaults.
     upgraded: bool,
-    /// Name, first partitions and replicas of each id: they never change.
+    /// The name, initial partition count and replication factor of each topic id. These never change.
     shapes: BTreeMap<TopicId, (String, usize, usize)>,
 }
 
 impl Topics {
-    /// A client asks for something.
-    pub(super) fn asked(&mut self, request: &RequestBody) {
+    /// Records the changes that a request may cause.
+    pub(super) fn on_request(&mut self, request: &RequestBody) {
         match request {
-            RequestBody::CreateTopics(create) => self.wished(create),
+            RequestBody::CreateTopics(create) => self.record_creation(create),
             RequestBody::IncrementalAlterConfigs(alter) if !alter.validate_only => {
                 for resource in &alter.resources {
                     let altered = self.altered.entry(resource.resource_name.clone()).or_default();
@@ -58,20 +59,19 @@ impl Topics {
         }
     }
 
-    /// Whether a config of a topic may have this value from this source, beside what it was created with.
+    /// Whether a config may have this value and source, apart from the value that the topic was created with.
     fn may_have(&self, name: &str, setting: &Definition, (value, source): (Option<&str>, i8)) -> bool {
         let altered = self.altered.get(name).into_iter().flatten().filter(|(key, _)| key == setting.name);
-        let once = |told| told == setting.default || told == setting.default_at(FeatureLevel::FIRST);
+        let is_default = |value| value == setting.default || value == setting.default_at(FeatureLevel::FIRST);
         match source {
             FROM_TOPIC if self.upgraded && setting.name == "retention.ms" && value == Some("-1") => true,
             FROM_TOPIC => altered.into_iter().any(|(_, wanted)| wanted.as_deref() == value),
-            // A default is of the level in force.
-            _ => source == FROM_DEFAULT && value.is_some_and(once),
+            // Defaults depend on the feature level.
+            _ => source == FROM_DEFAULT && value.is_some_and(is_default),
         }
     }
 
-    /// A client asks for topics.
-    fn wished(&mut self, request: &CreateTopicsRequest) {
+    fn record_creation(&mut self, request: &CreateTopicsRequest) {
         for topic in request.topics.iter().filter(|_| !request.validate_only) {
             let requested = self.requested.entry(topic.name.clone()).or_default();
             if !requested.contains(topic) {
@@ -80,12 +80,12 @@ impl Topics {
         }
     }
 
-    /// Whether a topic of this name is what a client asked for; true as well if no request for the name is known.
-    fn is_wished(&self, name: &str, fits: impl Fn(&CreatableTopic) -> bool) -> bool {
+    /// Whether a requested creation of `name` satisfies `fits`. Also true if no creation of `name` was recorded.
+    fn was_requested(&self, name: &str, fits: impl Fn(&CreatableTopic) -> bool) -> bool {
         self.requested.get(name).is_none_or(|requested| requested.iter().any(fits))
     }
 
-    /// Whether brokers may write the times of its records.
+    /// Whether the topic may use `LogAppendTime`.
     pub(super) fn may_stamp(&self, name: &str) -> bool {
         let stamps = |request: &CreatableTopic| {
             request.configs.iter().any(|config| config.value.as_deref() == Some("LogAppendTime"))
@@ -93,39 +93,40 @@ impl Topics {
         self.requested.get(name).is_some_and(|requested| requested.iter().any(stamps))
     }
 
-    /// A topic is said to stand; without an id it is not known which it is.
-    pub(super) fn stands(&mut self, id: TopicId, name: &str, parts: usize, replicas: usize) -> Result<(), String> {
+    /// Checks a reported topic against the requests and, if it has an id, against earlier reports of that id.
+    pub(super) fn check_topic(&mut self, id: TopicId, name: &str, parts: usize, replicas: usize) -> Result<(), String> {
         let grown = self.grown.get(name).is_some_and(|grown| grown.contains(&parts));
-        if !grown && !self.is_wished(name, |request| has_shape(request, parts, replicas)) {
+        if !grown && !self.was_requested(name, |request| has_shape(request, parts, replicas)) {
             return Err(format!("{name} has {parts} partitions of {replicas} replicas, and nobody asked for that"));
         }
         if id == TopicId::ZERO {
             return Ok(());
         }
-        let said = (name.to_owned(), parts, replicas);
-        let known = self.shapes.entry(id).or_insert_with(|| said.clone());
-        let same = *known == said || (grown && (&known.0, known.2) == (&said.0, said.2));
+        let reported = (name.to_owned(), parts, replicas);
+        let known = self.shapes.entry(id).or_insert_with(|| reported.clone());
+        let same = *known == reported || (grown && (&known.0, known.2) == (&reported.0, reported.2));
         match same || self.grown.contains_key(name) {
             true => Ok(()),
-            false => Err(format!("topic {id} is told as {said:?}, and was {known:?}")),
+            false => Err(format!("topic {id} is told as {reported:?}, and was {known:?}")),
         }
     }
 }
 
-/// Whether this is the shape that was asked for; -1 leaves it to the broker.
+/// Whether the partition count and replication factor match the request, in which -1 means the broker's default.
 fn has_shape(request: &CreatableTopic, partitions: usize, replicas: usize) -> bool {
-    let is = |wanted: i64, there: usize| wanted == -1 || usize::try_from(wanted) == Ok(there);
+    let matches = |wanted: i64, there: usize| wanted == -1 || usize::try_from(wanted) == Ok(there);
     let placed = !request.assignments.is_empty();
-    placed || (is(request.num_partitions.into(), partitions) && is(request.replication_factor.into(), replicas))
+    placed
+        || (matches(request.num_partitions.into(), partitions) && matches(request.replication_factor.into(), replicas))
 }
 
-/// What was asked for, each once, in its order.
-fn once<T: Ord + Copy>(asked: impl Iterator<Item = T>) -> Vec<T> {
+/// Removes duplicates, keeping the order.
+fn distinct<T: Ord + Copy>(items: impl Iterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
-    asked.filter(|one| seen.insert(*one)).collect()
+    items.filter(|one| seen.insert(*one)).collect()
 }
 
-/// The value that a topic of these settings has, and where it comes from.
+/// Returns the value and source of a config for a topic created by `request`.
 fn value_of<'a>(request: &'a CreatableTopic, setting: &Definition) -> (Option<&'a str>, i8) {
     let set = request.configs.iter().rev().find(|config| config.name == setting.name);
     set.map_or((Some(setting.default), FROM_DEFAULT), |config| (config.value.as_deref(), FROM_TOPIC))
@@ -134,18 +135,18 @@ fn value_of<'a>(request: &'a CreatableTopic, setting: &Definition) -> (Option<&'
 impl Fields {
     pub(super) fn created(
         &mut self,
-        asked: &CreateTopicsRequest,
-        told: &CreateTopicsResponse,
+        request: &CreateTopicsRequest,
+        response: &CreateTopicsResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        is("its throttle time", told.throttle_time_ms, 0)?;
-        let names = once(asked.topics.iter().map(|topic| topic.name.as_str()));
-        is("the number of its topics", told.topics.len(), names.len())?;
-        for (name, result) in names.into_iter().zip(&told.topics) {
-            is("the next topic", result.name.as_str(), name)?;
-            let request = asked.topics.iter().find(|topic| topic.name == name).expect("it is one of them");
-            let wrong = self.creation(request, result, asked.validate_only, groups);
-            wrong.map_err(|what| format!("of {name}, {what}"))?;
+        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        let names = distinct(request.topics.iter().map(|topic| topic.name.as_str()));
+        expect_eq("the number of its topics", response.topics.len(), names.len())?;
+        for (name, result) in names.into_iter().zip(&response.topics) {
+            expect_eq("the next topic", result.name.as_str(), name)?;
+            let spec = request.topics.iter().find(|topic| topic.name == name).expect("it is one of them");
+            let checked = self.creation(spec, result, request.validate_only, groups);
+            checked.map_err(|problem| format!("of {name}, {problem}"))?;
         }
         Ok(())
     }
@@ -153,40 +154,40 @@ impl Fields {
     fn creation(
         &mut self,
         request: &CreatableTopic,
-        told: &CreatableTopicResult,
+        result: &CreatableTopicResult,
         validate_only: bool,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        let (id, parts, replicas) = (told.topic_id, told.num_partitions, told.replication_factor);
-        let configs = told.configs.as_deref().unwrap_or_default();
-        is("whether it is told what went wrong", told.error_message.is_some(), told.error_code != 0)?;
-        is("the error of its configuration", told.topic_config_error_code, 0)?;
-        if told.error_code != 0 {
-            is("whether it is told what there is of it", (id == TopicId::ZERO) && configs.is_empty(), true)?;
-            is("the number of partitions", parts, -1)?;
-            return is("the number of replicas", replicas, -1);
+        let (id, parts, replicas) = (result.topic_id, result.num_partitions, result.replication_factor);
+        let configs = result.configs.as_deref().unwrap_or_default();
+        expect_eq("whether it is told what went wrong", result.error_message.is_some(), result.error_code != 0)?;
+        expect_eq("the error of its configuration", result.topic_config_error_code, 0)?;
+        if result.error_code != 0 {
+            expect_eq("whether it is told what there is of it", (id == TopicId::ZERO) && configs.is_empty(), true)?;
+            expect_eq("the number of partitions", parts, -1)?;
+            return expect_eq("the number of replicas", replicas, -1);
         }
-        let count = |told: i64| usize::try_from(told).ok().filter(|count| *count > 0);
+        let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
         let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, *replicas)) else {
             return Err(format!("{parts} partitions of {replicas} replicas are told"));
         };
-        is("the number of settings", configs.len(), DEFINITIONS.len())?;
+        expect_eq("the number of settings", configs.len(), DEFINITIONS.len())?;
         for (setting, config) in DEFINITIONS.iter().zip(configs) {
-            let right = value_of(request, setting);
-            let said = (config.value.as_deref(), config.config_source);
-            let right_now =
-                said == right || (right.1 == FROM_DEFAULT && self.topics.may_have(&request.name, setting, said));
-            let fits = right_now && config.name == setting.name;
+            let expected = value_of(request, setting);
+            let reported = (config.value.as_deref(), config.config_source);
+            let is_current = reported == expected
+                || (expected.1 == FROM_DEFAULT && self.topics.may_have(&request.name, setting, reported));
+            let fits = is_current && config.name == setting.name;
             if !fits || config.read_only || config.is_sensitive {
-                return Err(format!("{config:?} is told, and {} is {right:?}", setting.name));
+                return Err(format!("{config:?} is told, and {} is {expected:?}", setting.name));
             }
         }
-        is("whether it has no id", id == TopicId::ZERO, validate_only)?;
+        expect_eq("whether it has no id", id == TopicId::ZERO, validate_only)?;
         if validate_only {
             return Ok(());
         }
-        self.topics.stands(id, &request.name, parts, replicas)?;
+        self.topics.check_topic(id, &request.name, parts, replicas)?;
         let known = groups(Topic::Name(&request.name), 0);
         match known.is_some() && known != groups(Topic::Id(id), 0) {
             true => Err(format!("the id is told to be {id}, which is that of another")),
@@ -194,28 +195,28 @@ impl Fields {
         }
     }
 
-    pub(super) fn deleted(&self, asked: &DeleteTopicsRequest, told: &DeleteTopicsResponse) -> Result<(), String> {
-        is("its throttle time", told.throttle_time_ms, 0)?;
-        let by_name = asked.topic_names.iter().map(|name| (Some(name.as_str()), TopicId::ZERO));
-        let either = asked.topics.iter().map(|topic| (topic.name.as_deref(), topic.topic_id));
-        let wanted = once(by_name.chain(either));
-        is("the number of its topics", told.responses.len(), wanted.len())?;
-        for ((name, id), result) in wanted.into_iter().zip(&told.responses) {
-            let DeletableTopicResult { name: told_name, topic_id, error_code, error_message } = result;
-            let named = name.is_none_or(|name| told_name.as_deref() == Some(name));
+    pub(super) fn deleted(&self, request: &DeleteTopicsRequest, response: &DeleteTopicsResponse) -> Result<(), String> {
+        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        let by_name = request.topic_names.iter().map(|name| (Some(name.as_str()), TopicId::ZERO));
+        let either = request.topics.iter().map(|topic| (topic.name.as_deref(), topic.topic_id));
+        let wanted = distinct(by_name.chain(either));
+        expect_eq("the number of its topics", response.responses.len(), wanted.len())?;
+        for ((name, id), result) in wanted.into_iter().zip(&response.responses) {
+            let DeletableTopicResult { name: response_name, topic_id, error_code, error_message } = result;
+            let named = name.is_none_or(|name| response_name.as_deref() == Some(name));
             if !named || !((id == TopicId::ZERO) || id == *topic_id) {
-                return Err(format!("{told_name:?} {topic_id} is told, and {name:?} {id} was to be deleted"));
+                return Err(format!("{response_name:?} {topic_id} is told, and {name:?} {id} was to be deleted"));
             }
-            is("whether it tells what went wrong", error_message.is_some(), *error_code != 0)?;
+            expect_eq("whether it tells what went wrong", error_message.is_some(), *error_code != 0)?;
             if *error_code != 0 {
                 continue;
             }
             let known = self.topics.shapes.get(topic_id).map(|(name, ..)| name);
             if *topic_id == TopicId::ZERO
-                || told_name.is_none()
-                || known.is_some_and(|known| Some(known) != told_name.as_ref())
+                || response_name.is_none()
+                || known.is_some_and(|known| Some(known) != response_name.as_ref())
             {
-                return Err(format!("{told_name:?} is told to be deleted as {topic_id}, which was {known:?}"));
+                return Err(format!("{response_name:?} is told to be deleted as {topic_id}, which was {known:?}"));
             }
         }
         Ok(())
@@ -224,69 +225,74 @@ impl Fields {
     pub(super) fn configs(
         &self,
         node: NodeId,
-        asked: &DescribeConfigsRequest,
-        told: &DescribeConfigsResponse,
+        request: &DescribeConfigsRequest,
+        response: &DescribeConfigsResponse,
     ) -> Result<(), String> {
-        is("its throttle time", told.throttle_time_ms, 0)?;
-        is("the number of its resources", told.results.len(), asked.resources.len())?;
-        for (want, result) in asked.resources.iter().zip(&told.results) {
+        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("the number of its resources", response.results.len(), request.resources.len())?;
+        for (want, result) in request.resources.iter().zip(&response.results) {
             let (kind, name) = (want.resource_type, &want.resource_name);
             if (kind, name) != (result.resource_type, &result.resource_name) {
                 return Err(format!("{name} was asked for, and {} is told", result.resource_name));
             }
-            is("whether it tells what went wrong", result.error_message.is_some(), result.error_code != 0)?;
+            expect_eq("whether it tells what went wrong", result.error_message.is_some(), result.error_code != 0)?;
             if result.error_code != 0 {
-                is("the number of settings beside an error", result.configs.len(), 0)?;
+                expect_eq("the number of settings beside an error", result.configs.len(), 0)?;
                 continue;
             }
-            let said = |config: &DescribeConfigsResourceResult| {
+            let is_consistent = |config: &DescribeConfigsResourceResult| {
                 let strongest = config.synonyms.first().map(|it| (it.value.as_ref(), it.source));
                 let fits = strongest.is_none_or(|it| it == (config.value.as_ref(), config.config_source));
-                let documented = asked.include_documentation || config.documentation.is_none();
-                fits && documented && !config.is_sensitive && (asked.include_synonyms || config.synonyms.is_empty())
+                let documented = request.include_documentation || config.documentation.is_none();
+                fits && documented && !config.is_sensitive && (request.include_synonyms || config.synonyms.is_empty())
             };
-            if let Some(config) = result.configs.iter().find(|config| !said(config)) {
+            if let Some(config) = result.configs.iter().find(|config| !is_consistent(config)) {
                 return Err(format!("of {name}, {config:?} is told"));
             }
             match kind {
-                TOPIC => self.of_topic(want, result)?,
-                BROKER => of_broker(node, result)?,
+                TOPIC => self.check_topic_configs(want, result)?,
+                BROKER => check_broker_configs(node, result)?,
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn of_topic(&self, want: &DescribeConfigsResource, told: &DescribeConfigsResult) -> Result<(), String> {
+    fn check_topic_configs(
+        &self,
+        want: &DescribeConfigsResource,
+        described: &DescribeConfigsResult,
+    ) -> Result<(), String> {
         let name = &want.resource_name;
         let keys = want.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
         let wanted = |setting: &&Definition| keys.is_none_or(|keys| keys.iter().any(|key| key == setting.name));
         let settings: Vec<&Definition> = DEFINITIONS.iter().filter(wanted).collect();
-        is("the number of settings", told.configs.len(), settings.len())?;
-        for (setting, config) in settings.iter().zip(&told.configs) {
-            is("the next setting", config.name.as_str(), setting.name)?;
-            is(format_args!("the type of {}", setting.name), config.config_type, setting.kind.code())?;
-            is(format_args!("whether {} can not be changed", setting.name), config.read_only, false)?;
+        expect_eq("the number of settings", described.configs.len(), settings.len())?;
+        for (setting, config) in settings.iter().zip(&described.configs) {
+            expect_eq("the next setting", config.name.as_str(), setting.name)?;
+            expect_eq(format_args!("the type of {}", setting.name), config.config_type, setting.kind.code())?;
+            expect_eq(format_args!("whether {} can not be changed", setting.name), config.read_only, false)?;
         }
         let fits = |request: &CreatableTopic| {
-            let told = told.configs.iter().map(|config| (config.value.as_deref(), config.config_source));
-            settings.iter().zip(told).all(|(setting, told)| {
+            let described = described.configs.iter().map(|config| (config.value.as_deref(), config.config_source));
+            settings.iter().zip(described).all(|(setting, described)| {
                 let created = value_of(request, setting);
                 let altered = self.topics.altered.get(name).into_iter().flatten().any(|(key, _)| key == setting.name);
-                created == told || ((altered || created.1 == FROM_DEFAULT) && self.topics.may_have(name, setting, told))
+                created == described
+                    || ((altered || created.1 == FROM_DEFAULT) && self.topics.may_have(name, setting, described))
             })
         };
-        match self.topics.is_wished(name, fits) {
+        match self.topics.was_requested(name, fits) {
             true => Ok(()),
-            false => Err(format!("{name} is told to have settings that nobody asked for: {:?}", told.configs)),
+            false => Err(format!("{name} is told to have settings that nobody asked for: {:?}", described.configs)),
         }
     }
 }
 
-/// The configuration of a broker gives its own id.
-fn of_broker(node: NodeId, told: &DescribeConfigsResult) -> Result<(), String> {
+/// Checks that a broker's configs contain its own id.
+fn check_broker_configs(node: NodeId, described: &DescribeConfigsResult) -> Result<(), String> {
     let number = node.to_string();
-    let own = told.configs.iter().filter(|config| ["node.id", "broker.id"].contains(&config.name.as_str()));
+    let own = described.configs.iter().filter(|config| ["node.id", "broker.id"].contains(&config.name.as_str()));
     own.map(|config| config.value.as_ref()).try_for_each(|value| match value == Some(&number) {
         true => Ok(()),
         false => Err(format!("it is broker {node}, and calls itself {value:?}")),

@@ -1,7 +1,7 @@
-//! A history as text: a header line with the version, then one JSON object per event.
+//! The history file format: a header line with the version, then one JSON object per event.
 //!
-//! Promises: what was written is read back equal; a file of an unknown version, or with a line that is not an event, is an
-//! error and not half a history.
+//! Writing a history and reading it back yields the same events. An unknown version or a malformed line is an error; a
+//! partial history is never returned.
 
 use std::fmt;
 
@@ -17,18 +17,18 @@ struct Header {
     tidelog_history: u32,
 }
 
-/// Why a text is not a history.
+/// An error from parsing a history file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadError {
-    /// The first line is not the header of a history.
+    /// The first line is not a history header.
     NoHeader,
-    /// Written by a version this one does not know.
+    /// The format version is not supported.
     Version(u32),
-    /// A line is not an event.
+    /// A line is not a valid event.
     Line {
-        /// Which, from 1.
+        /// The line number, starting at 1.
         number: u64,
-        /// What is wrong with it.
+        /// Why the line is invalid.
         reason: String,
     },
 }
@@ -46,17 +46,17 @@ impl fmt::Display for ReadError {
 impl std::error::Error for ReadError {}
 
 impl History {
-    /// The history as JSON lines. Oddities of the builder are not events and are not written.
+    /// Serializes the history as JSON lines. Retries and completions that were inconsistent are omitted.
     pub fn to_json_lines(&self) -> String {
         let mut text = String::new();
-        put(&mut text, &Header { tidelog_history: VERSION });
+        push_line(&mut text, &Header { tidelog_history: VERSION });
         for &step in &self.order {
-            put(&mut text, &self.line(step));
+            push_line(&mut text, &self.line(step));
         }
         text
     }
 
-    /// The history written in `text`.
+    /// Parses a history from JSON lines.
     pub fn from_json_lines(text: &str) -> Result<Self, ReadError> {
         let mut lines = (1u64..).zip(text.lines());
         let (_, header) = lines.next().ok_or(ReadError::NoHeader)?;
@@ -66,13 +66,13 @@ impl History {
         }
         let mut history = Self::new();
         for (number, line) in lines {
-            let wrong = |reason: String| ReadError::Line { number, reason };
-            let line: Line = serde_json::from_str(line).map_err(|error| wrong(error.to_string()))?;
+            let invalid = |reason: String| ReadError::Line { number, reason };
+            let line: Line = serde_json::from_str(line).map_err(|error| invalid(error.to_string()))?;
             match line {
                 Line::Invoke { id, process, time, op } => {
-                    let given = history.invoke(process, time, op);
-                    if given != id {
-                        return Err(wrong(format!("operation {} stands where {} must", id.0, given.0)));
+                    let expected = history.invoke(process, time, op);
+                    if expected != id {
+                        return Err(invalid(format!("operation {} stands where {} must", id.0, expected.0)));
                     }
                 }
                 Line::Retry { id, time } => history.retry(id, time),
@@ -98,7 +98,7 @@ impl History {
     }
 }
 
-fn put(text: &mut String, value: &impl Serialize) {
+fn push_line(text: &mut String, value: &impl Serialize) {
     text.push_str(&serde_json::to_string(value).expect("histories hold no maps with odd keys and no failing types"));
     text.push('\n');
 }

@@ -1,4 +1,4 @@
-//! What is told of the cluster as a whole: brokers, leaders, the controller, features.
+//! Models the requests about the cluster as a whole: brokers, leaders, the controller and features.
 
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
@@ -6,19 +6,21 @@ use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::level::FEATURE;
 
 use super::topics::is_internal;
-use super::{ANY_NUMBER, ANY_TEXT, Cluster, PORT, Turn, code, distinct, host, is_legal, operations, refuse, words};
+use super::{
+    ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, code, distinct, fail_if, host, is_legal, message_for, operations,
+};
 
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
 impl Cluster {
-    pub(super) fn metadata(&self, turn: &Turn<'_>, asked: &MetadataRequest) -> MetadataResponse {
-        let wanted = asked.topics.as_deref().expect("the model does not know all topics");
+    pub(super) fn metadata(&self, cx: &Context<'_>, request: &MetadataRequest) -> MetadataResponse {
+        let wanted = request.topics.as_deref().expect("the model does not know all topics");
         let by_id = wanted.iter().any(|topic| topic.name.is_none() || topic.topic_id != TopicId::ZERO);
-        let topics = if by_id && turn.version < 12 {
+        let topics = if by_id && cx.version < 12 {
             wanted.iter().map(|topic| no_topic(topic, ErrorCode::InvalidRequest)).collect()
         } else {
-            let topic = |topic| self.topic(topic, asked.include_topic_authorized_operations);
+            let topic = |topic| self.topic(topic, request.include_topic_authorized_operations);
             distinct(wanted, PartialEq::eq).into_iter().map(topic).collect()
         };
         let broker = |&node_id| MetadataResponseBroker { node_id, host: host(node_id), port: PORT, rack: None };
@@ -27,22 +29,25 @@ impl Cluster {
             cluster_id: Some(self.id.clone()),
             controller_id: self.controller.leader,
             topics,
-            cluster_authorized_operations: operations(asked.include_cluster_authorized_operations, CLUSTER_OPERATIONS),
+            cluster_authorized_operations: operations(
+                request.include_cluster_authorized_operations,
+                CLUSTER_OPERATIONS,
+            ),
             ..Default::default()
         }
     }
 
-    fn topic(&self, asked: &MetadataRequestTopic, with_operations: bool) -> MetadataResponseTopic {
-        let name = asked.name.as_deref().unwrap_or_default();
-        let name = match self.named(name, asked.topic_id) {
+    fn topic(&self, request: &MetadataRequestTopic, with_operations: bool) -> MetadataResponseTopic {
+        let name = request.name.as_deref().unwrap_or_default();
+        let name = match self.named(name, request.topic_id) {
             Ok(name) => name,
             Err(error @ ErrorCode::UnknownTopicId) => {
-                let (error_code, topic_id) = (error.code(), asked.topic_id);
+                let (error_code, topic_id) = (error.code(), request.topic_id);
                 return MetadataResponseTopic { error_code, name: None, topic_id, ..Default::default() };
             }
-            Err(_) if asked.name.is_none() => return no_topic(asked, ErrorCode::InvalidRequest),
-            Err(_) if !is_legal(name) => return no_topic(asked, ErrorCode::InvalidTopicException),
-            Err(error) => return no_topic(asked, error),
+            Err(_) if request.name.is_none() => return no_topic(request, ErrorCode::InvalidRequest),
+            Err(_) if !is_legal(name) => return no_topic(request, ErrorCode::InvalidTopicException),
+            Err(error) => return no_topic(request, error),
         };
         let (topic_id, partitions) = &self.topics[&name];
         let partitions = (0..).zip(partitions).map(|(partition_index, placed)| MetadataResponsePartition {
@@ -63,50 +68,53 @@ impl Cluster {
         }
     }
 
-    pub(super) fn describe(&self, turn: &mut Turn<'_>, asked: &DescribeClusterRequest) -> DescribeClusterResponse {
-        turn.hearsay = true;
-        let endpoint_type = asked.endpoint_type;
-        let result = refuse(endpoint_type == 2, ErrorCode::MismatchedEndpointType)
-            .and(refuse(endpoint_type != 1, ErrorCode::UnsupportedEndpointType));
-        let (error_code, error_message) = (code(&result), words(&result));
-        let answer = DescribeClusterResponse { error_code, error_message, endpoint_type, ..Default::default() };
+    pub(super) fn describe(&self, cx: &mut Context<'_>, request: &DescribeClusterRequest) -> DescribeClusterResponse {
+        cx.may_be_stale = true;
+        let endpoint_type = request.endpoint_type;
+        let result = fail_if(endpoint_type == 2, ErrorCode::MismatchedEndpointType)
+            .and(fail_if(endpoint_type != 1, ErrorCode::UnsupportedEndpointType));
+        let (error_code, error_message) = (code(&result), message_for(&result));
+        let response = DescribeClusterResponse { error_code, error_message, endpoint_type, ..Default::default() };
         if result.is_err() {
-            return answer;
+            return response;
         }
         let broker = |&broker_id| DescribeClusterBroker { broker_id, host: host(broker_id), port: PORT, rack: None };
         DescribeClusterResponse {
             cluster_id: self.id.clone(),
             controller_id: self.controller.leader,
             brokers: self.clocks.keys().map(broker).collect(),
-            cluster_authorized_operations: operations(asked.include_cluster_authorized_operations, CLUSTER_OPERATIONS),
-            ..answer
+            cluster_authorized_operations: operations(
+                request.include_cluster_authorized_operations,
+                CLUSTER_OPERATIONS,
+            ),
+            ..response
         }
     }
 
     pub(super) fn quorum(
         &self,
-        turn: &mut Turn<'_>,
-        asked: &DescribeQuorumRequest,
-        told: &DescribeQuorumResponse,
+        cx: &mut Context<'_>,
+        request: &DescribeQuorumRequest,
+        actual: &DescribeQuorumResponse,
     ) -> DescribeQuorumResponse {
-        turn.hearsay = true;
+        cx.may_be_stale = true;
         let topic_name = "__cluster_metadata".to_owned();
         let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
-        if asked.topics != [DescribeQuorumTopic { topic_name: topic_name.clone(), partitions }] {
+        if request.topics != [DescribeQuorumTopic { topic_name: topic_name.clone(), partitions }] {
             let error_code = ErrorCode::UnknownTopicOrPartition.code();
             return DescribeQuorumResponse { error_code, error_message: Some(ANY_TEXT.into()), ..Default::default() };
         }
-        let told = told.topics.first().and_then(|topic| topic.partitions.first()).cloned().unwrap_or_default();
+        let actual = actual.topics.first().and_then(|topic| topic.partitions.first()).cloned().unwrap_or_default();
         let votes = |node: &i32| self.controller.replicas.contains(node);
         let member = |node: &i32| {
-            let same = told.current_voters.iter().chain(&told.observers).find(|it| it.replica_id == *node);
+            let same = actual.current_voters.iter().chain(&actual.observers).find(|it| it.replica_id == *node);
             let unknown = if votes(node) { -1 } else { 0 };
             DescribeQuorumReplica {
                 replica_id: *node,
                 replica_directory_id: same.map_or(TopicId::ZERO, |it| it.replica_directory_id),
-                // Kafka passes the question on to the leader; here any broker says what it knows.
-                log_end_offset: if [self.controller.leader, *node].contains(&turn.node) {
-                    told.high_watermark
+                // Kafka forwards this request to the leader. In tidelog, any broker responds from its own state.
+                log_end_offset: if [self.controller.leader, *node].contains(&cx.node) {
+                    actual.high_watermark
                 } else {
                     unknown
                 },
@@ -114,8 +122,8 @@ impl Cluster {
                 last_caught_up_timestamp: -1,
             }
         };
-        // A disk that asked to be admitted may be remembered for longer than it is there.
-        let applicants = told.observers.iter().filter(|it| it.log_end_offset < 0).cloned();
+        // A data directory that applied to join may still be listed after it is gone.
+        let applicants = actual.observers.iter().filter(|it| it.log_end_offset < 0).cloned();
         let partition = DescribeQuorumPartitionState {
             leader_id: self.controller.leader,
             leader_epoch: self.controller.epoch,
@@ -130,11 +138,11 @@ impl Cluster {
         DescribeQuorumResponse { topics, nodes: self.clocks.keys().map(node).collect(), ..Default::default() }
     }
 
-    /// AddRaftVoter, of a disk that never asked to be admitted.
-    pub(super) fn add_stranger(&self, turn: &Turn<'_>, asked: &AddRaftVoterRequest) -> AddRaftVoterResponse {
-        let error = match &asked.cluster_id {
+    /// Models AddRaftVoter for a data directory that never applied to join.
+    pub(super) fn add_unknown_voter(&self, cx: &Context<'_>, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
+        let error = match &request.cluster_id {
             Some(id) if *id != self.id => ErrorCode::InconsistentClusterId,
-            _ if asked.voter_id > 0 && turn.node != self.controller.leader => ErrorCode::NotController,
+            _ if request.voter_id > 0 && cx.node != self.controller.leader => ErrorCode::NotController,
             _ => ErrorCode::InvalidRequest,
         };
         AddRaftVoterResponse { throttle_time_ms: 0, error_code: error.code(), error_message: Some(ANY_TEXT.into()) }
@@ -146,29 +154,33 @@ impl Cluster {
             min_version,
             max_version,
         });
-        let mut answer = ApiVersionsResponse { api_keys: apis.collect(), ..Default::default() };
+        let mut response = ApiVersionsResponse { api_keys: apis.collect(), ..Default::default() };
         if self.newest_level > 0 {
             let known = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: self.newest_level };
-            (answer.supported_features, answer.finalized_features_epoch) = (vec![known], ANY_NUMBER);
+            (response.supported_features, response.finalized_features_epoch) = (vec![known], ANY_NUMBER);
         }
         if self.level > 0 {
             let (name, max_version_level, min_version_level) = (FEATURE.into(), self.level, self.level);
-            answer.finalized_features.push(FinalizedFeatureKey { name, max_version_level, min_version_level });
+            response.finalized_features.push(FinalizedFeatureKey { name, max_version_level, min_version_level });
         }
-        answer
+        response
     }
 
-    pub(super) fn update_features(&self, turn: &mut Turn<'_>, asked: &UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-        turn.hearsay = true;
+    pub(super) fn update_features(
+        &self,
+        cx: &mut Context<'_>,
+        request: &UpdateFeaturesRequest,
+    ) -> UpdateFeaturesResponse {
+        cx.may_be_stale = true;
         let raises = |update: &FeatureUpdateKey| {
             let known = (self.level..=self.newest_level).contains(&update.max_version_level);
             update.feature == FEATURE && known && update.upgrade_type == 1 && !update.allow_downgrade
         };
-        let result = refuse(turn.node != self.controller.leader, ErrorCode::NotController)
-            .and(refuse(asked.feature_updates.len() != 1, ErrorCode::InvalidRequest))
-            .and(refuse(!asked.feature_updates.iter().all(raises), ErrorCode::InvalidUpdateVersion));
-        let (error_code, error_message) = (code(&result), words(&result));
-        if turn.version >= 2 || result == Err(ErrorCode::NotController) {
+        let result = fail_if(cx.node != self.controller.leader, ErrorCode::NotController)
+            .and(fail_if(request.feature_updates.len() != 1, ErrorCode::InvalidRequest))
+            .and(fail_if(!request.feature_updates.iter().all(raises), ErrorCode::InvalidUpdateVersion));
+        let (error_code, error_message) = (code(&result), message_for(&result));
+        if cx.version >= 2 || result == Err(ErrorCode::NotController) {
             return UpdateFeaturesResponse { error_code, error_message, ..Default::default() };
         }
         let results = vec![UpdatableFeatureResult { feature: FEATURE.into(), error_code, error_message }];
@@ -176,8 +188,8 @@ impl Cluster {
     }
 }
 
-fn no_topic(asked: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTopic {
-    let name = asked.name.clone().unwrap_or_default();
+fn no_topic(request: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTopic {
+    let name = request.name.clone().unwrap_or_default();
     MetadataResponseTopic {
         error_code: error.code(),
         is_internal: is_internal(&name),
@@ -186,10 +198,10 @@ fn no_topic(asked: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseT
     }
 }
 
-/// What a broker says that has no permissions, quotas, credentials and partitions that move.
-pub(super) fn absent(asked: &RequestBody) -> ResponseBody {
+/// Models the APIs for features that tidelog lacks: ACLs, quotas, SCRAM credentials and partition reassignment.
+pub(super) fn unsupported_feature(request: &RequestBody) -> ResponseBody {
     let error_message = Some(ANY_TEXT.to_owned());
-    match asked {
+    match request {
         RequestBody::DescribeAcls(_) => {
             let error_code = ErrorCode::SecurityDisabled.code();
             DescribeAclsResponse { error_code, error_message, ..Default::default() }.into()
@@ -197,8 +209,8 @@ pub(super) fn absent(asked: &RequestBody) -> ResponseBody {
         RequestBody::DescribeClientQuotas(_) => {
             DescribeClientQuotasResponse { entries: Some(Vec::new()), ..Default::default() }.into()
         }
-        RequestBody::DescribeUserScramCredentials(asked) => {
-            let results = asked.users.iter().flatten().map(|user| DescribeUserScramCredentialsResult {
+        RequestBody::DescribeUserScramCredentials(request) => {
+            let results = request.users.iter().flatten().map(|user| DescribeUserScramCredentialsResult {
                 user: user.name.clone(),
                 error_code: ErrorCode::ResourceNotFound.code(),
                 error_message: error_message.clone(),

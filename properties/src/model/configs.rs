@@ -1,60 +1,61 @@
-//! The configs of topics: which values they take, how they are changed, and how they are described.
+//! Models topic configs: their valid values, and the requests that alter and describe them.
 //!
-//! Unlike in Kafka, a config whose machinery is not here takes its default alone, and nothing of a broker can be changed.
+//! Unlike in Kafka, a config for a feature that tidelog lacks accepts only its default, and broker configs are
+//! read-only.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
-use super::{ANY_TEXT, CHANGES_FROM, Model, PORT, Turn, code, host, is_legal, refuse, several, words};
+use super::{ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, is_legal, message_for, several};
 use Values::{Boolean, Fraction, Int, List, Long, Word};
 
-/// What a topic has set.
+/// A topic's config overrides.
 pub(super) type Set = BTreeMap<String, String>;
 
-/// Kinds of resources.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// Sources of values.
-const OF_TOPIC: i8 = 1;
-const OF_FILE: i8 = 4;
-const OF_DEFAULT: i8 = 5;
+/// Config sources.
+const FROM_TOPIC: i8 = 1;
+const FROM_FILE: i8 = 4;
+const FROM_DEFAULT: i8 = 5;
 /// Operations (KIP-339).
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// The values of a config.
+/// The valid values of a config.
 #[derive(Clone, Copy, Debug)]
 pub enum Values {
-    /// `true` and `false`.
+    /// `true` or `false`.
     Boolean,
-    /// One of these.
+    /// One of the listed strings.
     Word(&'static [&'static str]),
-    /// From the first to the second.
+    /// A 32-bit integer in this inclusive range.
     Int(i32, i32),
-    /// From this on.
+    /// A 64-bit integer with this minimum.
     Long(i64),
-    /// From 0 to 1.
+    /// A number from 0 to 1.
     Fraction,
-    /// Some of these.
+    /// A comma-separated subset of the listed strings.
     List(&'static [&'static str]),
 }
 
-/// A config of topics.
+/// The definition of a topic config.
 #[derive(Debug)]
 pub struct Setting {
-    /// Its name.
+    /// The config name.
     pub name: &'static str,
-    /// What it may be.
+    /// The valid values.
     pub values: Values,
-    /// What it is unless it is set.
+    /// The default value.
     pub default: &'static str,
-    /// The feature level from which it may be something else.
-    free_from: i16,
-    /// The config of brokers that gives the default; empty if none does.
+    /// The first feature level that allows a value other than the default.
+    settable_from: i16,
+    /// The broker config that supplies the default, or an empty string.
     synonym: &'static str,
 }
 
@@ -62,16 +63,16 @@ const fn setting(
     name: &'static str,
     values: Values,
     default: &'static str,
-    free_from: i16,
+    settable_from: i16,
     synonym: &'static str,
 ) -> Setting {
-    Setting { name, values, default, free_from, synonym }
+    Setting { name, values, default, settable_from, synonym }
 }
 
 const NEVER: i16 = i16::MAX;
 const FOREVER: &str = "9223372036854775807";
 
-/// Every config of topics, by name.
+/// All topic configs, sorted by name.
 pub const SETTINGS: &[Setting] = &[
     setting("cleanup.policy", List(&["compact", "delete"]), "delete", 4, "log.cleanup.policy"),
     setting("compression.gzip.level", Int(-1, 9), "-1", 4, "compression.gzip.level"),
@@ -115,7 +116,7 @@ pub const SETTINGS: &[Setting] = &[
 ];
 
 impl Values {
-    /// The type, as DescribeConfigs numbers it.
+    /// The type code in DescribeConfigs responses.
     fn kind(self) -> i8 {
         match self {
             Boolean => 1,
@@ -127,13 +128,13 @@ impl Values {
         }
     }
 
-    /// A number that is the same for texts that mean the same; none for what is not among the values.
-    fn meaning(self, text: &str) -> Option<i64> {
+    /// Maps equivalent spellings of a value to the same number. Returns `None` for an invalid value.
+    fn normalize(self, text: &str) -> Option<i64> {
         let text = text.trim();
-        let nth = |words: &[&str], word: &str| words.iter().position(|it| *it == word).map(|at| at as i64);
+        let nth = |choices: &[&str], word: &str| choices.iter().position(|it| *it == word).map(|at| at as i64);
         match self {
             Boolean => nth(&["false", "true"], &text.to_lowercase()),
-            Word(words) => nth(words, text),
+            Word(choices) => nth(choices, text),
             Int(least, most) => text.parse::<i32>().ok().filter(|it| (least..=most).contains(it)).map(i64::from),
             Long(least) => text.parse().ok().filter(|it| *it >= least),
             Fraction => {
@@ -141,7 +142,7 @@ impl Values {
                 let billionths = format!("0{whole}{decimals:0<9}").parse().ok();
                 billionths.filter(|it| *it <= 1_000_000_000 && !["", "."].contains(&text))
             }
-            List(words) => items(text).try_fold(0, |bits, item| Some(bits | (1 << nth(words, item)?))),
+            List(choices) => items(text).try_fold(0, |bits, item| Some(bits | (1 << nth(choices, item)?))),
         }
     }
 }
@@ -159,9 +160,9 @@ impl Setting {
         }
     }
 
-    /// Its value in a topic, and the source of that.
+    /// Returns the config's effective value and its source.
     fn of<'a>(&self, set: &'a Set, level: i16) -> (&'a str, i8) {
-        set.get(self.name).map_or((self.default_at(level), OF_DEFAULT), |value| (value, OF_TOPIC))
+        set.get(self.name).map_or((self.default_at(level), FROM_DEFAULT), |value| (value, FROM_TOPIC))
     }
 }
 
@@ -169,7 +170,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// The value of a config in a topic.
+/// Returns the effective value of a topic config.
 pub(super) fn text<'a>(set: &'a Set, name: &str) -> &'a str {
     Setting::named(name).expect("there is such a config").of(set, CHANGES_FROM).0.trim()
 }
@@ -178,19 +179,19 @@ pub(super) fn number(set: &Set, name: &str) -> i64 {
     text(set, name).parse().expect("it was allowed")
 }
 
-/// The configs, if a topic may have them.
+/// Validates a topic's config overrides and returns them.
 pub(super) fn allowed(set: Set, level: i16) -> Result<Set, ErrorCode> {
     for (name, value) in &set {
         let setting = Setting::named(name)?;
-        let meaning = setting.values.meaning(value);
-        let fixed = level < setting.free_from && meaning != setting.values.meaning(setting.default_at(level));
-        refuse(meaning.is_none() || fixed || value.len() > 1_024, ErrorCode::InvalidConfig)?;
+        let normalized = setting.values.normalize(value);
+        let fixed = level < setting.settable_from && normalized != setting.values.normalize(setting.default_at(level));
+        fail_if(normalized.is_none() || fixed || value.len() > 1_024, ErrorCode::InvalidConfig)?;
     }
-    refuse(number(&set, "min.compaction.lag.ms") > number(&set, "max.compaction.lag.ms"), ErrorCode::InvalidConfig)?;
+    fail_if(number(&set, "min.compaction.lag.ms") > number(&set, "max.compaction.lag.ms"), ErrorCode::InvalidConfig)?;
     Ok(set)
 }
 
-/// What CreateTopics tells of them.
+/// Returns the configs as a CreateTopics response lists them.
 pub(super) fn created(set: &Set, level: i16) -> Vec<CreatableTopicConfigs> {
     let entry = |setting: &Setting| {
         let (value, config_source) = setting.of(set, level);
@@ -211,7 +212,7 @@ fn change(set: &mut Set, config: &IncrementalAlterableConfig) -> Result<(), Erro
         return Ok(());
     }
     if config.config_operation != SET {
-        refuse(!matches!(Setting::named(name)?.values, List(_)), ErrorCode::InvalidConfig)?;
+        fail_if(!matches!(Setting::named(name)?.values, List(_)), ErrorCode::InvalidConfig)?;
         let mut list: Vec<&str> = items(text(set, name)).collect();
         for item in items(&value) {
             match config.config_operation {
@@ -227,109 +228,117 @@ fn change(set: &mut Set, config: &IncrementalAlterableConfig) -> Result<(), Erro
 }
 
 impl Model {
-    pub(super) fn alter_configs(&mut self, asked: &AlterConfigsRequest) -> AlterConfigsResponse {
+    pub(super) fn alter_configs(&mut self, request: &AlterConfigsRequest) -> AlterConfigsResponse {
         let set = |AlterableConfig { name, value }| IncrementalAlterableConfig { name, config_operation: SET, value };
-        let resources = asked.resources.iter().cloned().map(|resource| IncrementalAlterConfigsResource {
+        let resources = request.resources.iter().cloned().map(|resource| IncrementalAlterConfigsResource {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
             configs: resource.configs.into_iter().map(set).collect(),
         });
-        let asked =
-            IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: asked.validate_only };
-        AlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(&asked, true) }
+        let request =
+            IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: request.validate_only };
+        AlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(&request, true) }
     }
 
     pub(super) fn alter_incrementally(
         &mut self,
-        asked: &IncrementalAlterConfigsRequest,
+        request: &IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(asked, false) }
+        IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(request, false) }
     }
 
-    fn alter(&mut self, asked: &IncrementalAlterConfigsRequest, anew: bool) -> Vec<AlterConfigsResourceResponse> {
-        let mut answers = Vec::new();
-        for resource in &asked.resources {
+    fn alter(&mut self, request: &IncrementalAlterConfigsRequest, replace: bool) -> Vec<AlterConfigsResourceResponse> {
+        let mut responses = Vec::new();
+        for resource in &request.resources {
             let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
-            let twice = several(&asked.resources, |it| it.resource_type == TOPIC && it.resource_name == resource_name);
-            let result = refuse(twice || resource_type != TOPIC, ErrorCode::InvalidRequest).and(self.altered(
+            let twice =
+                several(&request.resources, |it| it.resource_type == TOPIC && it.resource_name == resource_name);
+            let result = fail_if(twice || resource_type != TOPIC, ErrorCode::InvalidRequest).and(self.altered(
                 &resource_name,
                 &resource.configs,
-                anew,
+                replace,
             ));
-            let (error_code, error_message) = (code(&result), words(&result));
-            if let (Ok(set), Some(topic), false) = (result, self.topics.get_mut(&resource_name), asked.validate_only) {
+            let (error_code, error_message) = (code(&result), message_for(&result));
+            if let (Ok(set), Some(topic), false) = (result, self.topics.get_mut(&resource_name), request.validate_only)
+            {
                 topic.configs = set;
             }
-            answers.push(AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name });
+            responses.push(AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name });
         }
-        answers
+        responses
     }
 
-    fn altered(&self, topic: &str, configs: &[IncrementalAlterableConfig], anew: bool) -> Result<Set, ErrorCode> {
-        refuse(!is_legal(topic), ErrorCode::InvalidTopicException)?;
+    fn altered(&self, topic: &str, configs: &[IncrementalAlterableConfig], replace: bool) -> Result<Set, ErrorCode> {
+        fail_if(!is_legal(topic), ErrorCode::InvalidTopicException)?;
         for config in configs {
             let whole =
                 matches!((config.config_operation, &config.value), (DELETE, _) | (SET | APPEND | SUBTRACT, Some(_)));
-            refuse(!whole || several(configs, |other| other.name == config.name), ErrorCode::InvalidRequest)?;
+            fail_if(!whole || several(configs, |other| other.name == config.name), ErrorCode::InvalidRequest)?;
         }
-        refuse(!self.cluster.topics.contains_key(topic), ErrorCode::UnknownTopicOrPartition)?;
-        refuse(self.cluster.level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
-        // Any other belongs to the brokers.
+        fail_if(!self.cluster.topics.contains_key(topic), ErrorCode::UnknownTopicOrPartition)?;
+        fail_if(self.cluster.level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
+        // A topic that exists but is not the model's is internal.
         let topic = self.topics.get(topic).ok_or(ErrorCode::InvalidRequest)?;
-        let mut set = if anew { Set::new() } else { topic.configs.clone() };
+        let mut set = if replace { Set::new() } else { topic.configs.clone() };
         configs.iter().try_for_each(|config| change(&mut set, config))?;
         allowed(set, self.cluster.level)
     }
 
-    pub(super) fn describe_configs(&self, turn: &Turn<'_>, asked: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+    pub(super) fn describe_configs(
+        &self,
+        cx: &Context<'_>,
+        request: &DescribeConfigsRequest,
+    ) -> DescribeConfigsResponse {
         let result = |resource: &DescribeConfigsResource| {
             let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
             let result = match resource_type {
-                TOPIC => self.of_topic(&resource_name),
+                TOPIC => self.topic_configs(&resource_name),
                 BROKER if resource_name.is_empty() => Ok(Vec::new()),
-                BROKER if resource_name == turn.node.to_string() => Ok(self.of_broker(turn.node)),
+                BROKER if resource_name == cx.node.to_string() => Ok(self.broker_configs(cx.node)),
                 _ => Err(ErrorCode::InvalidRequest),
             };
-            let (error_code, error_message, mut configs) = (code(&result), words(&result), result.unwrap_or_default());
+            let (error_code, error_message, mut configs) =
+                (code(&result), message_for(&result), result.unwrap_or_default());
             let keys = resource.configuration_keys.as_deref().unwrap_or_default();
             configs.retain(|config| keys.is_empty() || keys.contains(&config.name));
             for config in &mut configs {
-                config.synonyms.retain(|it| asked.include_synonyms && it.value.is_some() && !it.name.is_empty());
-                config.documentation = asked.include_documentation.then(|| ANY_TEXT.to_owned());
+                config.synonyms.retain(|it| request.include_synonyms && it.value.is_some() && !it.name.is_empty());
+                config.documentation = request.include_documentation.then(|| ANY_TEXT.to_owned());
                 config.read_only = resource_type == BROKER;
             }
             DescribeConfigsResult { error_code, error_message, resource_type, resource_name, configs }
         };
-        DescribeConfigsResponse { throttle_time_ms: 0, results: asked.resources.iter().map(result).collect() }
+        DescribeConfigsResponse { throttle_time_ms: 0, results: request.resources.iter().map(result).collect() }
     }
 
-    fn of_topic(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, ErrorCode> {
-        refuse(!is_legal(name), ErrorCode::InvalidTopicException)?;
+    fn topic_configs(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, ErrorCode> {
+        fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
         let (topic, level) = (self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?, self.cluster.level);
         let described = |setting: &Setting| {
             let (value, source) = setting.of(&topic.configs, level);
             let synonyms = vec![
-                synonym(setting.name, (source == OF_TOPIC).then_some(value), source),
-                synonym(setting.synonym, Some(setting.default_at(level)), OF_DEFAULT),
+                synonym(setting.name, (source == FROM_TOPIC).then_some(value), source),
+                synonym(setting.synonym, Some(setting.default_at(level)), FROM_DEFAULT),
             ];
             DescribeConfigsResourceResult { synonyms, ..entry(setting.name, Some(value), setting.values, source) }
         };
         Ok(SETTINGS.iter().map(described).collect())
     }
 
-    fn of_broker(&self, node: i32) -> Vec<DescribeConfigsResourceResult> {
+    fn broker_configs(&self, node: i32) -> Vec<DescribeConfigsResourceResult> {
         let (id, listener, int) = (node.to_string(), format!("PLAINTEXT://{}:{PORT}", host(node)), Int(1, i32::MAX));
         let mut entries = vec![
-            entry("advertised.listeners", Some(&listener), List(&[]), OF_FILE),
-            entry("auto.create.topics.enable", Some(&self.cluster.auto_create.to_string()), Boolean, OF_FILE),
-            entry("broker.id", Some(&id), int, OF_FILE),
-            entry("broker.rack", None, Word(&[]), OF_FILE),
-            entry("default.replication.factor", Some("3"), int, OF_FILE),
-            entry("delete.topic.enable", Some("true"), Boolean, OF_DEFAULT),
-            entry("node.id", Some(&id), int, OF_FILE),
-            entry("num.partitions", Some("1"), int, OF_FILE),
+            entry("advertised.listeners", Some(&listener), List(&[]), FROM_FILE),
+            entry("auto.create.topics.enable", Some(&self.cluster.auto_create.to_string()), Boolean, FROM_FILE),
+            entry("broker.id", Some(&id), int, FROM_FILE),
+            entry("broker.rack", None, Word(&[]), FROM_FILE),
+            entry("default.replication.factor", Some("3"), int, FROM_FILE),
+            entry("delete.topic.enable", Some("true"), Boolean, FROM_DEFAULT),
+            entry("node.id", Some(&id), int, FROM_FILE),
+            entry("num.partitions", Some("1"), int, FROM_FILE),
         ];
-        let default = |it: &Setting| entry(it.synonym, Some(it.default_at(self.cluster.level)), it.values, OF_DEFAULT);
+        let default =
+            |it: &Setting| entry(it.synonym, Some(it.default_at(self.cluster.level)), it.values, FROM_DEFAULT);
         entries.extend(SETTINGS.iter().filter(|it| !it.synonym.is_empty()).map(default));
         entries.sort_by(|one, other| one.name.cmp(&other.name));
         entries

@@ -1,46 +1,48 @@
-//! Consumer groups of one member at most, whose session does not end.
+//! Models consumer groups with at most one member, whose session never expires.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
-use super::{ANY_TEXT, Cluster, Model, OFFSETS_TOPIC, PORT, PREFIX, Turn, code, host, operations, refuse, words};
+use super::{
+    ANY_TEXT, Cluster, Context, Model, OFFSETS_TOPIC, PORT, PREFIX, code, fail_if, host, message_for, operations,
+};
 
-/// The longest name of a group, in bytes. Kafka has no such bound.
+/// The maximum length of a group id, in bytes. Kafka has no such limit.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
 /// The member of a group.
 #[derive(Debug)]
 pub struct Member {
-    /// The id that it was given.
+    /// The member id that the coordinator assigned.
     pub id: String,
-    /// Its own, if it is static.
+    /// The group instance id of a static member.
     pub instance: Option<String>,
-    /// The ways to assign that it knows; the first is that of the group.
+    /// The supported assignment protocols. The group uses the first.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// None until it has assigned.
+    /// `None` until the member has sent SyncGroup.
     pub(super) assignment: Option<Vec<u8>>,
 }
 
 /// A consumer group.
 #[derive(Debug, Default)]
 pub struct Group {
-    /// Zero until it has had a member.
+    /// The generation id, which is 0 until the first member joins.
     pub generation: i32,
-    /// What kind of group it is.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: String,
-    /// Who is in it.
+    /// The current member.
     pub member: Option<Member>,
-    /// Ids that were given to consumers who have not come again.
+    /// Member ids that were assigned to consumers that have not yet rejoined with them.
     pub pending: Vec<String>,
-    /// What was committed last, by topic and partition.
-    pub(super) positions: BTreeMap<(String, i32), OffsetCommitRequestPartition>,
+    /// The committed offsets, by topic and partition.
+    pub(super) offsets: BTreeMap<(String, i32), OffsetCommitRequestPartition>,
 }
 
 impl Group {
     pub(super) fn exists(&self) -> bool {
-        self.generation > 0 || !self.positions.is_empty()
+        self.generation > 0 || !self.offsets.is_empty()
     }
 
     fn state(&self) -> &'static str {
@@ -52,8 +54,8 @@ impl Group {
         }
     }
 
-    /// The member, if it is the one that speaks, and in this generation.
-    pub(super) fn hears(
+    /// Returns the member if the member id, instance id and generation of a request match it.
+    pub(super) fn validate_member(
         &mut self,
         id: &str,
         instance: &Option<String>,
@@ -61,55 +63,58 @@ impl Group {
     ) -> Result<&mut Member, ErrorCode> {
         let member = self.member.as_mut().ok_or(ErrorCode::UnknownMemberId)?;
         if instance.is_some() {
-            refuse(member.instance != *instance, ErrorCode::UnknownMemberId)?;
-            refuse(member.id != id, ErrorCode::FencedInstanceId)?;
+            fail_if(member.instance != *instance, ErrorCode::UnknownMemberId)?;
+            fail_if(member.id != id, ErrorCode::FencedInstanceId)?;
         }
-        refuse(member.id != id, ErrorCode::UnknownMemberId)?;
-        refuse(generation != self.generation, ErrorCode::IllegalGeneration)?;
+        fail_if(member.id != id, ErrorCode::UnknownMemberId)?;
+        fail_if(generation != self.generation, ErrorCode::IllegalGeneration)?;
         Ok(member)
     }
 
-    /// Whether the id was given to a consumer that had not come again. Now it has.
-    fn comes_again(&mut self, id: &str) -> bool {
+    /// Removes a pending member id and returns whether it was present.
+    fn take_pending(&mut self, id: &str) -> bool {
         self.pending.iter().position(|it| it == id).map(|at| self.pending.remove(at)).is_some()
     }
 
-    /// `fresh` is the id that is given, if one is.
-    fn join(&mut self, version: i16, asked: &JoinGroupRequest, fresh: &str) -> Result<JoinGroupResponse, ErrorCode> {
-        let (instance, new) = (asked.group_instance_id.clone(), asked.member_id.is_empty());
-        let id = if new { fresh.to_owned() } else { asked.member_id.clone() };
-        let (mut leader, mut assignment, mut goes_on) = (id.clone(), None, false);
+    /// `new_id` is the member id to assign if the request has none.
+    fn join(&mut self, version: i16, request: &JoinGroupRequest, new_id: &str) -> Result<JoinGroupResponse, ErrorCode> {
+        let (instance, new) = (request.group_instance_id.clone(), request.member_id.is_empty());
+        let id = if new { new_id.to_owned() } else { request.member_id.clone() };
+        let (mut leader, mut assignment, mut same_generation) = (id.clone(), None, false);
         match &self.member {
             None if new && instance.is_none() && version >= 4 => {
                 self.pending.push(id);
                 return Err(ErrorCode::MemberIdRequired);
             }
-            None => refuse(!new && !self.comes_again(&id), ErrorCode::UnknownMemberId)?,
+            None => fail_if(!new && !self.take_pending(&id), ErrorCode::UnknownMemberId)?,
             Some(other) if other.id != id && (instance.is_none() || other.instance != instance) => {
-                let common = asked.protocols.iter().any(|it| other.protocols.iter().any(|known| known.name == it.name));
-                refuse(!common || asked.protocol_type != self.protocol_type, ErrorCode::InconsistentGroupProtocol)?;
+                let common =
+                    request.protocols.iter().any(|it| other.protocols.iter().any(|known| known.name == it.name));
+                fail_if(!common || request.protocol_type != self.protocol_type, ErrorCode::InconsistentGroupProtocol)?;
                 return Err(ErrorCode::UnknownMemberId);
             }
-            // A static member is back. It is kept from assigning: by being told so (KIP-814), or that another leads.
+            // A static member rejoins. To keep it from computing an assignment, the coordinator sets `skip_assignment`
+            // (KIP-814) or, before version 9, names another member as leader.
             Some(former) if new => {
-                assignment = former.assignment.clone().filter(|_| former.protocols[0].name == asked.protocols[0].name);
-                goes_on = assignment.is_some();
-                if goes_on && version < 9 {
+                assignment =
+                    former.assignment.clone().filter(|_| former.protocols[0].name == request.protocols[0].name);
+                same_generation = assignment.is_some();
+                if same_generation && version < 9 {
                     leader.clone_from(&former.id);
                 }
             }
             Some(_) => {
-                let member = self.hears(&id, &instance, self.generation)?;
-                goes_on = member.assignment.is_none() && member.protocols == asked.protocols;
+                let member = self.validate_member(&id, &instance, self.generation)?;
+                same_generation = member.assignment.is_none() && member.protocols == request.protocols;
             }
         }
-        self.generation += i32::from(!goes_on);
-        self.protocol_type.clone_from(&asked.protocol_type);
-        let JoinGroupRequestProtocol { name, metadata } = asked.protocols[0].clone();
+        self.generation += i32::from(!same_generation);
+        self.protocol_type.clone_from(&request.protocol_type);
+        let JoinGroupRequestProtocol { name, metadata } = request.protocols[0].clone();
         let listed = JoinGroupResponseMember { member_id: id.clone(), group_instance_id: instance.clone(), metadata };
-        let answer = JoinGroupResponse {
+        let response = JoinGroupResponse {
             generation_id: self.generation,
-            protocol_type: Some(asked.protocol_type.clone()),
+            protocol_type: Some(request.protocol_type.clone()),
             protocol_name: Some(name),
             members: if leader == id { vec![listed] } else { Vec::new() },
             leader,
@@ -117,16 +122,16 @@ impl Group {
             member_id: id.clone(),
             ..Default::default()
         };
-        self.member = Some(Member { id, instance, protocols: asked.protocols.clone(), assignment });
-        Ok(answer)
+        self.member = Some(Member { id, instance, protocols: request.protocols.clone(), assignment });
+        Ok(response)
     }
 
     fn leave(&mut self, id: &str, instance: &Option<String>) -> Result<(), ErrorCode> {
-        if self.comes_again(id) {
+        if self.take_pending(id) {
             return Ok(());
         }
-        match self.hears(id, instance, self.generation) {
-            // An operator names a static member by its instance alone.
+        match self.validate_member(id, instance, self.generation) {
+            // An admin client removes a static member by its instance id alone.
             Err(ErrorCode::FencedInstanceId) if id.is_empty() => {}
             Err(error) => return Err(error),
             Ok(_) => {}
@@ -137,7 +142,7 @@ impl Group {
 }
 
 impl Cluster {
-    /// The broker that coordinates a group, once there are coordinators.
+    /// Returns the broker that coordinates `group`, or `None` if the offsets topic does not exist yet.
     pub fn coordinator(&self, group: &str) -> Option<i32> {
         let (_, partitions) = self.topics.get(OFFSETS_TOPIC)?;
         let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
@@ -145,98 +150,110 @@ impl Cluster {
     }
 }
 
-pub(super) fn find_coordinator(turn: &mut Turn<'_>, asked: &FindCoordinatorRequest) -> FindCoordinatorResponse {
-    turn.hearsay = true;
+pub(super) fn find_coordinator(cx: &mut Context<'_>, request: &FindCoordinatorRequest) -> FindCoordinatorResponse {
+    cx.may_be_stale = true;
     let find = |key: &String| {
-        let found = match asked.key_type {
-            0 => turn.after.coordinator(key).ok_or(ErrorCode::CoordinatorNotAvailable),
+        let found = match request.key_type {
+            0 => cx.after.coordinator(key).ok_or(ErrorCode::CoordinatorNotAvailable),
             1 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
             _ => Err(ErrorCode::InvalidRequest),
         };
         let (node_id, host, port) = found.map_or((-1, String::new(), -1), |node| (node, host(node), PORT));
-        Coordinator { key: key.clone(), node_id, host, port, error_code: code(&found), error_message: words(&found) }
+        Coordinator {
+            key: key.clone(),
+            node_id,
+            host,
+            port,
+            error_code: code(&found),
+            error_message: message_for(&found),
+        }
     };
-    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(&asked.key);
-    let coordinators = asked.coordinator_keys.iter().map(find).collect();
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(&request.key);
+    let coordinators = request.coordinator_keys.iter().map(find).collect();
     FindCoordinatorResponse { throttle_time_ms: 0, error_code, error_message, node_id, host, port, coordinators }
 }
 
 impl Model {
-    /// A group, if it was ever asked for.
+    /// Returns a group that any request has referred to.
     pub fn group(&self, name: &str) -> Option<&Group> {
         self.groups.get(name)
     }
 
-    /// A group, if the broker that is asked coordinates it.
-    pub(super) fn coordinated(&mut self, turn: &Turn<'_>, name: &str) -> Result<&mut Group, ErrorCode> {
-        refuse(self.cluster.coordinator(name) != Some(turn.node), ErrorCode::NotCoordinator)?;
+    /// Returns the group if the broker that received the request is its coordinator.
+    pub(super) fn coordinated(&mut self, cx: &Context<'_>, name: &str) -> Result<&mut Group, ErrorCode> {
+        fail_if(self.cluster.coordinator(name) != Some(cx.node), ErrorCode::NotCoordinator)?;
         Ok(self.groups.entry(name.to_owned()).or_default())
     }
 
-    /// The same, if it can have members.
-    fn joinable(&mut self, turn: &Turn<'_>, name: &str) -> Result<&mut Group, ErrorCode> {
-        refuse(!(1..=NAME_BYTES_MAX).contains(&name.len()), ErrorCode::InvalidGroupId)?;
-        self.coordinated(turn, name)
+    /// Like [`Self::coordinated`], but also validates the group id.
+    fn joinable(&mut self, cx: &Context<'_>, name: &str) -> Result<&mut Group, ErrorCode> {
+        fail_if(!(1..=NAME_BYTES_MAX).contains(&name.len()), ErrorCode::InvalidGroupId)?;
+        self.coordinated(cx, name)
     }
 
-    pub(super) fn join(&mut self, turn: &Turn<'_>, asked: &JoinGroupRequest, fresh: &str) -> JoinGroupResponse {
-        let speaks = !asked.protocol_type.is_empty() && (1..=100).contains(&asked.protocols.len());
-        let joined = refuse(asked.group_id.is_empty(), ErrorCode::InvalidGroupId)
-            .and(refuse(!(1_000..=1_800_000).contains(&asked.session_timeout_ms), ErrorCode::InvalidSessionTimeout))
-            .and(refuse(!speaks, ErrorCode::InconsistentGroupProtocol))
-            .and_then(|()| self.joinable(turn, &asked.group_id)?.join(turn.version, asked, fresh));
+    pub(super) fn join(&mut self, cx: &Context<'_>, request: &JoinGroupRequest, new_id: &str) -> JoinGroupResponse {
+        let has_protocols = !request.protocol_type.is_empty() && (1..=100).contains(&request.protocols.len());
+        let joined = fail_if(request.group_id.is_empty(), ErrorCode::InvalidGroupId)
+            .and(fail_if(!(1_000..=1_800_000).contains(&request.session_timeout_ms), ErrorCode::InvalidSessionTimeout))
+            .and(fail_if(!has_protocols, ErrorCode::InconsistentGroupProtocol))
+            .and_then(|()| self.joinable(cx, &request.group_id)?.join(cx.version, request, new_id));
         joined.unwrap_or_else(|error| JoinGroupResponse {
             error_code: error.code(),
-            protocol_name: (turn.version < 7).then(String::new),
-            member_id: if error == ErrorCode::MemberIdRequired { ANY_TEXT.into() } else { asked.member_id.clone() },
+            protocol_name: (cx.version < 7).then(String::new),
+            member_id: if error == ErrorCode::MemberIdRequired { ANY_TEXT.into() } else { request.member_id.clone() },
             ..Default::default()
         })
     }
 
-    pub(super) fn sync(&mut self, turn: &Turn<'_>, asked: &SyncGroupRequest) -> SyncGroupResponse {
-        let refused = |error: ErrorCode| SyncGroupResponse { error_code: error.code(), ..Default::default() };
-        self.synced(turn, asked).unwrap_or_else(refused)
+    pub(super) fn sync(&mut self, cx: &Context<'_>, request: &SyncGroupRequest) -> SyncGroupResponse {
+        let rejected = |error: ErrorCode| SyncGroupResponse { error_code: error.code(), ..Default::default() };
+        self.synced(cx, request).unwrap_or_else(rejected)
     }
 
-    fn synced(&mut self, turn: &Turn<'_>, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
-        let unsaid = asked.protocol_type.is_none() || asked.protocol_name.is_none();
-        refuse(unsaid && turn.version >= 5, ErrorCode::InconsistentGroupProtocol)?;
-        let group = self.joinable(turn, &asked.group_id)?;
+    fn synced(&mut self, cx: &Context<'_>, request: &SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
+        let unspecified = request.protocol_type.is_none() || request.protocol_name.is_none();
+        fail_if(unspecified && cx.version >= 5, ErrorCode::InconsistentGroupProtocol)?;
+        let group = self.joinable(cx, &request.group_id)?;
         let protocol_type = Some(group.protocol_type.clone());
-        let member = group.hears(&asked.member_id, &asked.group_instance_id, asked.generation_id)?;
+        let member = group.validate_member(&request.member_id, &request.group_instance_id, request.generation_id)?;
         let protocol_name = Some(member.protocols[0].name.clone());
-        let same = asked.protocol_type == protocol_type && asked.protocol_name == protocol_name;
-        refuse(!unsaid && !same, ErrorCode::InconsistentGroupProtocol)?;
-        let own = asked.assignments.iter().rfind(|it| it.member_id == member.id).map(|it| it.assignment.to_vec());
+        let same = request.protocol_type == protocol_type && request.protocol_name == protocol_name;
+        fail_if(!unspecified && !same, ErrorCode::InconsistentGroupProtocol)?;
+        let own = request.assignments.iter().rfind(|it| it.member_id == member.id).map(|it| it.assignment.to_vec());
         let assignment = member.assignment.get_or_insert(own.unwrap_or_default()).clone().into();
         Ok(SyncGroupResponse { protocol_type, protocol_name, assignment, ..Default::default() })
     }
 
-    pub(super) fn heartbeat(&mut self, turn: &Turn<'_>, asked: &HeartbeatRequest) -> HeartbeatResponse {
-        let group = self.joinable(turn, &asked.group_id);
-        let heard = group.and_then(|it| it.hears(&asked.member_id, &asked.group_instance_id, asked.generation_id));
-        HeartbeatResponse { throttle_time_ms: 0, error_code: code(&heard) }
+    pub(super) fn heartbeat(&mut self, cx: &Context<'_>, request: &HeartbeatRequest) -> HeartbeatResponse {
+        let group = self.joinable(cx, &request.group_id);
+        let validated = group
+            .and_then(|it| it.validate_member(&request.member_id, &request.group_instance_id, request.generation_id));
+        HeartbeatResponse { throttle_time_ms: 0, error_code: code(&validated) }
     }
 
-    pub(super) fn leave(&mut self, turn: &Turn<'_>, asked: &LeaveGroupRequest) -> LeaveGroupResponse {
-        let left = self.joinable(turn, &asked.group_id).and_then(|group| {
-            if turn.version < 3 {
-                group.leave(&asked.member_id, &None)?;
+    pub(super) fn leave(&mut self, cx: &Context<'_>, request: &LeaveGroupRequest) -> LeaveGroupResponse {
+        let left = self.joinable(cx, &request.group_id).and_then(|group| {
+            if cx.version < 3 {
+                group.leave(&request.member_id, &None)?;
             }
             let leave = |MemberIdentity { member_id, group_instance_id, .. }| {
                 let error_code = code(&group.leave(&member_id, &group_instance_id));
                 MemberResponse { member_id, group_instance_id, error_code }
             };
-            Ok(asked.members.iter().cloned().map(leave).collect())
+            Ok(request.members.iter().cloned().map(leave).collect())
         });
         LeaveGroupResponse { throttle_time_ms: 0, error_code: code(&left), members: left.unwrap_or_default() }
     }
 
-    pub(super) fn describe_groups(&mut self, turn: &Turn<'_>, asked: &DescribeGroupsRequest) -> DescribeGroupsResponse {
-        let authorized_operations = operations(asked.include_authorized_operations, &[3, 6, 8, 10, 11]);
-        let groups = asked.groups.iter().map(|name| {
-            let described = match self.coordinated(turn, name) {
-                Ok(group) => described(group, turn.version),
+    pub(super) fn describe_groups(
+        &mut self,
+        cx: &Context<'_>,
+        request: &DescribeGroupsRequest,
+    ) -> DescribeGroupsResponse {
+        let authorized_operations = operations(request.include_authorized_operations, &[3, 6, 8, 10, 11]);
+        let groups = request.groups.iter().map(|name| {
+            let described = match self.coordinated(cx, name) {
+                Ok(group) => described(group, cx.version),
                 Err(error) => DescribedGroup { error_code: error.code(), ..Default::default() },
             };
             DescribedGroup { group_id: name.clone(), authorized_operations, ..described }
@@ -244,37 +261,37 @@ impl Model {
         DescribeGroupsResponse { throttle_time_ms: 0, groups: groups.collect() }
     }
 
-    /// Groups come in any order, and among those of others.
+    /// The response may list groups in any order, and includes the groups of other clients.
     pub(super) fn list_groups(
         &self,
-        turn: &mut Turn<'_>,
-        asked: &ListGroupsRequest,
-        told: &ListGroupsResponse,
+        cx: &mut Context<'_>,
+        request: &ListGroupsRequest,
+        actual: &ListGroupsResponse,
     ) -> ListGroupsResponse {
         let passes =
             |filter: &[String], value| filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value));
         let mut own = BTreeMap::new();
         for (name, group) in self.groups.iter().filter(|(name, group)| name.starts_with(PREFIX) && group.exists()) {
-            let wanted = passes(&asked.states_filter, group.state()) && passes(&asked.types_filter, "classic");
-            if wanted && self.cluster.coordinator(name) == Some(turn.node) {
+            let wanted = passes(&request.states_filter, group.state()) && passes(&request.types_filter, "classic");
+            if wanted && self.cluster.coordinator(name) == Some(cx.node) {
                 let (group_id, protocol_type) = (name.clone(), group.protocol_type.clone());
                 let (group_state, group_type) = (group.state().into(), "classic".into());
                 own.insert(name, ListedGroup { group_id, protocol_type, group_state, group_type });
             }
         }
-        let right = |it: &ListedGroup| {
+        let expected = |it: &ListedGroup| {
             if it.group_id.starts_with(PREFIX) { own.remove(&it.group_id) } else { Some(it.clone()) }
         };
-        let groups = told.groups.iter().filter_map(right).collect();
-        turn.demand(own.is_empty(), "every group is listed");
+        let groups = actual.groups.iter().filter_map(expected).collect();
+        cx.require(own.is_empty(), "every group is listed");
         ListGroupsResponse { groups, ..Default::default() }
     }
 
-    pub(super) fn delete_groups(&mut self, turn: &Turn<'_>, asked: &DeleteGroupsRequest) -> DeleteGroupsResponse {
-        let results = asked.groups_names.iter().map(|name| {
-            let deleted = self.coordinated(turn, name).and_then(|group| {
-                refuse(!group.exists(), ErrorCode::GroupIdNotFound)?;
-                refuse(group.member.is_some(), ErrorCode::NonEmptyGroup)?;
+    pub(super) fn delete_groups(&mut self, cx: &Context<'_>, request: &DeleteGroupsRequest) -> DeleteGroupsResponse {
+        let results = request.groups_names.iter().map(|name| {
+            let deleted = self.coordinated(cx, name).and_then(|group| {
+                fail_if(!group.exists(), ErrorCode::GroupIdNotFound)?;
+                fail_if(group.member.is_some(), ErrorCode::NonEmptyGroup)?;
                 *group = Group::default();
                 Ok(())
             });
@@ -285,7 +302,7 @@ impl Model {
 }
 
 fn described(group: &Group, version: i16) -> DescribedGroup {
-    let found = refuse(!group.exists() && version >= 6, ErrorCode::GroupIdNotFound);
+    let found = fail_if(!group.exists() && version >= 6, ErrorCode::GroupIdNotFound);
     let stable = group.member.as_ref().filter(|member| member.assignment.is_some());
     let protocol = stable.map(|member| member.protocols[0].clone()).unwrap_or_default();
     let members = group.member.iter().map(|member| DescribedGroupMember {
@@ -298,7 +315,7 @@ fn described(group: &Group, version: i16) -> DescribedGroup {
     });
     DescribedGroup {
         error_code: code(&found),
-        error_message: words(&found),
+        error_message: message_for(&found),
         group_state: group.state().into(),
         protocol_type: group.protocol_type.clone(),
         members: members.collect(),

@@ -1,58 +1,64 @@
-//! Where consumer groups stand: positions are committed, told and deleted. They do not expire, and their topics stay.
+//! Models committing, fetching and deleting consumer offsets. Offsets do not expire, and their topics are not deleted.
 
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
 use super::groups::NAME_BYTES_MAX;
-use super::{Group, Model, Turn, code, refuse};
+use super::{Context, Group, Model, code, fail_if};
 
 /// `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_096;
 
 impl Group {
-    /// Whether the group takes a commit. The outer error comes before those of partitions, the inner one after them. (Kafka looks for
-    /// unknown partitions first, then at the group, then at metadata.)
-    fn takes(&mut self, version: i16, asked: &OffsetCommitRequest) -> Result<Result<(), ErrorCode>, ErrorCode> {
-        let (id, instance, generation) = (&asked.member_id, &asked.group_instance_id, asked.generation_id);
-        refuse(asked.group_id.len() > NAME_BYTES_MAX, ErrorCode::InvalidGroupId)?;
+    /// Validates a commit against the group's state. The outer error takes precedence over per-partition errors, and
+    /// the inner one does not. (Kafka checks for unknown partitions first, then the group, then the metadata.)
+    fn validate_commit(
+        &mut self,
+        version: i16,
+        request: &OffsetCommitRequest,
+    ) -> Result<Result<(), ErrorCode>, ErrorCode> {
+        let (id, instance, generation) = (&request.member_id, &request.group_instance_id, request.generation_id);
+        fail_if(request.group_id.len() > NAME_BYTES_MAX, ErrorCode::InvalidGroupId)?;
         if self.member.is_none() {
             let unknown = !self.exists() && self.pending.is_empty();
-            refuse(unknown && generation >= 0 && version >= 9, ErrorCode::GroupIdNotFound)?;
-            // Of a group that only has positions Kafka says that it does not know the member.
+            fail_if(unknown && generation >= 0 && version >= 9, ErrorCode::GroupIdNotFound)?;
+            // For a group that only has offsets, Kafka returns `UNKNOWN_MEMBER_ID`.
             let error = if self.generation == 0 { ErrorCode::IllegalGeneration } else { ErrorCode::UnknownMemberId };
-            return Ok(refuse(generation >= 0, error));
+            return Ok(fail_if(generation >= 0, error));
         }
         if generation >= 0 || !id.is_empty() || instance.is_some() {
-            self.hears(id, instance, self.generation)?;
+            self.validate_member(id, instance, self.generation)?;
         }
-        let member = self.hears(id, instance, generation);
-        Ok(member.and_then(|member| refuse(member.assignment.is_none(), ErrorCode::RebalanceInProgress)))
+        let member = self.validate_member(id, instance, generation);
+        Ok(member.and_then(|member| fail_if(member.assignment.is_none(), ErrorCode::RebalanceInProgress)))
     }
 
-    /// Whether its member may read a topic: its subscription names it, or is none.
+    /// Whether the member may be consuming `topic`: its subscription contains the name or is empty.
     fn reads(&self, topic: &str) -> bool {
-        let names = |says: &[u8]| says.is_empty() || says.windows(topic.len()).any(|it| it == topic.as_bytes());
+        let names =
+            |metadata: &[u8]| metadata.is_empty() || metadata.windows(topic.len()).any(|it| it == topic.as_bytes());
         self.member.as_ref().is_some_and(|member| names(&member.protocols[0].metadata))
     }
 }
 
 impl Model {
-    pub(super) fn commit(&mut self, turn: &Turn<'_>, asked: &OffsetCommitRequest) -> OffsetCommitResponse {
-        let takes = self.coordinated(turn, &asked.group_id).and_then(|group| group.takes(turn.version, asked));
-        let mut commit = |topic: &OffsetCommitRequestTopic, position: &OffsetCommitRequestPartition| {
-            let (takes, name) = (takes?, self.cluster.named(&topic.name, topic.topic_id)?);
-            let metadata = position.committed_metadata.as_ref().map_or(0, String::len);
-            refuse(metadata > METADATA_BYTES_MAX, ErrorCode::OffsetMetadataTooLarge)?;
-            self.cluster.placed(&name, position.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            let group = takes.and(self.coordinated(turn, &asked.group_id))?;
-            group.positions.insert((name, position.partition_index), position.clone());
+    pub(super) fn commit(&mut self, cx: &Context<'_>, request: &OffsetCommitRequest) -> OffsetCommitResponse {
+        let validated =
+            self.coordinated(cx, &request.group_id).and_then(|group| group.validate_commit(cx.version, request));
+        let mut commit = |topic: &OffsetCommitRequestTopic, committed: &OffsetCommitRequestPartition| {
+            let (validated, name) = (validated?, self.cluster.named(&topic.name, topic.topic_id)?);
+            let metadata = committed.committed_metadata.as_ref().map_or(0, String::len);
+            fail_if(metadata > METADATA_BYTES_MAX, ErrorCode::OffsetMetadataTooLarge)?;
+            self.cluster.placed(&name, committed.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let group = validated.and(self.coordinated(cx, &request.group_id))?;
+            group.offsets.insert((name, committed.partition_index), committed.clone());
             Ok(())
         };
-        let topics = asked.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|position| OffsetCommitResponsePartition {
-                partition_index: position.partition_index,
-                error_code: code(&commit(topic, position)),
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|committed| OffsetCommitResponsePartition {
+                partition_index: committed.partition_index,
+                error_code: code(&commit(topic, committed)),
             });
             OffsetCommitResponseTopic {
                 name: topic.name.clone(),
@@ -63,9 +69,10 @@ impl Model {
         OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
     }
 
-    pub(super) fn positions(&self, turn: &Turn<'_>, asked: &OffsetFetchRequest) -> OffsetFetchResponse {
-        if turn.version >= 8 {
-            let groups = asked.groups.iter().map(|group| self.stands(turn, &group.group_id, group.topics.clone()));
+    pub(super) fn offset_fetch(&self, cx: &Context<'_>, request: &OffsetFetchRequest) -> OffsetFetchResponse {
+        if cx.version >= 8 {
+            let groups =
+                request.groups.iter().map(|group| self.group_offsets(cx, &group.group_id, group.topics.clone()));
             return OffsetFetchResponse { groups: groups.collect(), ..Default::default() };
         }
         let newer = |OffsetFetchRequestTopic { name, partition_indexes }| OffsetFetchRequestTopics {
@@ -73,8 +80,8 @@ impl Model {
             topic_id: TopicId::ZERO,
             partition_indexes,
         };
-        let wanted = asked.topics.clone().map(|topics| topics.into_iter().map(newer).collect());
-        let group = self.stands(turn, &asked.group_id, wanted);
+        let wanted = request.topics.clone().map(|topics| topics.into_iter().map(newer).collect());
+        let group = self.group_offsets(cx, &request.group_id, wanted);
         let older = |it: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
             partition_index: it.partition_index,
             committed_offset: it.committed_offset,
@@ -89,60 +96,64 @@ impl Model {
         OffsetFetchResponse { topics: topics.collect(), error_code: group.error_code, ..Default::default() }
     }
 
-    fn stands(
+    fn group_offsets(
         &self,
-        turn: &Turn<'_>,
+        cx: &Context<'_>,
         name: &str,
         wanted: Option<Vec<OffsetFetchRequestTopics>>,
     ) -> OffsetFetchResponseGroup {
-        let here = refuse(self.cluster.coordinator(name) != Some(turn.node), ErrorCode::NotCoordinator);
-        let group = self.groups.get(name).filter(|_| here.is_ok());
-        let position = |topic: &str, partition: i32| group?.positions.get(&(topic.to_owned(), partition));
+        let is_coordinator = fail_if(self.cluster.coordinator(name) != Some(cx.node), ErrorCode::NotCoordinator);
+        let group = self.groups.get(name).filter(|_| is_coordinator.is_ok());
+        let committed = |topic: &str, partition: i32| group?.offsets.get(&(topic.to_owned(), partition));
         let all = self.cluster.topics.iter().map(|(name, (topic_id, partitions))| OffsetFetchRequestTopics {
             name: name.clone(),
             topic_id: *topic_id,
-            partition_indexes: (0..partitions.len() as i32).filter(|index| position(name, *index).is_some()).collect(),
+            partition_indexes: (0..partitions.len() as i32).filter(|index| committed(name, *index).is_some()).collect(),
         });
         let wanted = wanted.unwrap_or_else(|| all.filter(|topic| !topic.partition_indexes.is_empty()).collect());
-        // Version 1 has no other place for an error than beside each partition.
-        let topics = wanted.into_iter().filter(|_| here.is_ok() || turn.version < 2).map(|topic| {
+        // Version 1 has no top-level error code, so the error is repeated for each partition.
+        let topics = wanted.into_iter().filter(|_| is_coordinator.is_ok() || cx.version < 2).map(|topic| {
             let named = self.cluster.named(&topic.name, topic.topic_id);
-            let known = here.and(refuse(named == Err(ErrorCode::UnknownTopicId), ErrorCode::UnknownTopicId));
+            let known = is_coordinator.and(fail_if(named == Err(ErrorCode::UnknownTopicId), ErrorCode::UnknownTopicId));
             let partitions = topic.partition_indexes.iter().map(|&partition_index| {
-                let position = position(named.as_deref().unwrap_or_default(), partition_index);
+                let committed = committed(named.as_deref().unwrap_or_default(), partition_index);
                 OffsetFetchResponsePartitions {
                     partition_index,
-                    committed_offset: position.map_or(-1, |it| it.committed_offset),
-                    committed_leader_epoch: position.map_or(-1, |it| it.committed_leader_epoch.max(-1)),
-                    metadata: Some(position.and_then(|it| it.committed_metadata.clone()).unwrap_or_default()),
+                    committed_offset: committed.map_or(-1, |it| it.committed_offset),
+                    committed_leader_epoch: committed.map_or(-1, |it| it.committed_leader_epoch.max(-1)),
+                    metadata: Some(committed.and_then(|it| it.committed_metadata.clone()).unwrap_or_default()),
                     error_code: code(&known),
                 }
             });
             OffsetFetchResponseTopics { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
         });
-        OffsetFetchResponseGroup { group_id: name.to_owned(), topics: topics.collect(), error_code: code(&here) }
+        OffsetFetchResponseGroup {
+            group_id: name.to_owned(),
+            topics: topics.collect(),
+            error_code: code(&is_coordinator),
+        }
     }
 
-    pub(super) fn delete_positions(&mut self, turn: &Turn<'_>, asked: &OffsetDeleteRequest) -> OffsetDeleteResponse {
-        let whole = refuse(asked.group_id.is_empty(), ErrorCode::InvalidGroupId).and_then(|()| {
-            let group = self.coordinated(turn, &asked.group_id)?;
-            refuse(!group.exists(), ErrorCode::GroupIdNotFound)?;
-            refuse(group.member.is_some() && group.protocol_type != "consumer", ErrorCode::NonEmptyGroup)
+    pub(super) fn delete_offsets(&mut self, cx: &Context<'_>, request: &OffsetDeleteRequest) -> OffsetDeleteResponse {
+        let group_check = fail_if(request.group_id.is_empty(), ErrorCode::InvalidGroupId).and_then(|()| {
+            let group = self.coordinated(cx, &request.group_id)?;
+            fail_if(!group.exists(), ErrorCode::GroupIdNotFound)?;
+            fail_if(group.member.is_some() && group.protocol_type != "consumer", ErrorCode::NonEmptyGroup)
         });
         let mut delete = |topic: &str, partition: i32| {
             self.cluster.placed(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            let group = self.coordinated(turn, &asked.group_id)?;
-            refuse(group.reads(topic), ErrorCode::GroupSubscribedToTopic)?;
-            group.positions.remove(&(topic.to_owned(), partition));
+            let group = self.coordinated(cx, &request.group_id)?;
+            fail_if(group.reads(topic), ErrorCode::GroupSubscribedToTopic)?;
+            group.offsets.remove(&(topic.to_owned(), partition));
             Ok(())
         };
-        let topics = asked.topics.iter().filter(|_| whole.is_ok()).map(|topic| {
+        let topics = request.topics.iter().filter(|_| group_check.is_ok()).map(|topic| {
             let partitions = topic.partitions.iter().map(|it| OffsetDeleteResponsePartition {
                 partition_index: it.partition_index,
                 error_code: code(&delete(&topic.name, it.partition_index)),
             });
             OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
         });
-        OffsetDeleteResponse { error_code: code(&whole), throttle_time_ms: 0, topics: topics.collect() }
+        OffsetDeleteResponse { error_code: code(&group_check), throttle_time_ms: 0, topics: topics.collect() }
     }
 }

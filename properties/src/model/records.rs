@@ -1,4 +1,4 @@
-//! Records are written, read, looked for and deleted. A partition has had one leader, in one epoch.
+//! Models producing, fetching, looking up and deleting records. Each partition has had only one leader, in one epoch.
 
 use std::collections::BTreeMap;
 
@@ -9,39 +9,39 @@ use tidelog_core::kafka::{ErrorCode, Records};
 use tidelog_core::time::Timestamp;
 
 use super::configs::{Set, number, text};
-use super::{ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Model, PORT, Turn, code, host, refuse, words};
+use super::{ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, message_for};
 
-/// A broker does not follow a clock that has leapt by more than about so many milliseconds.
-const LEAP_MS: u64 = 59 * 60 * 1_000;
+/// A broker does not follow a wall clock that jumps by more than about this many milliseconds.
+const CLOCK_JUMP_MS: u64 = 59 * 60 * 1_000;
 
-/// The name of a topic, and the number of a partition.
-type Place<'a> = (&'a str, i32);
+/// A topic name and a partition index.
+type PartitionRef<'a> = (&'a str, i32);
 
-/// All that was ever written to a partition.
+/// Everything that was ever written to a partition, including deleted records.
 #[derive(Debug, Default)]
 pub struct Log {
-    /// The first offset that was not deleted.
+    /// The log start offset.
     pub start: i64,
-    /// The timestamp of each record, by its offset.
+    /// The timestamp of each record, indexed by offset.
     pub times: Vec<i64>,
-    /// The epoch and the last sequence of each producer that has an id.
+    /// The epoch and last sequence number of each idempotent producer.
     pub producers: BTreeMap<i64, (i16, i32)>,
-    /// Each batch as it is read, with the offset behind it.
+    /// Each batch as consumers receive it, with the offset after its last record.
     batches: Vec<(i64, Vec<u8>)>,
 }
 
 impl Log {
-    /// The next offset.
+    /// Returns the log end offset.
     pub fn end(&self) -> i64 {
         self.times.len() as i64
     }
 
-    /// The batches from the one on that holds an offset.
+    /// Returns the batches, starting with the one that contains offset `from`.
     pub fn batches(&self, from: i64) -> impl Iterator<Item = &[u8]> {
         self.batches.iter().filter(move |(next, _)| *next > from).map(|(_, bytes)| bytes.as_slice())
     }
 
-    /// The offset and timestamp that ListOffsets finds.
+    /// Returns the offset and timestamp that ListOffsets should find.
     fn find(&self, timestamp: i64) -> Result<Option<(i64, i64)>, ErrorCode> {
         let records = || (0..).zip(self.times.iter().copied()).skip(self.start as usize);
         let first = |least: i64| records().find(|(_, time)| *time >= least);
@@ -55,7 +55,7 @@ impl Log {
         }
     }
 
-    /// Where an epoch ends, of a log that was written in the `current` one.
+    /// Returns the end offset of `epoch` in a log that was written entirely in the `current` epoch.
     fn epoch_end(&self, current: i32, epoch: i32) -> EpochEndOffset {
         match (0..=current).contains(&epoch) {
             true => EpochEndOffset { epoch, end_offset: if epoch == current { self.end() } else { self.start } },
@@ -64,48 +64,48 @@ impl Log {
     }
 }
 
-/// What a fetch finds in a partition.
+/// The result of a fetch from one partition.
 enum Found<'a> {
     Batches(Vec<&'a [u8]>),
     Diverging(EpochEndOffset),
 }
 
 impl Model {
-    /// The log of a partition, if there is one.
+    /// Returns the log of a partition, if it exists.
     pub fn log(&self, (topic, partition): (&str, i32)) -> Option<&Log> {
         self.topics.get(topic)?.logs.get(usize::try_from(partition).ok()?)
     }
 
-    fn log_mut(&mut self, (topic, partition): Place<'_>) -> &mut Log {
+    fn log_mut(&mut self, (topic, partition): PartitionRef<'_>) -> &mut Log {
         &mut self.topics.get_mut(topic).expect("it is led").logs[partition as usize]
     }
 
-    /// The log of a partition, if the broker holds it.
-    fn held(&self, node: i32, place: Place<'_>) -> Option<&Log> {
-        self.cluster.placed(place.0, place.1).filter(|it| it.replicas.contains(&node)).and(self.log(place))
+    /// Returns the log of a partition if `node` has a replica of it.
+    fn held(&self, node: i32, tp: PartitionRef<'_>) -> Option<&Log> {
+        self.cluster.placed(tp.0, tp.1).filter(|it| it.replicas.contains(&node)).and(self.log(tp))
     }
 
-    /// The log of a partition and its epoch, if the broker leads it, and that in the epoch which the client believes in.
-    fn led(&self, node: i32, place: Place<'_>, believed: i32) -> Result<(&Log, i32), ErrorCode> {
-        let placed = self.cluster.placed(place.0, place.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let log = self.log(place).ok_or(ErrorCode::InvalidTopicException)?;
-        refuse(placed.leader != node, ErrorCode::NotLeaderOrFollower)?;
-        refuse((0..placed.epoch).contains(&believed), ErrorCode::FencedLeaderEpoch)?;
-        refuse(believed > placed.epoch, ErrorCode::UnknownLeaderEpoch)?;
+    /// Returns the log and leader epoch of a partition if `node` is its leader and `client_epoch` is current or unset.
+    fn led(&self, node: i32, tp: PartitionRef<'_>, client_epoch: i32) -> Result<(&Log, i32), ErrorCode> {
+        let placed = self.cluster.placed(tp.0, tp.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let log = self.log(tp).ok_or(ErrorCode::InvalidTopicException)?;
+        fail_if(placed.leader != node, ErrorCode::NotLeaderOrFollower)?;
+        fail_if((0..placed.epoch).contains(&client_epoch), ErrorCode::FencedLeaderEpoch)?;
+        fail_if(client_epoch > placed.epoch, ErrorCode::UnknownLeaderEpoch)?;
         Ok((log, placed.epoch))
     }
 
-    /// Who asked the wrong broker is told the right one (KIP-951).
+    /// Returns the leader hint for a client that contacted the wrong broker (KIP-951).
     fn hint(
         &self,
-        turn: &mut Turn<'_>,
-        place: Place<'_>,
+        cx: &mut Context<'_>,
+        tp: PartitionRef<'_>,
         error: i16,
         nodes: &mut Vec<NodeEndpoint>,
     ) -> LeaderIdAndEpoch {
-        let placed = self.cluster.placed(place.0, place.1).filter(|_| error == ErrorCode::NotLeaderOrFollower.code());
+        let placed = self.cluster.placed(tp.0, tp.1).filter(|_| error == ErrorCode::NotLeaderOrFollower.code());
         let Some(placed) = placed else { return LeaderIdAndEpoch::default() };
-        turn.hearsay = true;
+        cx.may_be_stale = true;
         let node = NodeEndpoint { node_id: placed.leader, host: host(placed.leader), port: PORT, rack: None };
         if !nodes.contains(&node) {
             nodes.push(node);
@@ -115,87 +115,93 @@ impl Model {
 
     pub(super) fn producer_id(
         &mut self,
-        turn: &mut Turn<'_>,
-        asked: &InitProducerIdRequest,
-        told: &InitProducerIdResponse,
+        cx: &mut Context<'_>,
+        request: &InitProducerIdRequest,
+        actual: &InitProducerIdResponse,
     ) -> InitProducerIdResponse {
-        if asked.transactional_id.is_some() {
+        if request.transactional_id.is_some() {
             let error_code = ErrorCode::TransactionalIdAuthorizationFailed.code();
             return InitProducerIdResponse { throttle_time_ms: 0, error_code, producer_id: -1, producer_epoch: -1 };
         }
-        // A broker waits only briefly for the controller to give it more.
-        turn.hearsay = told.error_code == ErrorCode::RequestTimedOut.code();
-        self.producers.extend((told.error_code == 0).then_some(told.producer_id));
+        // A broker waits only briefly for the controller to allocate more producer ids.
+        cx.may_be_stale = actual.error_code == ErrorCode::RequestTimedOut.code();
+        self.producers.extend((actual.error_code == 0).then_some(actual.producer_id));
         InitProducerIdResponse { throttle_time_ms: 0, error_code: 0, producer_id: ANY_NUMBER, producer_epoch: 0 }
     }
 
     pub(super) fn produce(
         &mut self,
-        turn: &mut Turn<'_>,
-        asked: &ProduceRequest,
+        cx: &mut Context<'_>,
+        request: &ProduceRequest,
         batches: &[Result<Batch, ErrorCode>],
-        told: &ProduceResponse,
+        actual: &ProduceResponse,
     ) -> ProduceResponse {
-        let whole = refuse(asked.transactional_id.is_some(), ErrorCode::TransactionalIdAuthorizationFailed)
-            .and(refuse(!(-1..=1).contains(&asked.acks), ErrorCode::InvalidRequiredAcks));
-        let mut stamps = told.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.log_append_time_ms);
-        let (mut answer, mut batches) = (ProduceResponse::default(), batches.iter());
-        for topic in &asked.topic_data {
+        let request_check = fail_if(request.transactional_id.is_some(), ErrorCode::TransactionalIdAuthorizationFailed)
+            .and(fail_if(!(-1..=1).contains(&request.acks), ErrorCode::InvalidRequiredAcks));
+        let mut stamps = actual.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.log_append_time_ms);
+        let (mut response, mut batches) = (ProduceResponse::default(), batches.iter());
+        for topic in &request.topic_data {
             let named = self.cluster.named(&topic.name, topic.topic_id);
-            let whole = whole.and(refuse(named == Err(ErrorCode::UnknownTopicId), ErrorCode::UnknownTopicId));
+            let request_check =
+                request_check.and(fail_if(named == Err(ErrorCode::UnknownTopicId), ErrorCode::UnknownTopicId));
             let mut partition_responses = Vec::new();
             for (partition, batch) in topic.partition_data.iter().zip(&mut batches) {
-                let (place, stamp) = ((named.as_deref().unwrap_or_default(), partition.index), stamps.next());
-                let taken = whole.and(batch.clone()).and_then(|batch| self.takes(turn.node, place, asked.acks, batch));
-                let result = match taken {
-                    Ok(batch) => self.append(turn, place, batch, stamp.unwrap_or(-1)),
+                let (tp, stamp) = ((named.as_deref().unwrap_or_default(), partition.index), stamps.next());
+                let accepted = request_check
+                    .and(batch.clone())
+                    .and_then(|batch| self.validate_batch(cx.node, tp, request.acks, batch));
+                let result = match accepted {
+                    Ok(batch) => self.append(cx, tp, batch, stamp.unwrap_or(-1)),
                     Err(error) => PartitionProduceResponse {
                         error_code: error.code(),
                         base_offset: -1,
-                        current_leader: self.hint(turn, place, error.code(), &mut answer.node_endpoints),
+                        current_leader: self.hint(cx, tp, error.code(), &mut response.node_endpoints),
                         ..Default::default()
                     },
                 };
                 partition_responses.push(PartitionProduceResponse { index: partition.index, ..result });
             }
             let (name, topic_id) = (topic.name.clone(), topic.topic_id);
-            answer.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
+            response.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
         }
-        answer
+        response
     }
 
-    fn takes(&self, node: i32, place: Place<'_>, acks: i16, batch: Batch) -> Result<Batch, ErrorCode> {
-        self.led(node, place, -1)?;
-        let set = &self.topics[place.0].configs;
-        let replicas = self.cluster.placed(place.0, place.1).map_or(0, |it| it.replicas.len() as i64);
-        refuse(batch.len() as i64 > number(set, "max.message.bytes"), ErrorCode::MessageTooLarge)?;
-        refuse(batch.is_transactional(), ErrorCode::InvalidTxnState)?;
-        refuse(acks == -1 && replicas < number(set, "min.insync.replicas"), ErrorCode::NotEnoughReplicas)?;
+    fn validate_batch(&self, node: i32, tp: PartitionRef<'_>, acks: i16, batch: Batch) -> Result<Batch, ErrorCode> {
+        self.led(node, tp, -1)?;
+        let set = &self.topics[tp.0].configs;
+        let replicas = self.cluster.placed(tp.0, tp.1).map_or(0, |it| it.replicas.len() as i64);
+        fail_if(batch.len() as i64 > number(set, "max.message.bytes"), ErrorCode::MessageTooLarge)?;
+        fail_if(batch.is_transactional(), ErrorCode::InvalidTxnState)?;
+        fail_if(acks == -1 && replicas < number(set, "min.insync.replicas"), ErrorCode::NotEnoughReplicas)?;
         Ok(batch)
     }
 
-    /// Appends a batch, unless some of its records are refused. `stamp` is the time that the leader says it gave them.
+    /// Appends a batch unless one of its records is invalid. `stamp` is the log append time in the broker's response.
     fn append(
         &mut self,
-        turn: &mut Turn<'_>,
-        place: Place<'_>,
+        cx: &mut Context<'_>,
+        tp: PartitionRef<'_>,
         mut batch: Batch,
         stamp: i64,
     ) -> PartitionProduceResponse {
-        let (set, now) = (&self.topics[place.0].configs, self.cluster.clocks[&turn.node]);
-        let (log, epoch) = self.led(turn.node, place, -1).expect("it takes the batch");
+        let (set, now) = (&self.topics[tp.0].configs, self.cluster.clocks[&cx.node]);
+        let (log, epoch) = self.led(cx.node, tp, -1).expect("it takes the batch");
         let records = views(batch.bytes(), Check::Header).flatten().flat_map(|it| it.records().unwrap_or_default());
         let records: Vec<Record> = records.collect();
-        if let Some(refusal) = refusal(set, &records, now) {
-            return PartitionProduceResponse { log_start_offset: log.start, ..refusal };
+        if let Some(rejection) = rejection(set, &records, now) {
+            return PartitionProduceResponse { log_start_offset: log.start, ..rejection };
         }
         let stamp = (text(set, "message.timestamp.type") == "LogAppendTime").then_some(stamp);
         if let Some(stamp) = stamp {
-            let shown = (now - 2..=turn.after.clocks[&turn.node] + 2).contains(&stamp);
-            turn.demand(shown || (stamp > 0 && stamp.abs_diff(now) > LEAP_MS), "records bear the time of their leader");
+            let near_clock = (now - 2..=cx.after.clocks[&cx.node] + 2).contains(&stamp);
+            cx.require(
+                near_clock || (stamp > 0 && stamp.abs_diff(now) > CLOCK_JUMP_MS),
+                "records bear the time of their leader",
+            );
             batch = batch.with_log_append_time(Timestamp(stamp));
         }
-        let log = self.log_mut(place);
+        let log = self.log_mut(tp);
         let (base_offset, log_start_offset, log_append_time_ms) = (log.end(), log.start, stamp.unwrap_or(-1));
         let stored = batch.assign(Offset(base_offset), epoch);
         log.times.extend(records.iter().map(|record| stamp.unwrap_or(record.timestamp.0)));
@@ -208,57 +214,58 @@ impl Model {
         let name = self.cluster.named(&topic.topic, topic.topic_id)?;
         let (log, epoch) = self.led(node, (&name, wanted.partition), wanted.current_leader_epoch)?;
         let (last, end) = (wanted.last_fetched_epoch, log.epoch_end(epoch, wanted.last_fetched_epoch));
-        refuse(last > epoch, ErrorCode::OffsetOutOfRange)?;
+        fail_if(last > epoch, ErrorCode::OffsetOutOfRange)?;
         if last >= 0 && end.end_offset < wanted.fetch_offset {
             return Ok(Found::Diverging(end));
         }
-        refuse(!(log.start..=log.end()).contains(&wanted.fetch_offset), ErrorCode::OffsetOutOfRange)?;
+        fail_if(!(log.start..=log.end()).contains(&wanted.fetch_offset), ErrorCode::OffsetOutOfRange)?;
         Ok(Found::Batches(log.batches(wanted.fetch_offset).collect()))
     }
 
-    /// Whether a broker has nothing to say to a fetch, and lets it wait. Of one that wants no more bytes than any first batch has.
-    pub fn waits(&self, node: i32, asked: &FetchRequest) -> bool {
+    /// Whether the broker should delay a fetch because it has nothing to return. Assumes that any one batch satisfies
+    /// `min_bytes`.
+    pub fn waits(&self, node: i32, request: &FetchRequest) -> bool {
         let at_end =
             |topic, wanted| matches!(self.read(node, topic, wanted), Ok(Found::Batches(all)) if all.is_empty());
-        let nothing = asked.topics.iter().all(|topic| topic.partitions.iter().all(|wanted| at_end(topic, wanted)));
-        nothing && asked.min_bytes > 0 && !asked.topics.is_empty()
+        let nothing = request.topics.iter().all(|topic| topic.partitions.iter().all(|wanted| at_end(topic, wanted)));
+        nothing && request.min_bytes > 0 && !request.topics.is_empty()
     }
 
-    /// A broker may give fewer batches than fit, and choose the partition that gets the first.
-    pub(super) fn fetch(&self, turn: &mut Turn<'_>, asked: &FetchRequest, told: &FetchResponse) -> FetchResponse {
-        if asked.session_id != 0 {
+    /// A broker may return fewer batches than fit, and may choose which partition gets the first batch.
+    pub(super) fn fetch(&self, cx: &mut Context<'_>, request: &FetchRequest, actual: &FetchResponse) -> FetchResponse {
+        if request.session_id != 0 {
             return FetchResponse { error_code: ErrorCode::FetchSessionIdNotFound.code(), ..Default::default() };
         }
-        let mut given = told.responses.iter().flat_map(|it| &it.partitions).map(|it| it.records.clone());
-        let (mut answer, mut sizes, mut any, mut beyond) = (FetchResponse::default(), Vec::new(), false, 0);
-        for topic in &asked.topics {
+        let mut returned = actual.responses.iter().flat_map(|it| &it.partitions).map(|it| it.records.clone());
+        let (mut response, mut sizes, mut any, mut beyond) = (FetchResponse::default(), Vec::new(), false, 0);
+        for topic in &request.topics {
             let name = self.cluster.named(&topic.topic, topic.topic_id).unwrap_or_default();
             let mut partitions = Vec::new();
             for wanted in &topic.partitions {
-                let (place, found) = ((name.as_str(), wanted.partition), self.read(turn.node, topic, wanted));
-                // Beside an error Kafka tells no offsets.
-                let (start, end) = self.held(turn.node, place).map_or((-1, -1), |log| (log.start, log.end()));
+                let (tp, found) = ((name.as_str(), wanted.partition), self.read(cx.node, topic, wanted));
+                // With an error, Kafka returns no offsets.
+                let (start, end) = self.held(cx.node, tp).map_or((-1, -1), |log| (log.start, log.end()));
                 let mut data = PartitionData {
                     partition_index: wanted.partition,
                     error_code: code(&found),
                     high_watermark: end,
                     last_stable_offset: end,
                     log_start_offset: start,
-                    current_leader: self.hint(turn, place, code(&found), &mut answer.node_endpoints),
+                    current_leader: self.hint(cx, tp, code(&found), &mut response.node_endpoints),
                     ..Default::default()
                 };
-                let given = given.next().flatten().map(|it| it.to_bytes()).unwrap_or_default();
+                let returned = returned.next().flatten().map(|it| it.to_bytes()).unwrap_or_default();
                 match found {
                     Ok(Found::Batches(all)) => {
-                        let taken = covering(&all, given.len());
-                        turn.demand(given == taken.concat(), "batches are read whole, as they were written");
+                        let accepted = covering(&all, returned.len());
+                        cx.require(returned == accepted.concat(), "batches are read whole, as they were written");
                         any |= !all.is_empty();
-                        beyond += if given.len() as i32 > wanted.partition_max_bytes { taken.len() } else { 0 };
-                        sizes.extend(taken.iter().map(|batch| batch.len() as i32));
-                        data.records = Some(Records(vec![given]));
+                        beyond += if returned.len() as i32 > wanted.partition_max_bytes { accepted.len() } else { 0 };
+                        sizes.extend(accepted.iter().map(|batch| batch.len() as i32));
+                        data.records = Some(Records(vec![returned]));
                     }
                     Ok(Found::Diverging(end)) => {
-                        data.error_code = code(&refuse(wanted.fetch_offset < start, ErrorCode::OffsetOutOfRange));
+                        data.error_code = code(&fail_if(wanted.fetch_offset < start, ErrorCode::OffsetOutOfRange));
                         data.diverging_epoch = end;
                     }
                     Err(_) => {}
@@ -266,26 +273,26 @@ impl Model {
                 partitions.push(data);
             }
             let (topic, topic_id) = (topic.topic.clone(), topic.topic_id);
-            answer.responses.push(FetchableTopicResponse { topic, topic_id, partitions });
+            response.responses.push(FetchableTopicResponse { topic, topic_id, partitions });
         }
-        turn.demand(any != sizes.is_empty(), "a batch is given if there is one");
-        let within = sizes.len() <= 1 || sizes.iter().sum::<i32>() <= asked.max_bytes;
-        turn.demand(within && beyond <= 1, "only the first batch goes beyond a limit");
-        // Clocks drift.
-        let waited = turn.took_ms as i64 >= i64::from(asked.max_wait_ms) * 9 / 10;
-        turn.demand(waited || !self.waits(turn.node, asked), "a fetch waits for records");
-        answer
+        cx.require(any != sizes.is_empty(), "a batch is given if there is one");
+        let within = sizes.len() <= 1 || sizes.iter().sum::<i32>() <= request.max_bytes;
+        cx.require(within && beyond <= 1, "only the first batch goes beyond a limit");
+        // Allow for clock drift.
+        let waited = cx.took_ms as i64 >= i64::from(request.max_wait_ms) * 9 / 10;
+        cx.require(waited || !self.waits(cx.node, request), "a fetch waits for records");
+        response
     }
 
-    pub(super) fn list_offsets(&self, turn: &Turn<'_>, asked: &ListOffsetsRequest) -> ListOffsetsResponse {
+    pub(super) fn list_offsets(&self, cx: &Context<'_>, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let partition = |topic: &str, wanted: &ListOffsetsPartition| {
             let partition_index = wanted.partition_index;
-            let led = self.led(turn.node, (topic, partition_index), wanted.current_leader_epoch);
+            let led = self.led(cx.node, (topic, partition_index), wanted.current_leader_epoch);
             let found = led.and_then(|(log, epoch)| Ok(log.find(wanted.timestamp)?.map(|found| (found, epoch))));
             let ((offset, timestamp), leader_epoch) = found.ok().flatten().unwrap_or(((-1, -1), -1));
             ListOffsetsPartitionResponse { partition_index, error_code: code(&found), timestamp, offset, leader_epoch }
         };
-        let topics = asked.topics.iter().map(|topic| ListOffsetsTopicResponse {
+        let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
             name: topic.name.clone(),
             partitions: topic.partitions.iter().map(|wanted| partition(&topic.name, wanted)).collect(),
         });
@@ -294,56 +301,56 @@ impl Model {
 
     pub(super) fn epoch_ends(
         &self,
-        turn: &Turn<'_>,
-        asked: &OffsetForLeaderEpochRequest,
+        cx: &Context<'_>,
+        request: &OffsetForLeaderEpochRequest,
     ) -> OffsetForLeaderEpochResponse {
         let partition = |topic: &str, wanted: &OffsetForLeaderPartition| {
-            let led = self.led(turn.node, (topic, wanted.partition), wanted.current_leader_epoch);
+            let led = self.led(cx.node, (topic, wanted.partition), wanted.current_leader_epoch);
             let end = led.map(|(log, epoch)| log.epoch_end(epoch, wanted.leader_epoch)).unwrap_or_default();
             let (partition, leader_epoch, end_offset) = (wanted.partition, end.epoch, end.end_offset);
             OffsetForLeaderPartitionResult { error_code: code(&led), partition, leader_epoch, end_offset }
         };
-        let topics = asked.topics.iter().map(|topic| OffsetForLeaderTopicResult {
+        let topics = request.topics.iter().map(|topic| OffsetForLeaderTopicResult {
             topic: topic.topic.clone(),
             partitions: topic.partitions.iter().map(|wanted| partition(&topic.topic, wanted)).collect(),
         });
         OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics: topics.collect() }
     }
 
-    pub(super) fn delete_records(&mut self, turn: &Turn<'_>, asked: &DeleteRecordsRequest) -> DeleteRecordsResponse {
+    pub(super) fn delete_records(&mut self, cx: &Context<'_>, request: &DeleteRecordsRequest) -> DeleteRecordsResponse {
         let mut partition = |topic: &str, &DeleteRecordsPartition { partition_index, offset }| {
-            let start = self.start_at(turn.node, (topic, partition_index), offset);
+            let start = self.start_at(cx.node, (topic, partition_index), offset);
             DeleteRecordsPartitionResult {
                 partition_index,
                 low_watermark: start.unwrap_or(-1),
                 error_code: code(&start),
             }
         };
-        let topics = asked.topics.iter().map(|topic| DeleteRecordsTopicResult {
+        let topics = request.topics.iter().map(|topic| DeleteRecordsTopicResult {
             name: topic.name.clone(),
             partitions: topic.partitions.iter().map(|wanted| partition(&topic.name, wanted)).collect(),
         });
         DeleteRecordsResponse { throttle_time_ms: 0, topics: topics.collect() }
     }
 
-    fn start_at(&mut self, node: i32, place: Place<'_>, offset: i64) -> Result<i64, ErrorCode> {
-        refuse(self.log(place).is_some() && self.cluster.level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
-        self.led(node, place, -1)?;
-        let policy = text(&self.topics[place.0].configs, "cleanup.policy");
-        refuse(policy.contains("compact") && !policy.contains("delete"), ErrorCode::PolicyViolation)?;
-        let log = self.log_mut(place);
-        refuse(!(-1..=log.end()).contains(&offset), ErrorCode::OffsetOutOfRange)?;
+    fn start_at(&mut self, node: i32, tp: PartitionRef<'_>, offset: i64) -> Result<i64, ErrorCode> {
+        fail_if(self.log(tp).is_some() && self.cluster.level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
+        self.led(node, tp, -1)?;
+        let policy = text(&self.topics[tp.0].configs, "cleanup.policy");
+        fail_if(policy.contains("compact") && !policy.contains("delete"), ErrorCode::PolicyViolation)?;
+        let log = self.log_mut(tp);
+        fail_if(!(-1..=log.end()).contains(&offset), ErrorCode::OffsetOutOfRange)?;
         log.start = log.start.max(if offset == -1 { log.end() } else { offset });
         Ok(log.start)
     }
 
-    pub(super) fn log_dirs(&self, turn: &mut Turn<'_>, asked: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-        turn.hearsay = true;
-        let wanted = asked.topics.as_deref().expect("the model does not know all topics");
+    pub(super) fn log_dirs(&self, cx: &mut Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+        cx.may_be_stale = true;
+        let wanted = request.topics.as_deref().expect("the model does not know all topics");
         let partition = |topic: &str, partition_index: i32| {
             wanted.iter().find(|it| it.topic == topic && it.partitions.contains(&partition_index))?;
-            let log = self.held(turn.node, (topic, partition_index))?;
-            // Deleted records take room until their segment goes.
+            let log = self.held(cx.node, (topic, partition_index))?;
+            // Deleted records occupy disk space until their segment is removed.
             let exact = |number| if log.start == 0 { number } else { ANY_NUMBER };
             Some(DescribeLogDirsPartition {
                 partition_index,
@@ -364,11 +371,11 @@ impl Model {
 
     pub(super) fn describe_producers(
         &self,
-        turn: &Turn<'_>,
-        asked: &DescribeProducersRequest,
+        cx: &Context<'_>,
+        request: &DescribeProducersRequest,
     ) -> DescribeProducersResponse {
         let partition = |topic: &str, partition_index: i32| {
-            let led = self.led(turn.node, (topic, partition_index), -1);
+            let led = self.led(cx.node, (topic, partition_index), -1);
             let producers = led.iter().flat_map(|(log, _)| &log.producers);
             let producers = producers.map(|(&producer_id, &(epoch, last_sequence))| ProducerState {
                 producer_id,
@@ -378,10 +385,10 @@ impl Model {
                 coordinator_epoch: -1,
                 current_txn_start_offset: -1,
             });
-            let (error_code, error_message) = (code(&led), words(&led));
+            let (error_code, error_message) = (code(&led), message_for(&led));
             PartitionResponse { partition_index, error_code, error_message, active_producers: producers.collect() }
         };
-        let topics = asked.topics.iter().map(|topic| TopicResponse {
+        let topics = request.topics.iter().map(|topic| TopicResponse {
             name: topic.name.clone(),
             partitions: topic.partition_indexes.iter().map(|index| partition(&topic.name, *index)).collect(),
         });
@@ -389,7 +396,7 @@ impl Model {
     }
 }
 
-/// The fewest of the first batches that have so many bytes; or all.
+/// Returns the shortest prefix of `batches` that has at least `bytes` bytes, or all of them.
 fn covering<'a>(batches: &[&'a [u8]], mut bytes: usize) -> Vec<&'a [u8]> {
     let needed = |batch: &&[u8]| {
         let needed = bytes > 0;
@@ -399,9 +406,9 @@ fn covering<'a>(batches: &[&'a [u8]], mut bytes: usize) -> Vec<&'a [u8]> {
     batches.iter().copied().take_while(needed).collect()
 }
 
-/// The answer that names the records which a topic does not take (KIP-467), if there are any.
-fn refusal(set: &Set, records: &[Record], now: i64) -> Option<PartitionProduceResponse> {
-    let those = |error: ErrorCode, wrong: &dyn Fn(&Record) -> bool| {
+/// Returns the response that lists the invalid records of a batch (KIP-467), if it has any.
+fn rejection(set: &Set, records: &[Record], now: i64) -> Option<PartitionProduceResponse> {
+    let reject = |error: ErrorCode, wrong: &dyn Fn(&Record) -> bool| {
         let named = |(batch_index, _)| BatchIndexAndErrorMessage {
             batch_index,
             batch_index_error_message: Some(ANY_TEXT.into()),
@@ -418,6 +425,6 @@ fn refusal(set: &Set, records: &[Record], now: i64) -> Option<PartitionProduceRe
     let timed = text(set, "message.timestamp.type") == "CreateTime";
     let near = -number(set, "message.timestamp.before.max.ms")..=number(set, "message.timestamp.after.max.ms");
     let far = |record: &Record| timed && record.timestamp.0 >= 0 && !near.contains(&(record.timestamp.0 - now));
-    those(ErrorCode::InvalidRecord, &|record| keyed && record.key.is_none())
-        .or_else(|| those(ErrorCode::InvalidTimestamp, &far))
+    reject(ErrorCode::InvalidRecord, &|record| keyed && record.key.is_none())
+        .or_else(|| reject(ErrorCode::InvalidTimestamp, &far))
 }

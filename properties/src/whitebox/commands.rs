@@ -1,5 +1,7 @@
-//! Commands for the controller. A broker sends each until it sees it applied, so one may stand in the log many times, and is decided once.
-//! Few clients would notice otherwise: it takes a topic that is deleted or altered between the two.
+//! Checks that the controller executes each command exactly once.
+//!
+//! A broker resends a command until it sees it applied, so the log may contain it several times. Clients would rarely
+//! notice a second execution: the topic would have to be deleted or altered between the two.
 
 use std::collections::BTreeMap;
 
@@ -9,34 +11,34 @@ use tidelog_core::event::CommandOutcome;
 use tidelog_core::id::Index;
 
 use super::group::At;
-use crate::violation::Verdict;
+use crate::violation::Violations;
 
-/// No life of a broker makes so many commands: higher numbers are of another disk.
-const LIFE_MAX: u64 = 1 << 24;
+/// No broker issues this many commands between restarts, so higher sequence numbers come from another disk.
+const COMMANDS_PER_BOOT_MAX: u64 = 1 << 24;
 
-/// Where each command was decided, and who said so first.
+/// The index at which each command was executed, and the first broker to report it.
 #[derive(Debug, Default)]
 pub(super) struct Commands(BTreeMap<Origin, (Index, At)>);
 
 impl Commands {
-    /// A broker has applied the entry at `index`, which holds the command of this origin.
-    pub(super) fn ruled(
+    /// Checks the outcome of applying the command from `origin` in the entry at `index`.
+    pub(super) fn applied(
         &mut self,
         at: At,
         index: Index,
         origin: Origin,
-        ruling: CommandOutcome,
-        verdict: &mut Verdict,
+        outcome: CommandOutcome,
+        violations: &mut Violations,
     ) {
         let Origin { node, boot, sequence } = origin;
         let name = || format!("Command {sequence} of broker {node} in its boot {boot}");
-        match ruling {
+        match outcome {
             CommandOutcome::Decided => {
                 let (first, when) = *self.0.entry(origin).or_insert((index, at));
                 if first != index {
-                    verdict.add("command-twice", String::new(), || {
+                    violations.add("command-twice", String::new(), || {
                         let proof =
-                            [(when, first), (at, index)].map(|(at, index)| at.says(format_args!("entry {index}")));
+                            [(when, first), (at, index)].map(|(at, index)| at.describe(format_args!("entry {index}")));
                         (
                             format!("{} is decided at entry {first} of the controller, and again at {index}.", name()),
                             proof.into(),
@@ -46,10 +48,10 @@ impl Commands {
             }
             CommandOutcome::Repeated => {
                 let later = |by| Origin { sequence: sequence.saturating_add(by), ..origin };
-                let overtaken = self.0.range(later(ORIGIN_WINDOW)..=later(LIFE_MAX)).next().is_some();
+                let overtaken = self.0.range(later(ORIGIN_WINDOW)..=later(COMMANDS_PER_BOOT_MAX)).next().is_some();
                 if !overtaken && !self.0.contains_key(&origin) {
-                    verdict.add("command-ignored", String::new(), || {
-                        let proof = vec![at.says(format_args!("entry {index}"))];
+                    violations.add("command-ignored", String::new(), || {
+                        let proof = vec![at.describe(format_args!("entry {index}"))];
                         (format!("{} is taken for a repetition, and was never decided.", name()), proof)
                     });
                 }

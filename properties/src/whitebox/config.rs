@@ -1,16 +1,16 @@
-//! The voters of a group over time, and what a quorum of them is.
+//! Raft voter configurations and their quorums.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use tidelog_core::id::{Index, NodeId, ReplicaId};
 
-/// One configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Config {
-    /// The voters; in a joint configuration a second half that must agree as well.
+    /// The voters, and the outgoing voters of a joint configuration. A quorum needs a majority of each non-empty half.
     halves: [BTreeSet<ReplicaId>; 2],
-    /// Up to here the configuration before may have committed: its quorum held it when a leader took up this one.
+    /// The highest index that the previous configuration may have committed: its quorum had stored that index when a
+    /// leader adopted this configuration.
     pub(super) old_reach: Option<Index>,
 }
 
@@ -32,9 +32,9 @@ impl Config {
         self.halves.iter().filter(|half| !half.is_empty())
     }
 
-    /// Whether a majority of each half says yes.
-    pub(super) fn quorum(&self, yes: impl Fn(ReplicaId) -> bool) -> bool {
-        self.halves().all(|half| half.iter().filter(|&&replica| yes(replica)).count() * 2 > half.len())
+    /// Whether a majority of each half satisfies `agrees`.
+    pub(super) fn quorum(&self, agrees: impl Fn(ReplicaId) -> bool) -> bool {
+        self.halves().all(|half| half.iter().filter(|&&replica| agrees(replica)).count() * 2 > half.len())
     }
 
     /// The highest index that a majority of each half reaches.
@@ -47,7 +47,7 @@ impl Config {
         self.halves().map(of_half).min().unwrap_or_default()
     }
 
-    /// Whether every quorum of the one shares a replica with every quorum of the other.
+    /// Whether every quorum of `self` shares a replica with every quorum of `other`.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         self.halves().any(|mine| other.halves().any(|theirs| majorities_meet(mine, theirs)))
     }
@@ -61,7 +61,8 @@ impl fmt::Display for Config {
     }
 }
 
-/// Two majorities that avoid each other take from outside the other's set first; what is missing comes from the common part.
+/// Whether every majority of `a` intersects every majority of `b`. To stay disjoint, each would use its exclusive
+/// members first and take the rest from the common ones.
 fn majorities_meet(a: &BTreeSet<ReplicaId>, b: &BTreeSet<ReplicaId>) -> bool {
     let common = a.intersection(b).count();
     let from_common = |set: &BTreeSet<ReplicaId>| (set.len() / 2 + 1).saturating_sub(set.len() - common);

@@ -1,46 +1,46 @@
-//! The identities of disks. A charter is what a disk says of its cluster and the members of that: charters are compared with each
-//! other, and replica ids with the disks that use them.
+//! Checks disk identities. Each disk's bootstrap record names its cluster and the initial voters. The records of
+//! different clusters must not share a disk, and each replica id must be used by only one disk.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, ReplicaId};
 
 use super::group::At;
-use crate::violation::Verdict;
+use crate::violation::Violations;
 
-/// The charter a member's disk holds.
+/// The bootstrap record on a member's disk.
 #[derive(Clone, Debug)]
-struct Held {
+struct BootstrapRecord {
     cluster: ClusterId,
     directories: Vec<DirectoryId>,
     at: At,
 }
 
-/// The disks of the cluster, and the identities that they claim.
+/// The known disks and the identities that they claim.
 #[derive(Debug, Default)]
 pub(super) struct Identities {
-    /// The cluster and disk of each broker, as it said last.
+    /// The cluster and disk that each broker last reported.
     known: BTreeMap<NodeId, (ClusterId, DirectoryId)>,
-    /// The charters on disks that exist.
-    held: BTreeMap<NodeId, Held>,
-    /// Which disk was the first to be this replica.
+    /// The bootstrap records on disks that still exist.
+    held: BTreeMap<NodeId, BootstrapRecord>,
+    /// The first disk that used each replica id.
     users: BTreeMap<(ClusterId, RaftGroupId, ReplicaId), (DirectoryId, At)>,
 }
 
 impl Identities {
-    /// The cluster a broker is of; zero if it never said.
+    /// Returns the cluster of `node`, or zero if it has not reported one.
     pub(super) fn cluster(&self, node: NodeId) -> ClusterId {
         self.known.get(&node).map_or(ClusterId::ZERO, |(cluster, _)| *cluster)
     }
 
-    /// A broker says of which cluster its disk is; `replica` zero observes.
-    pub(super) fn chartered(
+    /// Checks the bootstrap record that a broker reported. `replica` is zero for an observer.
+    pub(super) fn bootstrapped(
         &mut self,
         at: At,
         (cluster, directory): (ClusterId, DirectoryId),
         replica: ReplicaId,
         members: &[(NodeId, DirectoryId, ReplicaId)],
-        verdict: &mut Verdict,
+        violations: &mut Violations,
     ) {
         self.known.insert(at.node, (cluster, directory));
         if replica == ReplicaId(0) {
@@ -51,41 +51,44 @@ impl Identities {
         for (other, held) in &self.held {
             let shared = directories.iter().find(|directory| held.directories.contains(directory));
             if let Some(shared) = shared.filter(|_| *other != at.node && held.cluster != cluster) {
-                verdict.add("charters-overlap", String::new(), || {
-                    let sentence = format!(
+                violations.add("charters-overlap", String::new(), || {
+                    let message = format!(
                         "Brokers {other} and {} are members of two clusters, and both count on disk {shared}.",
                         at.node
                     );
-                    let proof = [held.at.says(held.cluster), at.says(cluster)];
-                    (sentence, proof.into())
+                    let proof = [held.at.describe(held.cluster), at.describe(cluster)];
+                    (message, proof.into())
                 });
             }
         }
-        self.held.insert(at.node, Held { cluster, directories, at });
-        // The disk that the charter names for this replica is its first user, even if its broker never says a word.
+        self.held.insert(at.node, BootstrapRecord { cluster, directories, at });
+        // The disk listed in the bootstrap record owns the replica id, even if its broker never emits an event.
         for (node, directory, replica) in members {
             let at = At { node: *node, ..at };
             self.users.entry((cluster, RaftGroupId::CONTROLLER, *replica)).or_insert((*directory, at));
         }
-        self.uses(at, RaftGroupId::CONTROLLER, replica, verdict);
+        self.uses(at, RaftGroupId::CONTROLLER, replica, violations);
     }
 
-    /// A broker takes part as this replica.
-    pub(super) fn uses(&mut self, at: At, group: RaftGroupId, replica: ReplicaId, verdict: &mut Verdict) {
+    /// Checks that no other disk has used this replica id.
+    pub(super) fn uses(&mut self, at: At, group: RaftGroupId, replica: ReplicaId, violations: &mut Violations) {
         let Some(&(cluster, directory)) = self.known.get(&at.node) else { return };
         let (first, when) = *self.users.entry((cluster, group, replica)).or_insert((directory, at));
         if first != directory {
-            verdict.add("identity-reused", format!("{group:?}"), || {
-                let sentence = format!(
+            violations.add("identity-reused", format!("{group:?}"), || {
+                let message = format!(
                     "Group {group}, broker {}: it takes part as replica {replica}, which is another disk.",
                     at.node
                 );
-                (sentence, vec![when.says(format_args!("disk {first}")), at.says(format_args!("disk {directory}"))])
+                (
+                    message,
+                    vec![when.describe(format_args!("disk {first}")), at.describe(format_args!("disk {directory}"))],
+                )
             });
         }
     }
 
-    /// The disk of a broker is gone.
+    /// Records that the disk of `node` was replaced.
     pub(super) fn wiped(&mut self, node: NodeId) {
         self.held.remove(&node);
         self.known.remove(&node);

@@ -1,37 +1,39 @@
-//! One replica of one group, as its events tell: what stands in its log, and what of it would survive a power loss.
+//! A model of one replica, reconstructed from its events: its log, and the part of it that would survive a power loss.
 //!
-//! - A log is what is durable, and over it what was appended since; a replica writes in the order in which it appends, so a
-//!   crash leaves the durable log and some prefix of the appends after it.
-//! - Where several prefixes explain what was recovered, the slots on which they differ are open until an event settles them.
-//! - What was read at recovery is durable once the broker has started: before, a second crash may take it away again.
+//! - The log consists of the durable entries, overlaid by later appends. Appends are written in order, so a crash
+//!   leaves the durable log and some prefix of the pending appends.
+//! - If several prefixes are consistent with a recovery, the slots in which they differ are unknown until a later event
+//!   determines them.
+//! - Recovered state counts as durable only once the broker has started. Until then, a second crash may lose it.
 //!
-//! Every event costs constant time, amortised over the entries it moves; a recovery costs what was in flight at the crash.
+//! Each event takes constant time, amortised over the entries that it affects. A recovery is linear in the number of
+//! appends that were pending at the crash.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
 
-/// The term of an entry; none while two are possible.
+/// The term of an entry, or `None` while it is ambiguous after a crash.
 pub(super) type Slot = Option<Term>;
 
-/// One replica. See the [module](self).
+/// See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) node: NodeId,
-    /// The entries on the disk; the first has index 1.
+    /// The entries on disk, starting at index 1.
     durable: Vec<Slot>,
-    /// How many of them stand in memory too; after them stands `tail`.
+    /// The length of the prefix of `durable` that the in-memory log shares. `tail` follows it.
     fork: usize,
     tail: Vec<Slot>,
     /// Appends not yet known to be durable.
     pending: VecDeque<(Index, Term)>,
-    /// The hard state on the disk.
+    /// The durable term and vote.
     pub(super) hard: (Term, ReplicaId),
     /// The hard state as recovered, until the broker has started.
     recovered: Option<(Term, ReplicaId)>,
     /// Durable votes, by term.
     pub(super) votes: BTreeMap<Term, ReplicaId>,
-    /// Between its recovery and the next crash.
+    /// True from recovery until the next crash.
     pub(super) alive: bool,
     pub(super) started: bool,
     pub(super) applied: Index,
@@ -39,14 +41,14 @@ pub(super) struct Replica {
     pub(super) checkpointed: Index,
     pub(super) config: Option<Index>,
     pub(super) leads: Option<Term>,
-    /// A snapshot of this entry whose mark is on its way to the disk.
+    /// The index and term of a snapshot whose checkpoint record is being written.
     pub(super) installing: Option<(Index, Term)>,
-    /// Files that cover this entry, whose mark is on its way to the disk, and that take the place of damaged ones.
+    /// The index covered by replacements for damaged files, while their checkpoint record is being written.
     pub(super) repairing: Option<Index>,
 }
 
 impl Replica {
-    /// A replica that was never heard of, and has not come up.
+    /// Creates an empty replica that has not recovered yet.
     pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -69,47 +71,47 @@ impl Replica {
         }
     }
 
-    /// The end of the log in memory.
+    /// Returns the last index of the in-memory log.
     pub(super) fn last(&self) -> Index {
         Index((self.fork + self.tail.len()) as u64)
     }
 
-    /// The end of the log on the disk.
+    /// Returns the last index of the durable log.
     pub(super) fn durable_last(&self) -> Index {
         Index(self.durable.len() as u64)
     }
 
-    /// What stands at `index` in memory; index zero has term zero.
+    /// Returns the slot at `index` in the in-memory log. Index 0 has term 0.
     pub(super) fn slot(&self, index: Index) -> Option<Slot> {
-        let Some(at) = place(index) else {
+        let Some(at) = position(index) else {
             return Some(Some(Term(0)));
         };
         if at < self.fork { self.durable.get(at).copied() } else { self.tail.get(at - self.fork).copied() }
     }
 
-    /// Whether the entry is on the disk, as far as can be told: an open slot is believed.
+    /// Whether the entry is durable. An ambiguous slot is assumed to match.
     pub(super) fn holds(&self, index: Index, term: Term) -> bool {
-        let slot = place(index).and_then(|at| self.durable.get(at));
+        let slot = position(index).and_then(|at| self.durable.get(at));
         slot.is_some_and(|slot| slot.is_none_or(|there| there == term))
     }
 
-    /// Closes an open slot.
+    /// Sets the term of an ambiguous slot.
     pub(super) fn settle_slot(&mut self, index: Index, term: Term) {
-        let Some(at) = place(index) else { return };
+        let Some(at) = position(index) else { return };
         let log = if at < self.fork { self.durable.get_mut(at) } else { self.tail.get_mut(at - self.fork) };
         if let Some(slot @ None) = log {
             *slot = Some(term);
         }
     }
 
-    /// Puts an entry at the end; what stood there or after is gone. `index` is at most one past the end.
+    /// Appends an entry, truncating any entries at or after `index`. `index` must be at most one past the end.
     pub(super) fn append(&mut self, index: Index, term: Term) {
         self.overlay(index, Some(term));
         self.pending.push_back((index, term));
     }
 
     fn overlay(&mut self, index: Index, slot: Slot) {
-        let at = place(index).expect("entries have indexes from 1");
+        let at = position(index).expect("entries have indexes from 1");
         if at < self.fork {
             self.fork = at;
             self.tail.clear();
@@ -119,9 +121,10 @@ impl Replica {
         self.tail.push(slot);
     }
 
-    /// Everything up to this entry is durable. False if no such entry was ever on its way. Adds its work to `work`.
+    /// Marks all entries up to this one as durable. Returns false if the entry is neither durable nor pending. Adds the
+    /// cost to `work`.
     pub(super) fn persist(&mut self, index: Index, term: Term, work: &mut u64) -> bool {
-        let Some(at) = place(index) else { return term == Term(0) };
+        let Some(at) = position(index) else { return term == Term(0) };
         if at < self.fork {
             self.settle_slot(index, term);
             return self.durable.get(at) == Some(&Some(term));
@@ -132,7 +135,7 @@ impl Replica {
         };
         for (index, term) in self.pending.drain(..=found) {
             *work += 1;
-            let at = place(index).expect("entries have indexes from 1");
+            let at = position(index).expect("entries have indexes from 1");
             self.durable.truncate(at);
             assert!(self.durable.len() == at, "appends follow each other");
             self.durable.push(Some(term));
@@ -144,7 +147,7 @@ impl Replica {
         true
     }
 
-    /// The log is these entries and no others, durable, applied and checkpointed.
+    /// Replaces the log with these entries, all durable, applied and checkpointed.
     pub(super) fn install(&mut self, terms: &[Term]) {
         self.durable = terms.iter().copied().map(Some).collect();
         self.fork = self.durable.len();
@@ -156,7 +159,7 @@ impl Replica {
         self.config = None;
     }
 
-    /// The broker is gone: only the disk remains.
+    /// Discards all volatile state.
     pub(super) fn crash(&mut self) {
         self.tail.clear();
         self.fork = self.durable.len();
@@ -164,8 +167,8 @@ impl Replica {
         self.recovered = None;
     }
 
-    /// The replica came back with a log that ends at `last`. False if no crash can have left that: then the log is taken as
-    /// told, so that one loss is reported once.
+    /// Recovers a log that ends at `last`. Returns false if no crash could have left such a log. The model then adopts
+    /// the reported length, so that one loss is reported only once.
     pub(super) fn recover(&mut self, last: Index, work: &mut u64) -> bool {
         *work += self.pending.len() as u64 + 1;
         self.alive = true;
@@ -188,7 +191,7 @@ impl Replica {
             self.overlay(index, Some(term));
         }
         self.pending = written;
-        if let Some(at) = open_from.and_then(place) {
+        if let Some(at) = open_from.and_then(position) {
             for slot in &mut self.tail[at - self.fork..] {
                 *slot = None;
             }
@@ -196,17 +199,17 @@ impl Replica {
         true
     }
 
-    /// Remembers a hard state read from the disk.
+    /// Records the hard state that recovery read from disk.
     pub(super) fn recover_hard(&mut self, term: Term, vote: ReplicaId) {
         self.recovered = Some((term, vote));
     }
 
-    /// The hard state the replica stands by.
+    /// Returns the hard state that binds the replica: the later of the durable and the recovered one.
     pub(super) fn hard_now(&self) -> (Term, ReplicaId) {
         self.recovered.map_or(self.hard, |recovered| recovered.max(self.hard))
     }
 
-    /// The broker takes part: what it recovered is what it stands by.
+    /// Marks the broker as started. From now on the recovered state counts as durable.
     pub(super) fn start(&mut self, work: &mut u64) {
         self.started = true;
         *work += self.pending.len() as u64 + self.tail.len() as u64;
@@ -219,7 +222,7 @@ impl Replica {
         }
     }
 
-    /// A hard state is durable.
+    /// Records that a hard state became durable.
     pub(super) fn persist_hard(&mut self, term: Term, vote: ReplicaId) {
         self.hard = (term, vote);
         self.recovered = None;
@@ -229,6 +232,6 @@ impl Replica {
     }
 }
 
-fn place(index: Index) -> Option<usize> {
+fn position(index: Index) -> Option<usize> {
     usize::try_from(index.0.checked_sub(1)?).ok()
 }

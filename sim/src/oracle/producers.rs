@@ -11,7 +11,7 @@ use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::FetchResponse;
 use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_properties::Violation;
-use tidelog_properties::gaps::{Gaps, Stands};
+use tidelog_properties::gaps::{Gaps, StoredBatch};
 use tidelog_properties::producers::Producers;
 
 use super::findings::Findings;
@@ -34,7 +34,7 @@ impl ProducersOracle {
                     let header = view.header();
                     let id = ProducerId(header.producer_id);
                     let sequence = (id.0 >= 0).then_some((id, header.producer_epoch, header.base_sequence));
-                    let batch = Stands { base: header.base_offset, count: header.record_count, sequence };
+                    let batch = StoredBatch { base: header.base_offset, count: header.record_count, sequence };
                     self.gaps.seen(topic.topic_id, partition.partition_index, batch);
                     self.checker.shown(topic.topic_id, partition.partition_index, batch);
                 }

@@ -250,7 +250,7 @@ impl Recorder {
 
     /// What is wrong with what clients saw.
     pub(crate) fn check(&self) -> Vec<Finding> {
-        let of_clients = tidelog_properties::judge(&self.history).into_iter();
+        let of_clients = tidelog_properties::check_history(&self.history).into_iter();
         let violations = of_clients.chain(self.tables.violations()).chain(self.rows.violations());
         violations.map(Finding::from).collect()
     }

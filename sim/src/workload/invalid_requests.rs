@@ -1,11 +1,11 @@
 //! After the heal: makes every mistake for which Kafka has an error, one after the other, and asks any broker.
 //!
-//! It goes on whatever it is told: [`tidelog_properties::fields::mistakes`] judges the answers.
+//! It goes on whatever it is told: [`tidelog_properties::fields::invalid_requests`] judges the answers.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::SUPPORTED;
 use tidelog_core::rng::Rng;
-use tidelog_properties::fields::mistakes;
+use tidelog_properties::fields::invalid_requests;
 
 use super::raw_connections::Lines;
 use crate::workload::program::{Program, WorkloadContext};
@@ -40,7 +40,7 @@ impl Program for Novice {
     }
 
     fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let Some(mistake) = mistakes::all().nth(self.made).filter(|_| !self.lines.wait()) else { return };
+        let Some(mistake) = invalid_requests::all().nth(self.made).filter(|_| !self.lines.wait()) else { return };
         let served = SUPPORTED.iter().find(|(api, ..)| *api == mistake.api_key());
         let newest = served.map(|(.., newest)| *newest).expect("it asks for what is served");
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
@@ -63,10 +63,10 @@ impl Program for Novice {
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        self.made == mistakes::all().len()
+        self.made == invalid_requests::all().len()
     }
 
     fn waiting_for(&self) -> String {
-        format!("the answer to its mistake {} of {}", self.made + 1, mistakes::all().len())
+        format!("the answer to its mistake {} of {}", self.made + 1, invalid_requests::all().len())
     }
 }

@@ -83,7 +83,7 @@ impl Examiner {
         }
         if let Some(exchange) = self.exchange.take() {
             let away = cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
-            match model.judge(&exchange, cluster) {
+            match model.check(&exchange, cluster) {
                 Ok(()) => (self.question, self.repeats, self.passed) = (None, 0, self.passed + 1),
                 Err(unlike) if unlike.hearsay && self.repeats < REPEATS_MAX => {
                     self.repeats += 1;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tidelog_core::broker::{GroupStatus, Status};
 use tidelog_core::effect::Input;
 use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId, Term};
-use tidelog_properties::fields::mistakes;
+use tidelog_properties::fields::invalid_requests;
 
 use super::{Phase, SimEvent, World};
 use crate::report::invariants;
@@ -393,7 +393,7 @@ impl World {
                 self.start_client_task(workload::topic_round_trip(&self.scenario, nth), 3 * admin_time);
             }
             LivenessCheck::Mistakes => {
-                let limit = 3 * admin_time + mistakes::all().len() as u64 * INVALID_REQUEST_TIME;
+                let limit = 3 * admin_time + invalid_requests::all().len() as u64 * INVALID_REQUEST_TIME;
                 self.start_client_task(workload::invalid_requests(&self.scenario, nth), limit);
             }
             LivenessCheck::Join => {

@@ -1,56 +1,57 @@
-//! What a replica remembers beside its records, and what its files hold, compared with what all replicas applied.
+//! Checks audits: compares a replica's state and files with those of other replicas and with the applied entries.
 
 use tidelog_core::broker::GroupAudit;
 use tidelog_core::id::{Offset, Term};
 
-use super::{At, Audited, Broken, Group, place};
-use crate::violation::Verdict;
+use super::{At, Audited, Finding, Group, position};
+use crate::violation::Violations;
 
 impl Group {
-    pub(in crate::whitebox) fn audited(&mut self, at: At, held: &GroupAudit, verdict: &mut Verdict) {
-        let mut broken: Vec<Broken> = Vec::new();
-        if let Some(damage) = &held.damage {
-            broken.push(("files-damaged", format!("its files are not what it says of them: {damage}."), Vec::new()));
+    pub(in crate::whitebox) fn audited(&mut self, at: At, audit: &GroupAudit, violations: &mut Violations) {
+        let mut findings: Vec<Finding> = Vec::new();
+        if let Some(damage) = &audit.damage {
+            findings.push(("files-damaged", format!("its files are not what it says of them: {damage}."), Vec::new()));
         }
-        let (ours, compacted_to) = (held.segments.clone(), held.compacted_to);
-        let fresh = || Audited { state: held.state, segments: ours, compacted_to, at };
-        let audited = self.audits.entry(held.applied).or_insert_with(fresh);
+        let (ours, compacted_to) = (audit.segments.clone(), audit.compacted_to);
+        let fresh = || Audited { state: audit.state, segments: ours, compacted_to, at };
+        let audited = self.audits.entry(audit.applied).or_insert_with(fresh);
         let (first, when, segments) = (audited.state, audited.at, &audited.segments);
         let compacted_to = compacted_to.max(audited.compacted_to);
-        // Those that compaction has not touched: it may end in the middle of one.
+        // Compare only the segments that compaction has not touched. Compaction may stop in the middle of a segment.
         let rest = |segments: &[(Offset, u64)]| -> Vec<_> {
             let begin = std::iter::once(Offset(0)).chain(segments.iter().map(|(end, _)| *end));
             begin.zip(segments.iter().copied()).filter(|(begin, _)| *begin >= compacted_to).map(|it| it.1).collect()
         };
-        if !held.segments.is_empty() && !segments.is_empty() && rest(segments) != rest(&held.segments) {
-            let sentence = format!(
+        if !audit.segments.is_empty() && !segments.is_empty() && rest(segments) != rest(&audit.segments) {
+            let message = format!(
                 "at entry {} its segments end elsewhere than those of broker {}: {:?}, and {segments:?}.",
-                held.applied, when.node, held.segments
+                audit.applied, when.node, audit.segments
             );
-            broken.push(("segments-differ", sentence, Vec::new()));
+            findings.push(("segments-differ", message, Vec::new()));
         }
-        if first != held.state {
-            let sentence = format!("at entry {} it remembers another state than broker {}.", held.applied, when.node);
-            broken.push(("state-differs", sentence, vec![when.says(format_args!("remembers {first:016x}"))]));
+        if first != audit.state {
+            let message = format!("at entry {} it remembers another state than broker {}.", audit.applied, when.node);
+            findings.push(("state-differs", message, vec![when.describe(format_args!("remembers {first:016x}"))]));
         }
-        if let Some(epochs) = self.epochs_to(held).filter(|epochs| *epochs != held.epochs) {
-            let sentence = format!(
+        if let Some(epochs) = self.epochs_to(audit).filter(|epochs| *epochs != audit.epochs) {
+            let message = format!(
                 "it says that leader epochs began at {:?}, and they began at {epochs:?}.",
-                held.epochs.iter().map(|(epoch, at)| (*epoch, at.0)).collect::<Vec<_>>()
+                audit.epochs.iter().map(|(epoch, at)| (*epoch, at.0)).collect::<Vec<_>>()
             );
-            broken.push(("epochs-wrong", sentence, Vec::new()));
+            findings.push(("epochs-wrong", message, Vec::new()));
         }
-        for (kind, sentence, mut proof) in broken {
-            verdict.add(kind, format!("{:?}", self.id), || {
-                proof.push(at.says(format_args!("has applied {}", held.applied)));
-                (format!("Group {}, broker {}: {sentence}", self.id, at.node), proof)
+        for (kind, message, mut proof) in findings {
+            violations.add(kind, format!("{:?}", self.id), || {
+                proof.push(at.describe(format_args!("has applied {}", audit.applied)));
+                (format!("Group {}, broker {}: {message}", self.id, at.node), proof)
             });
         }
     }
 
-    /// The leader epochs of what a replica has applied; an epoch that left no record is none. Nothing if not all is known.
-    fn epochs_to(&self, held: &GroupAudit) -> Option<Vec<(i32, Offset)>> {
-        let applied = self.applied.get(..place(held.applied.next()))?;
+    /// Returns the expected start offset of each leader epoch, omitting earlier epochs without records. Returns `None`
+    /// if entries are unknown or records were deleted.
+    fn epochs_to(&self, audit: &GroupAudit) -> Option<Vec<(i32, Offset)>> {
+        let applied = self.applied.get(..position(audit.applied.next()))?;
         if applied.last().is_some_and(|last| last.log_start > Offset(0)) {
             return None;
         }

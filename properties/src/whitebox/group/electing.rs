@@ -1,17 +1,17 @@
-//! Elections: which replica leads, by whose votes, and which replicas may vote.
+//! Checks votes, elections and configuration changes.
 
 use tidelog_core::id::{Index, ReplicaId, Term};
 
-use super::{At, Broken, Group};
+use super::{At, Finding, Group};
 use crate::whitebox::config::Config;
 use crate::whitebox::replica::Replica;
 
 impl Group {
-    pub(super) fn hard_state(&mut self, id: ReplicaId, term: Term, vote: ReplicaId, broken: &mut Vec<Broken>) {
+    pub(super) fn hard_state(&mut self, id: ReplicaId, term: Term, vote: ReplicaId, findings: &mut Vec<Finding>) {
         let replica = self.replica(id);
         let (old_term, old_vote) = replica.hard_now();
         if term < old_term {
-            broken.push(("term-went-back", format!("it had term {old_term} and wrote term {term}."), Vec::new()));
+            findings.push(("term-went-back", format!("it had term {old_term} and wrote term {term}."), Vec::new()));
         } else if replica
             .votes
             .get(&term)
@@ -19,34 +19,35 @@ impl Group {
             .or((term == old_term).then_some(old_vote))
             .is_some_and(|old| old != ReplicaId(0) && old != vote)
         {
-            let sentence = format!("in term {term} it voted for replica {old_vote}, and then wrote a vote for {vote}.");
-            broken.push(("vote-twice", sentence, Vec::new()));
+            let message = format!("in term {term} it voted for replica {old_vote}, and then wrote a vote for {vote}.");
+            findings.push(("vote-twice", message, Vec::new()));
         }
         replica.persist_hard(term, vote);
     }
 
-    pub(super) fn elected(&mut self, at: At, id: ReplicaId, term: Term, broken: &mut Vec<Broken>) {
+    pub(super) fn elected(&mut self, at: At, id: ReplicaId, term: Term, findings: &mut Vec<Finding>) {
         if let Some(first) = self.leaders.get(&term) {
-            let proof = vec![first.says(format_args!("elected in term {term}"))];
-            broken.push(("two-leaders", format!("it leads term {term}, and so did broker {}.", first.node), proof));
+            let proof = vec![first.describe(format_args!("elected in term {term}"))];
+            findings.push(("two-leaders", format!("it leads term {term}, and so did broker {}.", first.node), proof));
         }
         self.leaders.entry(term).or_insert(at);
         let replica = self.replica(id);
         replica.leads = Some(term);
         let config = replica.config;
         match config.and_then(|index| self.configs.get(&index)) {
-            None => broken.push(("unexplained", "it was elected by voters that nobody knows.".into(), Vec::new())),
+            None => findings.push(("unexplained", "it was elected by voters that nobody knows.".into(), Vec::new())),
             Some(config) => {
-                // A replica that is durably in a later term can give no other vote in this one, whether or not this vote was
-                // written by itself: both may have come in one step and left one hard state.
+                // A replica whose durable term is later counts as a vote: it cannot vote for another candidate in this
+                // term. Its vote may never have been written separately, if the vote and the later term arrived in one
+                // step.
                 let voted = |voter| {
                     self.replicas
                         .get(&voter)
                         .is_some_and(|replica| replica.votes.get(&term) == Some(&id) || replica.hard.0 > term)
                 };
                 if !config.quorum(|voter| voter == id || voted(voter)) {
-                    let sentence = format!("it leads term {term} without durable votes of a quorum.");
-                    broken.push(("elected-without-votes", sentence, self.votes_in(term)));
+                    let message = format!("it leads term {term} without durable votes of a quorum.");
+                    findings.push(("elected-without-votes", message, self.votes_in(term)));
                 }
             }
         }
@@ -54,16 +55,16 @@ impl Group {
             let index = Index(self.applied.len() as u64);
             let slot = self.replicas.get(&id).and_then(|replica| replica.slot(index));
             if slot.is_none_or(|slot| slot.is_some_and(|there| there != applied.term)) {
-                let proof = vec![applied.at.says(format_args!("first to apply ({index}, {})", applied.term))];
-                let sentence = format!(
+                let proof = vec![applied.at.describe(format_args!("first to apply ({index}, {})", applied.term))];
+                let message = format!(
                     "it leads term {term} and lacks entry {index} of term {}, which is committed.",
                     applied.term
                 );
-                broken.push(("leader-incomplete", sentence, proof));
+                findings.push(("leader-incomplete", message, proof));
             }
         }
         if let Some(index) = config {
-            self.take_up(index);
+            self.adopt_config(index);
         }
     }
 
@@ -72,11 +73,11 @@ impl Group {
         vec![format!("durable votes in term {term}: {}", self.replicas.iter().map(vote).collect::<Vec<_>>().join(", "))]
     }
 
-    pub(super) fn configured(&mut self, id: ReplicaId, index: Index, config: Config, broken: &mut Vec<Broken>) {
+    pub(super) fn configured(&mut self, id: ReplicaId, index: Index, config: Config, findings: &mut Vec<Finding>) {
         if config.is_empty() {
-            return; // A replica that was just made, and will learn its voters.
+            return; // A new replica does not know its voters yet.
         }
-        // The first that is told in a life, or of files that were copied, was read from a disk.
+        // The first configuration after a restart or a snapshot was read from disk.
         let replica = self.replica(id);
         let (applied, read) = (replica.applied, replica.config.is_none());
         let latest = self.configs.range(..=applied).next_back().filter(|_| read);
@@ -87,26 +88,26 @@ impl Group {
         });
         match (self.configs.get(&index), forgotten) {
             (Some(known), None) if known.same_voters(&config) => {}
-            (None, Some(sentence)) => {
-                broken.push(("configuration-forgotten", sentence, Vec::new()));
+            (None, Some(message)) => {
+                findings.push(("configuration-forgotten", message, Vec::new()));
                 return;
             }
-            (Some(known), Some(sentence)) if known.same_voters(&config) => {
-                broken.push(("configuration-forgotten", sentence, Vec::new()));
+            (Some(known), Some(message)) if known.same_voters(&config) => {
+                findings.push(("configuration-forgotten", message, Vec::new()));
             }
             (Some(_), _) => {
-                let sentence = format!("the configuration of entry {index} has other voters than elsewhere.");
-                broken.push(("configuration-split", sentence, Vec::new()));
+                let message = format!("the configuration of entry {index} has other voters than elsewhere.");
+                findings.push(("configuration-split", message, Vec::new()));
             }
             (None, None) => {
                 let before = self.configs.range(..index).next_back();
                 let after = self.configs.range(index..).next();
                 for (other, neighbour) in before.into_iter().chain(after) {
                     if !config.overlaps(neighbour) {
-                        let sentence = format!(
+                        let message = format!(
                             "the configurations of entries {other} and {index} can both decide without each other."
                         );
-                        broken.push(("configuration-jump", sentence, Vec::new()));
+                        findings.push(("configuration-jump", message, Vec::new()));
                     }
                 }
                 self.configs.insert(index, config);
@@ -115,12 +116,13 @@ impl Group {
         let replica = self.replica(id);
         replica.config = Some(index);
         if replica.leads.is_some() {
-            self.take_up(index);
+            self.adopt_config(index);
         }
     }
 
-    /// A leader decides by the configuration of `index` from now on: what the one before can have decided ends here.
-    fn take_up(&mut self, index: Index) {
+    /// Records that a leader adopted the configuration at `index`, which bounds what the previous configuration can
+    /// have committed.
+    fn adopt_config(&mut self, index: Index) {
         let Some((_, before)) = self.configs.range(..index).next_back() else {
             return;
         };

@@ -376,7 +376,7 @@ impl Worker {
                 WorkerEffect::Net(effect) => self.transmit(OWN, effect, desk),
                 WorkerEffect::Answer { id, answer } => {
                     if answer.body.as_ref().is_some_and(|body| server::tells(body.to_string().as_bytes())) {
-                        desk.recorder.rows().tells("an answer of its worker");
+                        desk.recorder.rows().secret_leaked("an answer of its worker");
                     }
                     let read = self.reads.take_if(|(asked, _)| *asked == id).zip(answer.body);
                     if let Some(((_, name), body)) = read {
@@ -385,7 +385,7 @@ impl Worker {
                 }
                 WorkerEffect::Note(note) | WorkerEffect::Warning(note) => {
                     if server::tells(note.as_bytes()) {
-                        desk.recorder.rows().tells("the log of its worker");
+                        desk.recorder.rows().secret_leaked("the log of its worker");
                     }
                 }
                 WorkerEffect::Halt => self.halted = true,
@@ -467,7 +467,7 @@ impl Worker {
             }
             Effect::Transmit { conn, bytes } => {
                 if bytes.iter().any(|part| server::tells(part)) {
-                    desk.recorder.rows().tells("what brokers are sent");
+                    desk.recorder.rows().secret_leaked("what brokers are sent");
                 }
                 Effect::Transmit { conn: outer + conn, bytes }
             }

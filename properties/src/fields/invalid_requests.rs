@@ -1,7 +1,8 @@
-//! Requests that no broker may carry out, whatever there is in the cluster, and the error that Kafka has for each.
+//! Requests that a broker must reject in any cluster state, each with the error code that Kafka returns.
 //!
-//! Of what tidelog has not (transactions, sessions) or bounds (partitions of a topic) it is the error that clients take for final.
-//! Clients branch on the code: a broker that lets a mistake pass, or calls it something else, misleads them.
+//! For features that tidelog lacks (transactions, fetch sessions) or limits (partitions per topic), the expected error
+//! is one that clients treat as final. Clients branch on the code, so accepting such a request or returning another
+//! code misleads them.
 
 use std::sync::LazyLock;
 
@@ -21,11 +22,11 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
-/// A request with one mistake, in the newest version that brokers serve, and the error of the answer.
-type Mistake = (RequestBody, ErrorCode);
+/// A request with one defect, in the newest supported version, and the expected error.
+type Case = (RequestBody, ErrorCode);
 
-/// A broker that can not judge the request may say so instead.
-const EXCUSES: [ErrorCode; 5] = [
+/// Errors that a broker may return instead if it cannot process the request at the moment.
+const TRANSIENT_ERRORS: [ErrorCode; 5] = [
     ErrorCode::NotController,
     ErrorCode::RequestTimedOut,
     ErrorCode::NotCoordinator,
@@ -33,72 +34,77 @@ const EXCUSES: [ErrorCode; 5] = [
     ErrorCode::CoordinatorNotAvailable,
 ];
 
-/// No client ever makes this topic.
-const NEVER: &str = "never-made";
+/// The name of a topic or group that no client creates.
+const MISSING: &str = "never-made";
 const METADATA_LOG: &str = "__cluster_metadata";
-/// No topic has this id, and no disk.
-const STRANGE: TopicId = TopicId([7; 16]);
+/// An id that no topic or data directory has.
+const UNKNOWN_ID: TopicId = TopicId([7; 16]);
 
-static ALL: LazyLock<Vec<Mistake>> = LazyLock::new(|| {
+static ALL: LazyLock<Vec<Case>> = LazyLock::new(|| {
     let topics = creations().into_iter().chain(deletions());
     let topics = topics.chain(changes());
-    topics.chain(questions()).chain(of_the_cluster()).chain(of_groups()).collect()
+    topics.chain(queries()).chain(cluster_requests()).chain(group_requests()).collect()
 });
 
-/// Every mistake there is, for a client that makes them all.
+/// Returns all invalid requests, for a test client to send.
 pub fn all() -> impl ExactSizeIterator<Item = &'static RequestBody> {
     ALL.iter().map(|(request, _)| request)
 }
 
-/// Whether a mistake is told by its error. Says nothing of other requests.
-pub(super) fn judge(asked: &RequestBody, told: &ResponseBody) -> Result<(), String> {
-    let Some((_, error)) = ALL.iter().find(|(mistake, _)| mistake == asked) else { return Ok(()) };
-    let right = |code: &i16| *code == error.code() || EXCUSES.iter().any(|excuse| excuse.code() == *code);
-    match errors(told).iter().find(|code| !right(code)) {
-        Some(code) => Err(format!("{asked:?} is a mistake whose error is {error}, and it told {code}")),
+/// Checks that an invalid request is rejected with the expected error. Other requests always pass.
+pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<(), String> {
+    let Some((_, error)) = ALL.iter().find(|(invalid, _)| invalid == request) else { return Ok(()) };
+    let allowed =
+        |code: &i16| *code == error.code() || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code);
+    match errors(response).iter().find(|code| !allowed(code)) {
+        Some(code) => Err(format!("{request:?} is a mistake whose error is {error}, and it told {code}")),
         None => Ok(()),
     }
 }
 
-/// The errors of an answer, each in its place.
-fn errors(told: &ResponseBody) -> Vec<i16> {
-    match told {
-        ResponseBody::CreateTopics(told) => told.topics.iter().map(|topic| topic.error_code).collect(),
-        ResponseBody::DeleteTopics(told) => told.responses.iter().map(|topic| topic.error_code).collect(),
-        ResponseBody::DescribeConfigs(told) => told.results.iter().map(|result| result.error_code).collect(),
-        ResponseBody::Metadata(told) => told.topics.iter().map(|topic| topic.error_code).collect(),
-        ResponseBody::ListOffsets(told) => {
-            told.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+/// Collects the error codes of a response, from whichever level its API reports them at.
+fn errors(response: &ResponseBody) -> Vec<i16> {
+    match response {
+        ResponseBody::CreateTopics(response) => response.topics.iter().map(|topic| topic.error_code).collect(),
+        ResponseBody::DeleteTopics(response) => response.responses.iter().map(|topic| topic.error_code).collect(),
+        ResponseBody::DescribeConfigs(response) => response.results.iter().map(|result| result.error_code).collect(),
+        ResponseBody::Metadata(response) => response.topics.iter().map(|topic| topic.error_code).collect(),
+        ResponseBody::ListOffsets(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
         }
-        ResponseBody::OffsetForLeaderEpoch(told) => {
-            told.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        ResponseBody::OffsetForLeaderEpoch(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
         }
-        ResponseBody::DescribeQuorum(told) => vec![told.error_code],
-        ResponseBody::DescribeCluster(told) => vec![told.error_code],
-        ResponseBody::AddRaftVoter(told) => vec![told.error_code],
-        ResponseBody::UpdateFeatures(told) => vec![told.error_code],
-        ResponseBody::InitProducerId(told) => vec![told.error_code],
-        ResponseBody::Fetch(told) => vec![told.error_code],
-        ResponseBody::FindCoordinator(told) => told.coordinators.iter().map(|one| one.error_code).collect(),
-        ResponseBody::JoinGroup(told) => vec![told.error_code],
-        ResponseBody::SyncGroup(told) => vec![told.error_code],
-        ResponseBody::Heartbeat(told) => vec![told.error_code],
-        ResponseBody::LeaveGroup(told) if told.error_code != 0 => vec![told.error_code],
-        ResponseBody::LeaveGroup(told) => told.members.iter().map(|member| member.error_code).collect(),
-        ResponseBody::DescribeGroups(told) => told.groups.iter().map(|group| group.error_code).collect(),
-        ResponseBody::DeleteGroups(told) => told.results.iter().map(|result| result.error_code).collect(),
-        ResponseBody::OffsetDelete(told) => vec![told.error_code],
-        ResponseBody::AlterConfigs(told) => told.responses.iter().map(|result| result.error_code).collect(),
-        ResponseBody::IncrementalAlterConfigs(told) => told.responses.iter().map(|result| result.error_code).collect(),
-        ResponseBody::CreatePartitions(told) => told.results.iter().map(|result| result.error_code).collect(),
-        ResponseBody::DeleteRecords(told) => {
-            told.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        ResponseBody::DescribeQuorum(response) => vec![response.error_code],
+        ResponseBody::DescribeCluster(response) => vec![response.error_code],
+        ResponseBody::AddRaftVoter(response) => vec![response.error_code],
+        ResponseBody::UpdateFeatures(response) => vec![response.error_code],
+        ResponseBody::InitProducerId(response) => vec![response.error_code],
+        ResponseBody::Fetch(response) => vec![response.error_code],
+        ResponseBody::FindCoordinator(response) => response.coordinators.iter().map(|one| one.error_code).collect(),
+        ResponseBody::JoinGroup(response) => vec![response.error_code],
+        ResponseBody::SyncGroup(response) => vec![response.error_code],
+        ResponseBody::Heartbeat(response) => vec![response.error_code],
+        ResponseBody::LeaveGroup(response) if response.error_code != 0 => vec![response.error_code],
+        ResponseBody::LeaveGroup(response) => response.members.iter().map(|member| member.error_code).collect(),
+        ResponseBody::DescribeGroups(response) => response.groups.iter().map(|group| group.error_code).collect(),
+        ResponseBody::DeleteGroups(response) => response.results.iter().map(|result| result.error_code).collect(),
+        ResponseBody::OffsetDelete(response) => vec![response.error_code],
+        ResponseBody::AlterConfigs(response) => response.responses.iter().map(|result| result.error_code).collect(),
+        ResponseBody::IncrementalAlterConfigs(response) => {
+            response.responses.iter().map(|result| result.error_code).collect()
         }
-        ResponseBody::DescribeProducers(told) => {
-            told.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        ResponseBody::CreatePartitions(response) => response.results.iter().map(|result| result.error_code).collect(),
+        ResponseBody::DeleteRecords(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
         }
-        ResponseBody::DescribeAcls(told) => vec![told.error_code],
-        ResponseBody::DescribeUserScramCredentials(told) => told.results.iter().map(|user| user.error_code).collect(),
+        ResponseBody::DescribeProducers(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        }
+        ResponseBody::DescribeAcls(response) => vec![response.error_code],
+        ResponseBody::DescribeUserScramCredentials(response) => {
+            response.results.iter().map(|user| user.error_code).collect()
+        }
         ResponseBody::Produce(_)
         | ResponseBody::DescribeLogDirs(_)
         | ResponseBody::DescribeClientQuotas(_)
@@ -114,14 +120,14 @@ fn create(topics: Vec<CreatableTopic>) -> RequestBody {
     CreateTopicsRequest { topics, timeout_ms: 5_000, validate_only: false }.into()
 }
 
-fn creations() -> Vec<Mistake> {
-    let sound =
-        || CreatableTopic { name: NEVER.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    let named = |name: &str| CreatableTopic { name: name.to_owned(), ..sound() };
-    let sized = |num_partitions, replication_factor| CreatableTopic { num_partitions, replication_factor, ..sound() };
+fn creations() -> Vec<Case> {
+    let valid =
+        || CreatableTopic { name: MISSING.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    let named = |name: &str| CreatableTopic { name: name.to_owned(), ..valid() };
+    let sized = |num_partitions, replication_factor| CreatableTopic { num_partitions, replication_factor, ..valid() };
     let set = |name: &str, value: Option<&str>| {
         let config = CreatableTopicConfig { name: name.to_owned(), value: value.map(str::to_owned) };
-        CreatableTopic { configs: vec![config], ..sound() }
+        CreatableTopic { configs: vec![config], ..valid() }
     };
     let placed = |assignment: &[(i32, &[i32])]| {
         let assignments = assignment.iter().map(|(partition_index, brokers)| CreatableReplicaAssignment {
@@ -154,10 +160,10 @@ fn creations() -> Vec<Mistake> {
         (counted, ErrorCode::InvalidRequest),
     ];
     let one = one.map(|(topic, error)| (create(vec![topic]), error));
-    one.into_iter().chain([(create(vec![sound(), sound()]), ErrorCode::InvalidRequest)]).collect()
+    one.into_iter().chain([(create(vec![valid(), valid()]), ErrorCode::InvalidRequest)]).collect()
 }
 
-fn deletions() -> Vec<Mistake> {
+fn deletions() -> Vec<Case> {
     let delete = |topics: &[(Option<&str>, TopicId)]| {
         let topics = topics
             .iter()
@@ -166,17 +172,17 @@ fn deletions() -> Vec<Mistake> {
     };
     vec![
         (delete(&[(None, TopicId::ZERO)]), ErrorCode::InvalidRequest),
-        (delete(&[(Some(NEVER), STRANGE)]), ErrorCode::InvalidRequest),
-        (delete(&[(Some(NEVER), TopicId::ZERO), (Some(NEVER), TopicId::ZERO)]), ErrorCode::InvalidRequest),
-        (delete(&[(None, STRANGE), (None, STRANGE)]), ErrorCode::InvalidRequest),
+        (delete(&[(Some(MISSING), UNKNOWN_ID)]), ErrorCode::InvalidRequest),
+        (delete(&[(Some(MISSING), TopicId::ZERO), (Some(MISSING), TopicId::ZERO)]), ErrorCode::InvalidRequest),
+        (delete(&[(None, UNKNOWN_ID), (None, UNKNOWN_ID)]), ErrorCode::InvalidRequest),
         (delete(&[(Some("a name"), TopicId::ZERO)]), ErrorCode::UnknownTopicOrPartition),
-        (delete(&[(Some(NEVER), TopicId::ZERO)]), ErrorCode::UnknownTopicOrPartition),
-        (delete(&[(None, STRANGE)]), ErrorCode::UnknownTopicId),
+        (delete(&[(Some(MISSING), TopicId::ZERO)]), ErrorCode::UnknownTopicOrPartition),
+        (delete(&[(None, UNKNOWN_ID)]), ErrorCode::UnknownTopicId),
     ]
 }
 
-/// Changes of topics that are not there, or that are none.
-fn changes() -> Vec<Mistake> {
+/// Malformed changes, and changes to topics that do not exist.
+fn changes() -> Vec<Case> {
     let resource = |resource_type, name: &str, configs: &[(&str, i8, Option<&str>)]| {
         let configs = configs.iter().map(|(name, config_operation, value)| IncrementalAlterableConfig {
             name: (*name).to_owned(),
@@ -186,7 +192,7 @@ fn changes() -> Vec<Mistake> {
         IncrementalAlterConfigsResource { resource_type, resource_name: name.to_owned(), configs: configs.collect() }
     };
     let alter = |resources| IncrementalAlterConfigsRequest { resources, validate_only: false }.into();
-    let whole = |resource_type, name: &str, value: Option<&str>| {
+    let replace = |resource_type, name: &str, value: Option<&str>| {
         let configs = vec![AlterableConfig { name: "retention.ms".into(), value: value.map(str::to_owned) }];
         let resource = AlterConfigsResource { resource_type, resource_name: name.to_owned(), configs };
         AlterConfigsRequest { resources: vec![resource], validate_only: false }.into()
@@ -197,25 +203,25 @@ fn changes() -> Vec<Mistake> {
         CreatePartitionsRequest { topics, timeout_ms: 5_000, validate_only: false }.into()
     };
     let kept: (&str, i8, Option<&str>) = ("retention.ms", 0, Some("1"));
-    let nowhere = DeleteRecordsPartition { partition_index: 0, offset: 1 };
-    let nowhere = DeleteRecordsTopic { name: NEVER.into(), partitions: vec![nowhere] };
-    let nobody = TopicRequest { name: NEVER.into(), partition_indexes: vec![0] };
+    let records = DeleteRecordsPartition { partition_index: 0, offset: 1 };
+    let records = DeleteRecordsTopic { name: MISSING.into(), partitions: vec![records] };
+    let producers = TopicRequest { name: MISSING.into(), partition_indexes: vec![0] };
     vec![
-        (alter(vec![resource(2, NEVER, &[kept])]), ErrorCode::UnknownTopicOrPartition),
+        (alter(vec![resource(2, MISSING, &[kept])]), ErrorCode::UnknownTopicOrPartition),
         (alter(vec![resource(2, "a name", &[kept])]), ErrorCode::InvalidTopicException),
-        (alter(vec![resource(2, NEVER, &[kept, kept])]), ErrorCode::InvalidRequest),
-        (alter(vec![resource(2, NEVER, &[("retention.ms", 0, None)])]), ErrorCode::InvalidRequest),
-        (alter(vec![resource(2, NEVER, &[("retention.ms", 9, Some("1"))])]), ErrorCode::InvalidRequest),
-        (alter(vec![resource(2, NEVER, &[kept]), resource(2, NEVER, &[])]), ErrorCode::InvalidRequest),
+        (alter(vec![resource(2, MISSING, &[kept, kept])]), ErrorCode::InvalidRequest),
+        (alter(vec![resource(2, MISSING, &[("retention.ms", 0, None)])]), ErrorCode::InvalidRequest),
+        (alter(vec![resource(2, MISSING, &[("retention.ms", 9, Some("1"))])]), ErrorCode::InvalidRequest),
+        (alter(vec![resource(2, MISSING, &[kept]), resource(2, MISSING, &[])]), ErrorCode::InvalidRequest),
         (alter(vec![resource(4, "1", &[kept])]), ErrorCode::InvalidRequest),
         (alter(vec![resource(3, "1", &[kept])]), ErrorCode::InvalidRequest),
-        (whole(2, NEVER, Some("1")), ErrorCode::UnknownTopicOrPartition),
-        (whole(2, NEVER, None), ErrorCode::InvalidRequest),
-        (whole(4, "1", Some("1")), ErrorCode::InvalidRequest),
-        (grow(&[NEVER]), ErrorCode::UnknownTopicOrPartition),
-        (grow(&[NEVER, NEVER]), ErrorCode::InvalidRequest),
-        (DeleteRecordsRequest { topics: vec![nowhere], timeout_ms: 5_000 }.into(), ErrorCode::UnknownTopicOrPartition),
-        (DescribeProducersRequest { topics: vec![nobody] }.into(), ErrorCode::UnknownTopicOrPartition),
+        (replace(2, MISSING, Some("1")), ErrorCode::UnknownTopicOrPartition),
+        (replace(2, MISSING, None), ErrorCode::InvalidRequest),
+        (replace(4, "1", Some("1")), ErrorCode::InvalidRequest),
+        (grow(&[MISSING]), ErrorCode::UnknownTopicOrPartition),
+        (grow(&[MISSING, MISSING]), ErrorCode::InvalidRequest),
+        (DeleteRecordsRequest { topics: vec![records], timeout_ms: 5_000 }.into(), ErrorCode::UnknownTopicOrPartition),
+        (DescribeProducersRequest { topics: vec![producers] }.into(), ErrorCode::UnknownTopicOrPartition),
         (DescribeAclsRequest::default().into(), ErrorCode::SecurityDisabled),
         (
             DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: "nobody".into() }]) }.into(),
@@ -224,8 +230,8 @@ fn changes() -> Vec<Mistake> {
     ]
 }
 
-/// About topics that are not there, and in ways there are not.
-fn questions() -> Vec<Mistake> {
+/// Malformed read requests, and reads of topics that do not exist.
+fn queries() -> Vec<Case> {
     let configs = |resource_type, name: &str| {
         let resource =
             DescribeConfigsResource { resource_type, resource_name: name.to_owned(), configuration_keys: None };
@@ -236,17 +242,17 @@ fn questions() -> Vec<Mistake> {
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() }.into()
     };
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
-    let offsets = ListOffsetsTopic { name: NEVER.into(), partitions: vec![partition] };
-    let epochs = OffsetForLeaderTopic { topic: NEVER.into(), partitions: vec![OffsetForLeaderPartition::default()] };
+    let offsets = ListOffsetsTopic { name: MISSING.into(), partitions: vec![partition] };
+    let epochs = OffsetForLeaderTopic { topic: MISSING.into(), partitions: vec![OffsetForLeaderPartition::default()] };
     vec![
         (configs(2, ""), ErrorCode::InvalidTopicException),
-        (configs(2, NEVER), ErrorCode::UnknownTopicOrPartition),
+        (configs(2, MISSING), ErrorCode::UnknownTopicOrPartition),
         (configs(3, "1"), ErrorCode::InvalidRequest),
         (configs(4, "one"), ErrorCode::InvalidRequest),
         (configs(4, "99"), ErrorCode::InvalidRequest),
         (metadata(Some("a name"), TopicId::ZERO), ErrorCode::InvalidTopicException),
-        (metadata(Some(NEVER), TopicId::ZERO), ErrorCode::UnknownTopicOrPartition),
-        (metadata(None, STRANGE), ErrorCode::UnknownTopicId),
+        (metadata(Some(MISSING), TopicId::ZERO), ErrorCode::UnknownTopicOrPartition),
+        (metadata(None, UNKNOWN_ID), ErrorCode::UnknownTopicId),
         (
             ListOffsetsRequest { replica_id: -1, topics: vec![offsets], ..Default::default() }.into(),
             ErrorCode::UnknownTopicOrPartition,
@@ -255,7 +261,7 @@ fn questions() -> Vec<Mistake> {
             OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![epochs] }.into(),
             ErrorCode::UnknownTopicOrPartition,
         ),
-        // Sessions are never given out.
+        // Brokers never create fetch sessions.
         (
             FetchRequest { session_id: 7, session_epoch: 3, ..Default::default() }.into(),
             ErrorCode::FetchSessionIdNotFound,
@@ -263,7 +269,7 @@ fn questions() -> Vec<Mistake> {
     ]
 }
 
-fn of_the_cluster() -> Vec<Mistake> {
+fn cluster_requests() -> Vec<Case> {
     let quorum = |topics: &[(&str, &[i32])]| {
         let topics = topics.iter().map(|(name, partitions)| DescribeQuorumTopic {
             topic_name: (*name).to_owned(),
@@ -273,7 +279,7 @@ fn of_the_cluster() -> Vec<Mistake> {
     };
     let cluster = |endpoint_type| DescribeClusterRequest { endpoint_type, ..Default::default() }.into();
     let voter = |cluster: Option<&str>, voter_id| {
-        let (cluster_id, voter_directory_id) = (cluster.map(str::to_owned), STRANGE);
+        let (cluster_id, voter_directory_id) = (cluster.map(str::to_owned), UNKNOWN_ID);
         AddRaftVoterRequest { cluster_id, timeout_ms: 5_000, voter_id, voter_directory_id, ..Default::default() }.into()
     };
     let feature = |name: &str, max_version_level| FeatureUpdateKey {
@@ -285,7 +291,7 @@ fn of_the_cluster() -> Vec<Mistake> {
         |feature_updates| UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates, ..Default::default() }.into();
     let level = tidelog_core::level::FEATURE;
     vec![
-        (quorum(&[(NEVER, &[0])]), ErrorCode::UnknownTopicOrPartition),
+        (quorum(&[(MISSING, &[0])]), ErrorCode::UnknownTopicOrPartition),
         (quorum(&[(METADATA_LOG, &[1])]), ErrorCode::UnknownTopicOrPartition),
         (quorum(&[(METADATA_LOG, &[0, 0])]), ErrorCode::UnknownTopicOrPartition),
         (quorum(&[(METADATA_LOG, &[0]), (METADATA_LOG, &[0])]), ErrorCode::UnknownTopicOrPartition),
@@ -305,8 +311,8 @@ fn of_the_cluster() -> Vec<Mistake> {
     ]
 }
 
-/// Of members of groups that are none, and about groups that are not there.
-fn of_groups() -> Vec<Mistake> {
+/// Malformed group requests, and requests for unknown groups or members.
+fn group_requests() -> Vec<Case> {
     let join = |group_id: &str, session_timeout_ms, protocols: &[&str], member_id: &str| {
         let named =
             |name: &&str| JoinGroupRequestProtocol { name: (*name).to_owned(), metadata: b"any".as_slice().into() };
@@ -322,20 +328,20 @@ fn of_groups() -> Vec<Mistake> {
         .into()
     };
     let find = |key_type| {
-        FindCoordinatorRequest { key_type, coordinator_keys: vec![NEVER.into()], ..Default::default() }.into()
+        FindCoordinatorRequest { key_type, coordinator_keys: vec![MISSING.into()], ..Default::default() }.into()
     };
-    let (group_id, member_id) = (|| NEVER.to_owned(), || "nobody".to_owned());
-    let sync = |says: Option<String>| {
-        let (protocol_type, protocol_name) = (says.clone(), says);
+    let (group_id, member_id) = (|| MISSING.to_owned(), || "nobody".to_owned());
+    let sync = |protocol: Option<String>| {
+        let (protocol_type, protocol_name) = (protocol.clone(), protocol);
         let (group_id, member_id) = (group_id(), member_id());
         SyncGroupRequest { group_id, member_id, protocol_type, protocol_name, ..Default::default() }.into()
     };
     let leaves = vec![MemberIdentity { member_id: member_id(), ..Default::default() }];
     vec![
         (join("", 10_000, &["range"], ""), ErrorCode::InvalidGroupId),
-        (join(NEVER, 1, &["range"], ""), ErrorCode::InvalidSessionTimeout),
-        (join(NEVER, 10_000, &[], ""), ErrorCode::InconsistentGroupProtocol),
-        (join(NEVER, 10_000, &["range"], "nobody"), ErrorCode::UnknownMemberId),
+        (join(MISSING, 1, &["range"], ""), ErrorCode::InvalidSessionTimeout),
+        (join(MISSING, 10_000, &[], ""), ErrorCode::InconsistentGroupProtocol),
+        (join(MISSING, 10_000, &["range"], "nobody"), ErrorCode::UnknownMemberId),
         (sync(None), ErrorCode::InconsistentGroupProtocol),
         (sync(Some("any".to_owned())), ErrorCode::UnknownMemberId),
         (
@@ -360,9 +366,9 @@ mod tests {
 
     use super::*;
 
-    /// A mistake that a broker reads as another request would never be judged.
+    /// [`check`] looks requests up by equality, so one that decodes differently would never be checked.
     #[test]
-    fn brokers_read_them_as_they_are() {
+    fn requests_survive_encoding() {
         for request in all() {
             let api_key = request.api_key();
             let (_, _, api_version) = *SUPPORTED.iter().find(|(api, ..)| *api == api_key).expect("it is served");
@@ -375,14 +381,17 @@ mod tests {
     }
 
     #[test]
-    fn another_error_is_noticed_and_none_too() {
+    fn wrong_or_missing_error_is_reported() {
         let (request, error) = &ALL[0];
-        let told = |code: i16| {
+        let response = |code: i16| {
             let topic = tidelog_core::kafka::messages::CreatableTopicResult { error_code: code, ..Default::default() };
             tidelog_core::kafka::messages::CreateTopicsResponse { topics: vec![topic], ..Default::default() }.into()
         };
-        assert_eq!(judge(request, &told(error.code())), Ok(()));
-        assert_eq!(judge(request, &told(ErrorCode::RequestTimedOut.code())), Ok(()));
-        assert!(judge(request, &told(0)).is_err() && judge(request, &told(ErrorCode::InvalidRequest.code())).is_err());
+        assert_eq!(check(request, &response(error.code())), Ok(()));
+        assert_eq!(check(request, &response(ErrorCode::RequestTimedOut.code())), Ok(()));
+        assert!(
+            check(request, &response(0)).is_err()
+                && check(request, &response(ErrorCode::InvalidRequest.code())).is_err()
+        );
     }
 }
