@@ -36,7 +36,7 @@ pub fn check_history_counting(history: &History) -> (Vec<Violation>, u64) {
     let mut work = 0;
     for anomaly in history.anomalies() {
         violations.add("unexplained", "history".into(), || {
-            ("The history holds an event that fits nothing.".into(), vec![anomaly.clone()])
+            ("The history contains an inconsistent event.".into(), vec![anomaly.clone()])
         });
     }
     let view = View::new(history, &mut violations, &mut work);

@@ -198,11 +198,14 @@ impl Fields {
             (request, response) if request.api_key() == response.api_key() => {
                 members::check_results(&request, response)
             }
-            _ => Err("the answer is of another kind than the question".to_owned()),
+            _ => Err("the response belongs to a different API than the request".to_owned()),
         };
         if let Err(problem) = checked.and(rejection) {
             self.violations.add("wrong-field", format!("{node:?}"), || {
-                (format!("Broker {node} answered request {id} on connection {conn} wrongly: {problem}."), Vec::new())
+                (
+                    format!("Broker {node} sent a wrong response to request {id} on connection {conn}: {problem}."),
+                    Vec::new(),
+                )
             });
         }
     }
@@ -248,28 +251,26 @@ fn without_records(produce: &ProduceRequest) -> ProduceRequest {
 
 /// Checks that the producer id and epoch are usable. [`Producers`](crate::Producers) checks that ids are unique.
 fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdResponse) -> Result<(), String> {
-    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let (id, epoch) = (response.producer_id, response.producer_epoch);
     match response.error_code {
-        0 if id < 0 || epoch < 0 => Err(format!("producer id {id} is given in epoch {epoch}")),
-        0 if request.producer_id != id => expect_eq("the first epoch of a new id", epoch, 0),
+        0 if id < 0 || epoch < 0 => Err(format!("producer id {id} and epoch {epoch} must not be negative")),
+        0 if request.producer_id != id => expect_eq("epoch of a new producer id", epoch, 0),
         0 => Ok(()),
-        _ => expect_eq("whether there is an id beside an error", (id, epoch) != (-1, -1), false),
+        _ => expect_eq("producer id set despite an error", (id, epoch) != (-1, -1), false),
     }
 }
 
 fn add_raft_voter(response: &AddRaftVoterResponse) -> Result<(), String> {
-    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
-    expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)
+    expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
+    expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)
 }
 
 fn update_features(response: &UpdateFeaturesResponse) -> Result<(), String> {
-    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let of_feature = response.results.iter().map(|result| (result.error_code, result.error_message.is_some()));
     let results = of_feature.chain([(response.error_code, response.error_message.is_some())]);
-    results
-        .into_iter()
-        .try_for_each(|(error, has_message)| expect_eq("whether it tells what went wrong", has_message, error != 0))
+    results.into_iter().try_for_each(|(error, has_message)| expect_eq("error_message present", has_message, error != 0))
 }
 
 fn expect_eq<T: PartialEq + std::fmt::Display>(
@@ -277,5 +278,5 @@ fn expect_eq<T: PartialEq + std::fmt::Display>(
     actual: T,
     expected: T,
 ) -> Result<(), String> {
-    if actual == expected { Ok(()) } else { Err(format!("{subject} is {actual}, and should be {expected}")) }
+    if actual == expected { Ok(()) } else { Err(format!("{subject}: expected {expected}, got {actual}")) }
 }

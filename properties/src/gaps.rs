@@ -63,7 +63,7 @@ impl Gaps {
         for ((topic, partition), batches) in &self.partitions {
             if let Some(carryover_below) = carryover_below(*topic) {
                 let restarted = |base| restarted(*topic, *partition, base);
-                check_partition(&format!("{topic}/{partition}"), batches, carryover_below, restarted, &mut violations);
+                check_partition(&format!("{topic}-{partition}"), batches, carryover_below, restarted, &mut violations);
             }
         }
         violations.into_vec()
@@ -97,17 +97,19 @@ fn check_partition(
         violations.add("sequence-gap", name.to_owned(), || {
             let message = match before {
                 None => format!(
-                    "In {name} the batch at offset {} is the first of its producer and begins at sequence {first}: what was to come \
-                     before it is missing, or comes after it.",
+                    "The batch at offset {} of {name} is its producer's first, but starts at sequence \
+                     {first}: earlier batches are missing or reordered.",
                     batch.base
                 ),
                 Some((last, last_epoch, next)) => format!(
-                    "In {name} the batch at offset {} has epoch {epoch} and sequence {first}, and the one of its producer before it, \
-                     at offset {}, is followed by sequence {next} of epoch {last_epoch}.",
+                    "The batch at offset {} of {name} has epoch {epoch} and sequence {first}, but the \
+                     producer's previous batch, at offset {}, must be followed by sequence {next} of epoch \
+                     {last_epoch}.",
                     batch.base, last.base
                 ),
             };
-            let detail = format!("producer {producer}; heirs of the former topic of the name have ids below {carryover_below}");
+            let detail =
+                format!("producer {producer}; only producer ids below {carryover_below} may start mid-sequence");
             (message, vec![detail])
         });
     }
@@ -139,15 +141,19 @@ mod tests {
             ),
             0
         );
-        assert_eq!(count_violations(&[(5, 0, 0, 1), (5, 0, 1, i32::MAX), (5, 0, 0, 1)], 0), 0, "sequences go round");
+        assert_eq!(
+            count_violations(&[(5, 0, 0, 1), (5, 0, 1, i32::MAX), (5, 0, 0, 1)], 0),
+            0,
+            "sequence numbers wrap around"
+        );
     }
 
     #[test]
     fn gaps_are_reported() {
         assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 0, 4, 1)], 0), 1);
-        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 0, 0, 3)], 0), 1, "so is what stands twice");
-        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 1, 3, 1)], 0), 1, "a new epoch begins at zero");
-        assert_eq!(count_violations(&[(5, 1, 0, 3), (5, 0, 3, 1)], 0), 1, "an epoch that ended does not come back");
+        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 0, 0, 3)], 0), 1, "a duplicate is reported too");
+        assert_eq!(count_violations(&[(5, 0, 0, 3), (5, 1, 3, 1)], 0), 1, "a new epoch starts at zero");
+        assert_eq!(count_violations(&[(5, 1, 0, 3), (5, 0, 3, 1)], 0), 1, "the epoch must not decrease");
     }
 
     #[test]
@@ -166,7 +172,7 @@ mod tests {
         assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, _| false), []);
         gaps.seen(TOPIC, 0, batch(1, 5));
         assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, _| false).len(), 1);
-        assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, base| base >= 1), [], "it was forgotten");
-        assert_eq!(gaps.violations(|_| None, |_, _, _| false), [], "nothing is known of the topic");
+        assert_eq!(gaps.violations(|_| Some(ProducerId(0)), |_, _, base| base >= 1), [], "the producer was evicted");
+        assert_eq!(gaps.violations(|_| None, |_, _, _| false), [], "an unknown topic is skipped");
     }
 }

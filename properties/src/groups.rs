@@ -308,7 +308,10 @@ impl ConsumerGroups {
         {
             let member = &response.member_id;
             self.violations.add("generation-repeated", name.to_owned(), || {
-                let detail = format!("Member {member} of group {name} was told generation {number} after {before}.");
+                let detail = format!(
+                    "Member {member} of consumer group {name} received generation {number} after generation \
+                     {before}."
+                );
                 (detail, Vec::new())
             });
         }
@@ -333,7 +336,10 @@ impl ConsumerGroups {
         }
         if let Some(before) = generation.membership.replace(new.clone()).filter(|before| *before != new) {
             self.violations.add("generation-repeated", name.to_owned(), || {
-                let message = format!("Generation {number} of group {name} was given to different members.");
+                let message = format!(
+                    "Generation {number} of consumer group {name} was formed twice, with different members or \
+                     protocols."
+                );
                 (message, vec![format!("{before:?}"), format!("{new:?}")])
             });
         }
@@ -379,8 +385,11 @@ impl ConsumerGroups {
         }) {
             let (name, other) = (name.cloned().unwrap_or_default(), other.id.clone());
             self.violations.add("fence-lost", group.to_owned(), || {
-                let detail = format!("is heard as {name}, whose place {other} had taken before it asked");
-                (format!("Member {id} of group {group} {detail}."), Vec::new())
+                let detail = format!("member {other} had already taken over its instance id {name}");
+                (
+                    format!("A request from member {id} of consumer group {group} was accepted, although {detail}."),
+                    Vec::new(),
+                )
             });
         }
     }
@@ -393,8 +402,9 @@ impl ConsumerGroups {
         {
             let (name, number, (topic, partition)) = (&sync.group_id, sync.generation_id, target);
             self.violations.add("double-owner", name.clone(), || {
-                let detail = format!("Generation {number} of group {name} gives {topic}-{partition} to member {one}");
-                (format!("{detail}, although {other} has it."), Vec::new())
+                let detail =
+                    format!("Generation {number} of consumer group {name} assigns {topic}-{partition} to member {one}");
+                (format!("{detail}, although member {other} owns it."), Vec::new())
             });
         }
         let shares = sync.assignments.iter().map(|one| (one.member_id.clone(), one.assignment.to_vec())).collect();
@@ -422,8 +432,8 @@ impl ConsumerGroups {
         if generation.syncs.is_empty() {
             let (group, number, member) = (&request.group_id, request.generation_id, &request.member_id);
             self.violations.add("assignment-split", group.clone(), || {
-                let detail = "got another assignment than the leader of the generation made for it";
-                (format!("Member {member} of group {group} {detail} (generation {number})."), Vec::new())
+                let detail = "received a different assignment than the group leader sent for it";
+                (format!("Member {member} of consumer group {group} {detail} (generation {number})."), Vec::new())
             });
         }
     }
@@ -454,9 +464,12 @@ impl ConsumerGroups {
         if let Some((newer, _)) = newer.filter(|_| accepted && known >= 0) {
             let member = &request.member_id;
             self.violations.add("stale-commit", name.clone(), || {
-                let detail = format!("although generation {newer} had begun before it was sent");
+                let detail = format!("although generation {newer} had started before it was sent");
                 (
-                    format!("A commit of member {member} in generation {known} of group {name} counts, {detail}."),
+                    format!(
+                        "An offset commit by member {member} in generation {known} of consumer group {name} was \
+                         accepted, {detail}."
+                    ),
                     Vec::new(),
                 )
             });
@@ -494,9 +507,14 @@ impl ConsumerGroups {
                     let kind = if offset < 0 { "lost-commit" } else { "commit-regress" };
                     self.violations.add(kind, format!("{name} {}", topic.name), || {
                         let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                        let target = format!("{}/{partition}", topic.name);
-                        let detail = "which it did not, or no longer, when the question was asked";
-                        (format!("Group {name} is said to stand at {offset} in {target}, {detail}."), last)
+                        let target = format!("{}-{partition}", topic.name);
+                        let detail = "which was not the committed offset at any time during the request";
+                        (
+                            format!(
+                                "OffsetFetch for consumer group {name} returned offset {offset} for {target}, {detail}."
+                            ),
+                            last,
+                        )
                     });
                 }
             }
@@ -532,7 +550,13 @@ impl ConsumerGroups {
                 let name = &group.group_id;
                 self.violations.add("lost-commit", name.clone(), || {
                     let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                    (format!("Group {name} is said to stand nowhere in partition {target}, where it committed."), last)
+                    (
+                        format!(
+                            "OffsetFetch for consumer group {name} omitted a partition with a committed offset (Raft \
+                             group id {target})."
+                        ),
+                        last,
+                    )
                 });
             }
         }

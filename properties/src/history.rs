@@ -271,8 +271,8 @@ impl History {
                 self.records[at].retries = self.records[at].retries.saturating_add(1);
                 self.order.push(Step::Retried(id, time));
             }
-            Some(_) => self.anomalies.push(format!("operation {} was retried after its end", id.0)),
-            None => self.anomalies.push(format!("operation {} was retried and never invoked", id.0)),
+            Some(_) => self.anomalies.push(format!("operation {} was retried after it completed", id.0)),
+            None => self.anomalies.push(format!("operation {} was retried but never invoked", id.0)),
         }
     }
 
@@ -284,8 +284,8 @@ impl History {
                 self.records[at].completed = Some((moment, outcome));
                 self.order.push(Step::Completed(id));
             }
-            Some(_) => self.anomalies.push(format!("operation {} ended twice", id.0)),
-            None => self.anomalies.push(format!("operation {} ended and was never invoked", id.0)),
+            Some(_) => self.anomalies.push(format!("operation {} completed twice", id.0)),
+            None => self.anomalies.push(format!("operation {} completed but was never invoked", id.0)),
         }
     }
 
@@ -296,14 +296,17 @@ impl History {
             Some(Op::Send(send)) => &mut send.topic,
             Some(Op::CreateTopic { topic, .. }) => topic,
             Some(_) | None => {
-                self.anomalies.push(format!("operation {} can not be about {label}", id.0));
+                self.anomalies.push(format!(
+                    "operation {} cannot be relabelled as {label}: it is not a send or a topic creation",
+                    id.0
+                ));
                 return;
             }
         };
         if name_of(label) == topic.as_str() {
             label.clone_into(topic);
         } else {
-            self.anomalies.push(format!("operation {} was about {topic} and not about {label}", id.0));
+            self.anomalies.push(format!("operation {} cannot be relabelled as {label}: its topic is {topic}", id.0));
         }
     }
 

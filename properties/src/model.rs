@@ -143,7 +143,7 @@ struct Context<'a> {
 impl Context<'_> {
     fn require(&mut self, holds: bool, requirement: &str) {
         if !holds {
-            self.failure.get_or_insert_with(|| format!("it does not hold that {requirement}"));
+            self.failure.get_or_insert_with(|| format!("the model requires that {requirement}"));
         }
     }
 }
@@ -194,21 +194,24 @@ impl Model {
         let (api, version) = (request.header.api_key, request.header.api_version);
         let mut cx = Context { node, version, took_ms, after: &after, may_be_stale: false, failure: None };
         let expected = self.expected_response(&mut cx, request, actual);
-        cx.require(took_ms <= RESPONSE_MS_MAX, "an answer is given as soon as it is known");
+        cx.require(took_ms <= RESPONSE_MS_MAX, "a response is sent without waiting for the request timeout");
         let there = after.topics.iter().filter(|(name, _)| *name != OFFSETS_TOPIC);
         let modelled = self.topics.iter().map(|(name, topic)| (name, topic.logs.len()));
-        cx.require(there.map(|(name, it)| (name, it.1.len())).eq(modelled), "there are the partitions that were made");
+        cx.require(
+            there.map(|(name, it)| (name, it.1.len())).eq(modelled),
+            "the cluster has exactly the partitions that were created",
+        );
 
         // A round trip through the codec drops the fields that this version lacks.
         let frame = Response::to(&request.header, expected).encode().concat().split_off(4);
-        let expected = decode_response(frame.into(), api, version).expect("what was written can be read").body;
+        let expected = decode_response(frame.into(), api, version).expect("an encoded response decodes").body;
         let (failure, may_be_stale) = (difference(actual, &expected).or(cx.failure), cx.may_be_stale);
         self.cluster = after;
         let Some(failure) = failure else { return Ok(()) };
         let violation = Violation {
             kind: "unlike-model",
-            sentence: format!("Broker {node} answered {api:?} in version {version} wrongly: {failure}."),
-            evidence: vec![format!("asked: {:.900}", format!("{:?}", request.body))],
+            sentence: format!("Broker {node} sent a wrong {api:?} v{version} response: {failure}."),
+            evidence: vec![format!("request: {:.900}", format!("{:?}", request.body))],
         };
         Err(Mismatch { violation, hearsay: may_be_stale })
     }

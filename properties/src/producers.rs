@@ -153,14 +153,16 @@ impl Partition {
     }
 
     fn describe(&self, sequence: Option<Sequence>) -> String {
-        let Some((id, ..)) = sequence else { return "it has no producer id".to_owned() };
-        let bounds =
-            format!("heirs have ids below {}, forgotten ones up to {:?}", self.carryover_below, self.max_evicted);
+        let Some((id, ..)) = sequence else { return "the batch has no producer id".to_owned() };
+        let bounds = format!(
+            "producer ids below {} may start mid-sequence; highest evicted id: {:?}",
+            self.carryover_below, self.max_evicted
+        );
         match self.known.get(&id) {
-            None => format!("its producer is not known there; {bounds}"),
+            None => format!("the partition has no state for this producer; {bounds}"),
             Some(known) => {
                 let next = known.next.rem_euclid(SEQUENCE_MODULUS);
-                format!("its producer is known there in epoch {}, and sequence {next} is next; {bounds}", known.epoch)
+                format!("the partition expects epoch {} and sequence {next} from this producer; {bounds}", known.epoch)
             }
         }
     }
@@ -253,14 +255,14 @@ impl Producers {
         if expected != fate {
             let (topic, number) = partition.tp;
             let why = partition.describe(sequence);
-            self.violations.add("producer-misjudged", format!("{topic}/{number}"), || {
+            self.violations.add("producer-misjudged", format!("{topic}-{number}"), || {
                 let message = format!(
-                    "In {topic}/{number} {} was {}, and should have been {}.",
+                    "In {topic}-{number}, {} was {}, but should have been {}.",
                     describe_batch(sequence, count),
                     describe_outcome(fate),
                     describe_outcome(expected)
                 );
-                (message, vec![why, format!("entry {index} of Group {group}")])
+                (message, vec![why, format!("entry {index} of Raft group {group}")])
             });
         }
         if matches!(fate, BatchOutcome::Appended(_)) {
@@ -287,7 +289,11 @@ impl Producers {
         let mut results = results.into_iter();
         for batch in batches {
             let Some((error, base)) = results.next() else {
-                self.add(node, "batch-unanswered", format!("Broker {node} answered fewer batches than it was sent."));
+                self.add(
+                    node,
+                    "batch-unanswered",
+                    format!("Broker {node} sent a produce response with fewer results than the request had batches."),
+                );
                 return;
             };
             if let Some(problem) = batch.and_then(|batch| self.check_result(node, batch, seq, error, base)) {
@@ -295,7 +301,11 @@ impl Producers {
             }
         }
         if results.next().is_some() {
-            self.add(node, "batch-unanswered", format!("Broker {node} answered more batches than it was sent."));
+            self.add(
+                node,
+                "batch-unanswered",
+                format!("Broker {node} sent a produce response with more results than the request had batches."),
+            );
         }
     }
 
@@ -307,9 +317,13 @@ impl Producers {
                 let partition = self.partitions.get(&group)?;
                 let stored = partition.stored.get(&base);
                 let there = stored.is_some_and(|stored| (stored.sequence, stored.count) == (sequence, count));
-                (!there).then(|| { let actual = stored.map_or("nothing".to_owned(), |stored| describe_batch(stored.sequence, stored.count)); let (described, (topic, number)) = (describe_batch(sequence, count), partition.tp);
+                (!there).then(|| {
+                    let actual =
+                        stored.map_or("no batch".to_owned(), |stored| describe_batch(stored.sequence, stored.count));
+                    let (described, (topic, number)) = (describe_batch(sequence, count), partition.tp);
                     format!(
-                        "Broker {node} said that {described} stands in {topic}/{number} at offset {base}, where {actual} begins."
+                        "Broker {node} acknowledged {described} at offset {base} of {topic}-{number}, but \
+                         {actual} starts at that offset."
                     )
                 })
             }
@@ -321,7 +335,8 @@ impl Producers {
                 (!decided && !self.untracked.contains(&group)).then(|| {
                     let described = describe_batch(sequence, count);
                     format!(
-                        "Broker {node} told the producer of {described} {}, which Group {group} did not decide.",
+                        "Broker {node} returned {} for {described}, but Raft group {group} did not reject it \
+                         with that error.",
                         error.name()
                     )
                 })
@@ -333,7 +348,8 @@ impl Producers {
     /// Checks an InitProducerId response. `previous_id` is the producer id in the request, or negative if it had none.
     pub fn given(&mut self, node: NodeId, previous_id: i64, id: i64, epoch: i16) {
         if !self.issued.insert(ProducerId(id)) && (previous_id != id || epoch == 0) {
-            let message = format!("Broker {node} gave producer id {id} in epoch {epoch}, which was given before.");
+            let message =
+                format!("Broker {node} allocated producer id {id} (epoch {epoch}), which had already been allocated.");
             self.add(node, "producer-id-twice", message);
         }
     }
@@ -347,11 +363,13 @@ impl Producers {
         if stored.is_some_and(|stored| stored.sequence == batch.sequence && stored.count >= batch.count) {
             return;
         }
-        let actual = stored.map_or("nothing".to_owned(), |stored| describe_batch(stored.sequence, stored.count));
-        self.violations.add("shown-otherwise", format!("{topic}/{number}"), || {
+        let actual = stored.map_or("no batch".to_owned(), |stored| describe_batch(stored.sequence, stored.count));
+        self.violations.add("shown-otherwise", format!("{topic}-{number}"), || {
             let (described, base) = (describe_batch(batch.sequence, batch.count), batch.base);
-            let message =
-                format!("Consumers of {topic}/{number} read {described} at offset {base}, where {actual} was put.");
+            let message = format!(
+                "A consumer read {described} at offset {base} of {topic}-{number}, but {actual} was appended \
+                 at that offset."
+            );
             (message, Vec::new())
         });
     }
@@ -391,18 +409,18 @@ impl Producers {
 
 fn describe_batch(sequence: Option<Sequence>, count: i32) -> String {
     match sequence {
-        None => format!("a batch of {count} without a producer"),
+        None => format!("a batch of {count} records without a producer id"),
         Some((id, epoch, first)) => {
-            format!("the batch of {count} from sequence {first} of producer {id}, epoch {epoch},")
+            format!("a batch of {count} records (producer {id}, epoch {epoch}, sequence {first})")
         }
     }
 }
 
 fn describe_outcome(fate: BatchOutcome) -> String {
     match fate {
-        BatchOutcome::Appended(offset) => format!("put at offset {offset}"),
-        BatchOutcome::Duplicate(offset) => format!("known from offset {offset}"),
-        BatchOutcome::Refused(error) => format!("refused with {}", error.name()),
-        BatchOutcome::NoBatch => "passed over".to_owned(),
+        BatchOutcome::Appended(offset) => format!("appended at offset {offset}"),
+        BatchOutcome::Duplicate(offset) => format!("treated as a duplicate of offset {offset}"),
+        BatchOutcome::Refused(error) => format!("rejected with {}", error.name()),
+        BatchOutcome::NoBatch => "ignored".to_owned(),
     }
 }

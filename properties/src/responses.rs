@@ -34,8 +34,10 @@ impl Responses {
     pub fn request(&mut self, node: NodeId, conn: ConnId, id: RequestId, expects_response: bool) {
         let connection = self.connections.entry((node, conn)).or_default();
         if connection.closed || connection.last.is_some_and(|last| last >= id) {
-            let message =
-                format!("Request {id} reached connection {conn} of broker {node} after its end or out of line.");
+            let message = format!(
+                "Request {id} arrived on connection {conn} of broker {node} out of order or after the \
+                 connection closed."
+            );
             return self.add("unexplained", node, conn, message);
         }
         connection.last = Some(id);
@@ -48,7 +50,8 @@ impl Responses {
     pub fn response(&mut self, node: NodeId, conn: ConnId, id: RequestId) {
         let connection = self.connections.entry((node, conn)).or_default();
         if connection.closed {
-            let message = format!("Broker {node} answered request {id} on connection {conn}, which is closed.");
+            let message =
+                format!("Broker {node} responded to request {id} on connection {conn} after the connection closed.");
             return self.add("answered-after-close", node, conn, message);
         }
         match connection.pending.front() {
@@ -57,13 +60,16 @@ impl Responses {
                 Ok(at) => {
                     let next = connection.pending[0];
                     connection.pending.remove(at);
-                    let message =
-                        format!("Broker {node} answered request {id} on connection {conn} before request {next}.");
+                    let message = format!(
+                        "Broker {node} responded to request {id} on connection {conn} before the earlier \
+                         request {next}."
+                    );
                     self.add("answered-out-of-order", node, conn, message);
                 }
                 Err(_) => {
                     let message = format!(
-                        "Broker {node} answered request {id} on connection {conn}, to which no answer was owed."
+                        "Broker {node} responded to request {id} on connection {conn}, but that request was \
+                         not awaiting a response."
                     );
                     self.add("answered-twice", node, conn, message);
                 }
@@ -105,7 +111,8 @@ impl Responses {
         let owed =
             self.owed().into_iter().filter(|owed| before.contains(owed)).map(|(node, conn, id)| ((node, conn), id));
         for ((node, conn), id) in owed.collect::<Vec<_>>() {
-            let message = format!("Broker {node} never answered request {id} on connection {conn}, which is open.");
+            let message =
+                format!("Broker {node} never responded to request {id} on connection {conn}, which is still open.");
             self.add("never-answered", node, conn, message);
         }
     }
@@ -124,7 +131,7 @@ impl Responses {
         let connection = self.connections.get(&(node, conn));
         let owed: Vec<_> = connection.into_iter().flat_map(|connection| connection.pending.iter().take(5)).collect();
         let evidence = vec![format!(
-            "broker {node}, connection {conn}: owed {owed:?}, last request {:?}",
+            "broker {node}, connection {conn}: pending {owed:?}, last request {:?}",
             connection.and_then(|l| l.last)
         )];
         self.violations.add(kind, format!("{node:?} {conn:?}"), || (message, evidence));

@@ -65,7 +65,7 @@ impl Rows {
         let lost = self.written.iter().filter(|row| row.refused && !present.contains(&row.line[..])).count();
         if lost > 0 {
             self.violations.add("letter-lost", String::new(), || {
-                (format!("{lost} lines that were refused are not among the dead letters."), Vec::new())
+                (format!("{lost} rejected lines are missing from the dead letter queue."), Vec::new())
             });
         }
     }
@@ -80,7 +80,7 @@ impl Rows {
             let Some(nth) = text.and_then(|text| self.written.iter().position(|row| row.line == text)) else {
                 self.violations.add("row-unknown", String::new(), || {
                     (
-                        "A sink wrote a line that nobody had written.".to_owned(),
+                        "A sink wrote a line that is not in the source file.".to_owned(),
                         vec![format!("{:?}, after line {last:?}", excerpt())],
                     )
                 });
@@ -88,10 +88,7 @@ impl Rows {
             };
             if ordered && nth > next {
                 self.violations.add("row-skipped", String::new(), || {
-                    (
-                        format!("Line {nth} came through connectors before line {next} had."),
-                        vec![format!("after line {last:?}")],
-                    )
+                    (format!("Line {nth} reached the sink before line {next}."), vec![format!("after line {last:?}")])
                 });
             }
             self.replayed += u64::from(!present.insert(nth));
@@ -101,7 +98,7 @@ impl Rows {
         let lost = (0..self.written.len()).find(|nth| !self.written[*nth].refused && !present.contains(nth));
         if let Some(lost) = lost {
             self.violations.add("row-lost", String::new(), || {
-                (format!("Line {lost} of {} never came through connectors.", self.written.len()), Vec::new())
+                (format!("Line {lost} of {} never reached the sink.", self.written.len()), Vec::new())
             });
         }
     }
@@ -109,7 +106,11 @@ impl Rows {
     /// Reports that connector tasks are in a busy loop.
     pub fn spins(&mut self) {
         self.violations.add("busy-task", String::new(), || {
-            ("Tasks of connectors are woken tens of thousands of times in a second.".to_owned(), Vec::new())
+            (
+                "Connector tasks are in a busy loop: they were woken tens of thousands of times in one second."
+                    .to_owned(),
+                Vec::new(),
+            )
         });
     }
 
@@ -118,8 +119,8 @@ impl Rows {
     pub fn began(&mut self, after: u64, least: u64) {
         if after < least {
             self.violations.add("hot-loop", String::new(), || {
-                let message = "A connector that had failed was started again without a pause.".to_owned();
-                (message, vec![format!("after {after} us instead of {least}")])
+                let message = "A failed connector was restarted before its backoff had elapsed.".to_owned();
+                (message, vec![format!("restarted after {after} us, expected at least {least} us")])
             });
         }
     }
@@ -127,7 +128,7 @@ impl Rows {
     /// Reports that a connector's password was found in `location`.
     pub fn secret_leaked(&mut self, location: &'static str) {
         self.violations.add("secret-told", location.to_owned(), || {
-            (format!("The password that a connector has for its server stands in {location}."), Vec::new())
+            (format!("A connector's password was leaked in {location}."), Vec::new())
         });
     }
 
@@ -167,8 +168,8 @@ mod tests {
         assert_eq!(check("a\nb\n", true), ["row-lost"]);
         assert_eq!(check("a\nc\nb\nc\n", true), ["row-skipped"]);
         assert_eq!(check("a\nb\nc\nx\n", true), ["row-unknown"]);
-        assert_eq!(check("a\nb\nc", true), ["row-lost", "row-unknown"], "a line has an end");
-        assert_eq!(check("c\na\nb\n", false), [""; 0], "they went several ways");
+        assert_eq!(check("a\nb\nc", true), ["row-lost", "row-unknown"], "a line must end with a newline");
+        assert_eq!(check("c\na\nb\n", false), [""; 0], "lines on different paths may be reordered");
         assert_eq!(check("c\na\n", false), ["row-lost"]);
     }
 

@@ -195,11 +195,15 @@ impl Sequences {
         let subject = format!("{node:?} {conn:?} {group:?} {producer:?}");
         self.violations.add("called-out-of-order", subject, || {
             let message = format!(
-                "Broker {node} called the batch from sequence {first} for Group {group} out of order, although the one from {} \
-                 before it was to be sent again.",
+                "Broker {node} rejected the batch with sequence {first} for Raft group {group} as out of \
+                 order, although the earlier batch with sequence {} was awaiting a retry.",
                 before.first
             );
-            let detail = format!("producer {producer}, epoch {epoch}: the one from {} was told {}", before.first, why.name());
+            let detail = format!(
+                "producer {producer}, epoch {epoch}: the batch with sequence {} failed with {}",
+                before.first,
+                why.name()
+            );
             (message, vec![detail])
         });
     }

@@ -84,8 +84,8 @@ impl Tables {
         if offset < read.start {
             self.violations.add("deleted-record", key.to_owned(), || {
                 let message = format!(
-                    "A reader of a compacted topic met {key} at offset {offset}, though all records below {} were deleted \
-                     before it began.",
+                    "A consumer of a compacted topic read key {key} at offset {offset}, although all records \
+                     below offset {} were deleted before it started.",
                     read.start
                 );
                 (message, Vec::new())
@@ -95,9 +95,11 @@ impl Tables {
         let before = read.seen.insert(key.to_owned(), version);
         if !known || before.is_some_and(|before| before > version) {
             self.violations.add("table-disorder", key.to_owned(), || {
-                let message =
-                    format!("A reader of a compacted topic met {key} in version {version}, after {before:?}.");
-                (message, vec![format!("it was written: {known}")])
+                let message = format!(
+                    "A consumer of a compacted topic read version {version} of key {key}, which was never \
+                     written or is older than the version it read before ({before:?})."
+                );
+                (message, vec![format!("version was written: {known}")])
             });
         }
     }
@@ -127,10 +129,11 @@ impl Tables {
                 let kind = if last_acked.deletes { "undeleted-key" } else { "lost-key" };
                 self.violations.add(kind, key.clone(), || {
                     let message = format!(
-                        "{key} was {} in version {} before a compacted topic was read, and its reader knows {}.",
+                        "Key {key} of a compacted topic was {} at version {}, but a later read of the whole \
+                         topic returned {}.",
                         if last_acked.deletes { "deleted" } else { "written" },
                         last_acked.version,
-                        seen.map_or("nothing of it".to_owned(), |seen| format!("only version {seen}")),
+                        seen.map_or("no record for it".to_owned(), |seen| format!("only version {seen}")),
                     );
                     (message, later.map(|write| format!("{write:?}")).take(5).collect())
                 });
@@ -172,16 +175,16 @@ mod tests {
         assert_eq!(check(false, &[1, 2], true), [""; 0]);
         assert_eq!(check(false, &[2], true), [""; 0]);
         assert_eq!(check(false, &[1], true), ["lost-key"]);
-        assert_eq!(check(false, &[1], false), ["lost-key"], "however slow the reader is");
+        assert_eq!(check(false, &[1], false), ["lost-key"], "a slow reader must see the last value too");
         assert_eq!(check(false, &[], true), ["lost-key"]);
         assert_eq!(check(false, &[2, 1], true), ["lost-key", "table-disorder"]);
-        assert_eq!(check(false, &[2, 3], true), ["table-disorder"], "nobody wrote that");
+        assert_eq!(check(false, &[2, 3], true), ["table-disorder"], "version 3 was never written");
     }
 
     #[test]
     fn timely_reader_must_see_tombstones() {
         assert_eq!(check(true, &[1, 2], true), [""; 0]);
-        assert_eq!(check(true, &[], true), [""; 0], "there is nothing left of the key");
+        assert_eq!(check(true, &[], true), [""; 0], "the key was compacted away");
         assert_eq!(check(true, &[1], true), ["undeleted-key"]);
         assert_eq!(check(true, &[1], false), [""; 0]);
     }
@@ -211,7 +214,7 @@ mod tests {
         tables.deletes(1);
         tables.read_begins(7);
         tables.read_ends(7, true);
-        assert_eq!(kinds(&tables.violations()), ["lost-key"], "records from offset 1 on stay");
+        assert_eq!(kinds(&tables.violations()), ["lost-key"], "records from offset 1 on are kept");
         let mut tables = Tables { violations: Violations::default(), ..tables };
         tables.read_begins(7);
         tables.deletes(2);
@@ -219,7 +222,7 @@ mod tests {
         tables.read_begins(7);
         tables.seen(7, "key", 1, 1);
         tables.read_ends(7, true);
-        assert_eq!(kinds(&tables.violations()), [""; 0], "that they go is not sure yet");
+        assert_eq!(kinds(&tables.violations()), [""; 0], "the deletion has not been acknowledged yet");
         tables.deleted(2);
         tables.read_begins(7);
         tables.seen(7, "key", 1, 1);

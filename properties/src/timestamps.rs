@@ -39,8 +39,8 @@ impl Timestamps {
                 None => drop(self.allowed.insert(*value)),
                 Some((other, misdated)) => {
                     let offer = format!(
-                        "value {value} with timestamp {timestamp} reached broker {node} in a batch with value {other}, of {misdated}, \
-                         when that might take what lies within [{}, {}]",
+                        "value {value} (timestamp {timestamp}) reached broker {node} in a batch with value \
+                         {other} (timestamp {misdated}); the allowed range was [{}, {}]",
                         range.start(),
                         range.end()
                     );
@@ -58,8 +58,8 @@ impl Timestamps {
         let Some(offer) = self.disallowed.get(&value) else { return };
         self.violations.add("misdated", topic.to_owned(), || {
             let message = format!(
-                "Value {value} stands in {topic}, although its batch had a record older or younger than the topic allows by the clock \
-                 of every broker that it ever reached."
+                "Value {value} is stored in {topic}, although its batch had a timestamp outside the topic's \
+                 limits on every broker that received it."
             );
             (message, vec![offer.clone()])
         });
@@ -85,7 +85,7 @@ mod tests {
         times.read("t", 9);
         assert_eq!(times.violations(), []);
         times.read("t", 1);
-        assert_eq!(times.violations().len(), 1, "it was in a batch with one that is too young");
+        assert_eq!(times.violations().len(), 1, "another record of its batch is too far in the future");
         assert_eq!(times.violations()[0].kind, "misdated");
     }
 

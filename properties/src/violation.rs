@@ -63,7 +63,7 @@ impl Violations {
     pub(crate) fn into_vec(self) -> Vec<Violation> {
         let finish = |(mut violation, more): (Violation, u64)| {
             if more > 0 {
-                violation.evidence.push(format!("and {more} more like this in the same place"));
+                violation.evidence.push(format!("and {more} more like this"));
             }
             violation
         };

@@ -144,7 +144,8 @@ impl Whitebox {
         if let Some(holders) = holders.filter(|holders| *holders < needed) {
             self.violations.add("too-few-copies", format!("{group:?}"), || {
                 let message = format!(
-                    "Group {group}, broker {node}: offset {offset} is acknowledged as held by {needed} replicas, and {holders} hold it durably."
+                    "Raft group {group}, broker {node}: acknowledged offset {offset}, which requires {needed} \
+                     durable replicas but has {holders}."
                 );
                 (message, vec![At { now, node }.describe(format_args!("acknowledges offset {offset}"))])
             });
@@ -169,22 +170,23 @@ impl Whitebox {
         if audit.journal_files > target {
             self.violations.add("journal-kept", format!("{node:?}"), || {
                 let message = format!(
-                    "Broker {node} can not let go of {} journal files, and {target} ought to be enough.",
+                    "Broker {node} still has {} journal files while idle; expected at most {target}.",
                     audit.journal_files
                 );
-                (message, vec![At { now, node }.describe("has nothing to do")])
+                (message, vec![At { now, node }.describe("is idle")])
             });
         }
         if audit.overdue_leases > 0 {
             self.violations.add("lease-overdue", format!("{node:?}"), || {
-                let message = format!("Broker {node} keeps files for a follower that needs them no more, or is gone.");
-                (message, vec![At { now, node }.describe("has nothing to do")])
+                let message =
+                    format!("Broker {node} keeps files pinned for a follower that is gone or no longer needs them.");
+                (message, vec![At { now, node }.describe("is idle")])
             });
         }
         if audit.unsealed {
             self.violations.add("journal-unsealed", format!("{node:?}"), || {
-                let message = format!("Broker {node} is idle and leaves the last block of its journal unsealed.");
-                (message, vec![At { now, node }.describe("has nothing to do")])
+                let message = format!("Broker {node} is idle but has not sealed the last block of its journal.");
+                (message, vec![At { now, node }.describe("is idle")])
             });
         }
     }
@@ -192,8 +194,8 @@ impl Whitebox {
     /// Reports a file that `node` does not reference, although it has no pending disk operations.
     pub fn orphaned(&mut self, now: u64, node: NodeId, file: FileId) {
         self.violations.add("file-orphaned", format!("{node:?}"), || {
-            let message = format!("Nothing on broker {node} knows of {file}, which takes space on its disk.");
-            (message, vec![At { now, node }.describe(format_args!("does not know {file}"))])
+            let message = format!("The disk of broker {node} contains {file}, which the broker does not reference.");
+            (message, vec![At { now, node }.describe(format_args!("does not reference {file}"))])
         });
     }
 
@@ -233,7 +235,10 @@ impl Whitebox {
     fn start(&mut self, now: u64, node: NodeId) {
         if !self.started.insert(node) {
             self.violations.add("unexplained", format!("{node:?}"), || {
-                (format!("Broker {node} started twice in one life."), vec![At { now, node }.describe("Started")])
+                (
+                    format!("Broker {node} started twice without stopping in between."),
+                    vec![At { now, node }.describe("Started")],
+                )
             });
         }
         let cluster = self.identities.cluster(node);

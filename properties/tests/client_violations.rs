@@ -575,7 +575,7 @@ fn a_flood_of_one_kind_is_one_violation_with_a_count() {
     let violations = check_history(&script.history);
     assert_eq!(kinds(&violations), ["unseen"]);
     assert_eq!(violations.len(), 1);
-    assert_eq!(violations[0].evidence.last().map(String::as_str), Some("and 2 more like this in the same place"));
+    assert_eq!(violations[0].evidence.last().map(String::as_str), Some("and 2 more like this"));
 }
 
 #[test]

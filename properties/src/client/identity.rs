@@ -24,7 +24,7 @@ fn seen(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
             if first.value != seen.value {
                 violations.add("inconsistent-offsets", name.clone(), || {
                     (
-                        format!("Offset {offset} of {name} was read with two different records."),
+                        format!("Consumers read two different records at offset {offset} of {name}."),
                         vec![view.seen_line(first.poll, offset), view.seen_line(polled.id, offset)],
                     )
                 });
@@ -37,22 +37,26 @@ fn seen(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
                 });
             };
             let Some(value) = seen.value else {
-                report(format!("The record at offset {offset} of {name} is none that anybody sent."), None);
+                report(
+                    format!("The record at offset {offset} of {name} does not match any record that was sent."),
+                    None,
+                );
                 continue;
             };
             let Some(sent) = view.sends.get(&value) else {
-                report(format!("Value {value} was read at offset {offset} of {name}, and nobody sent it."), None);
+                report(format!("Value {value} was read at offset {offset} of {name}, but no producer sent it."), None);
                 continue;
             };
             let elsewhere = sent.send.topic != partition.topic && name_of(&sent.send.topic) != name_of(partition.topic);
             if elsewhere || sent.send.partition != partition.partition {
                 report(
-                    format!("Value {value} was read from {name}, and was sent to another partition."),
+                    format!("Value {value} was read from {name}, but was sent to another partition."),
                     Some(sent.id),
                 );
             } else if sent.send.digest != seen.digest {
                 let message = format!(
-                    "Value {value} at offset {offset} of {name} came back with another key, value, header or timestamp than it was sent with."
+                    "Value {value} at offset {offset} of {name} was read with a different key, value, header \
+                     or timestamp than was sent."
                 );
                 report(message, Some(sent.id));
             }
@@ -75,7 +79,7 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
             if let Some(&other) = unread.get(&offset) {
                 violations.add("inconsistent-offsets", name.clone(), || {
                     (
-                        format!("Two values were acknowledged at offset {offset} of {name}."),
+                        format!("Two different values were acknowledged at offset {offset} of {name}."),
                         vec![view.line(other), view.line(sent.id)],
                     )
                 });
@@ -86,9 +90,12 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
         if let (Some(other), false, true) = (locations.other, copies_are_legal, sent.send.acks != 0) {
             let (offset, poll) = locations.lowest;
             violations.add("duplicate", name.clone(), || {
-                let why = if sent.send.idempotent { "by an idempotent producer" } else { "once, without a retry" };
+                let why = if sent.send.idempotent { "by an idempotent producer" } else { "once, without retries" };
                 (
-                    format!("Value {value} was sent {why}, and stands at offsets {offset} and {} of {name}.", other.0),
+                    format!(
+                        "Value {value} was sent {why}, but is stored at offsets {offset} and {} of {name}.",
+                        other.0
+                    ),
                     vec![view.line(sent.id), view.seen_line(poll, offset), view.seen_line(other.1, other.0)],
                 )
             });
@@ -100,7 +107,9 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
             let (offset, poll) = locations.lowest;
             violations.add("wrong-bytes", name.clone(), || {
                 (
-                    format!("Value {value} was acknowledged at offset {ack} of {name}, and stands at {offset}."),
+                    format!(
+                        "Value {value} was acknowledged at offset {ack} of {name}, but was read at offset {offset}."
+                    ),
                     vec![view.line(sent.id), view.seen_line(poll, offset)],
                 )
             });
@@ -121,7 +130,7 @@ fn keys(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
             violations.add("wrong-bytes", name.clone(), || {
                 (
                     format!(
-                        "One key went to two partitions of {}, {} and {name}.",
+                        "Records with the same key were sent to both {}-{} and {name}.",
                         partition.topic, first.send.partition
                     ),
                     vec![view.line(first.id), view.line(sent.id)],

@@ -23,16 +23,7 @@ pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut
 fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
     let name = partition.name();
     let mut highest: BTreeMap<(Process, bool), OffsetLookup<'_>> = BTreeMap::new();
-    let finals = partition.polls.iter().filter(|polled| polled.poll.is_final);
-    let final_end = finals.max_by_key(|polled| (polled.next, polled.id));
-    // A final reader that stopped short of the latest offset it had looked up does not show where the log ends.
-    let goal = |reader: Process| {
-        let latest = partition.lookups.iter().filter(|lookup| lookup.which == Which::Latest);
-        latest.filter(|lookup| lookup.record.process == reader).filter_map(|lookup| lookup.offset).max()
-    };
-    let final_end = final_end
-        .filter(|last| goal(last.record.process).is_none_or(|goal| goal <= last.next))
-        .map(|last| (last.next, last.id));
+    let final_end = final_end(partition);
     for lookup in &partition.lookups {
         *work += 1;
         let earliest = match lookup.which {
@@ -42,32 +33,23 @@ fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
         };
         let Some(offset) = lookup.offset else {
             violations.add("unexplained", name.clone(), || {
-                (format!("An end of {name} was asked for and answered without an offset."), vec![view.line(lookup.id)])
-            });
-            continue;
-        };
-        if earliest && offset > partition.deletable_below {
-            violations.add("retention", name.clone(), || {
                 (
-                    format!("{name} starts at offset {offset}, and nothing allowed its oldest records to go."),
+                    format!("ListOffsets for the start or end of {name} succeeded without returning an offset."),
                     vec![view.line(lookup.id)],
                 )
             });
-        }
-        let deleted =
-            partition.deletions.iter().find(|(seq, start, _)| *seq < lookup.record.invoked.seq && offset < *start);
-        if let Some((_, start, id)) = deleted.filter(|_| earliest) {
-            violations.add("deletion-forgotten", name.clone(), || {
-                (
-                    format!("Records of {name} below offset {start} were deleted, and later it starts at {offset}."),
-                    vec![view.line(*id), view.line(lookup.id)],
-                )
-            });
+            continue;
+        };
+        if earliest {
+            check_log_start(view, partition, lookup, offset, violations);
         }
         if let Some((end, poll)) = final_end.filter(|&(end, _)| end < offset && !partition.deleted) {
             violations.add("latest-goes-back", name.clone(), || {
                 (
-                    format!("A client was told of offset {offset} as an end of {name}, and at the very end the log ended at {end}."),
+                    format!(
+                        "ListOffsets returned offset {offset} for {name}, but the final read found the end of the \
+                         log at offset {end}."
+                    ),
                     vec![view.line(lookup.id), view.line(poll)],
                 )
             });
@@ -86,8 +68,60 @@ fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
         let (kind, end) = if earliest { ("retention", "start") } else { ("latest-goes-back", "end") };
         violations.add(kind, name.clone(), || {
             (
-                format!("A client was told that {name} has its {end} at {:?}, and later at {offset}.", before.offset),
+                format!(
+                    "The log {end} offset of {name} went back from {} to {offset} between two lookups by one client.",
+                    before.offset.unwrap_or(offset)
+                ),
                 vec![view.line(before.id), view.line(lookup.id)],
+            )
+        });
+    }
+}
+
+/// Returns the log end offset that the final read found, and the poll that reached it.
+fn final_end(partition: &Partition<'_>) -> Option<(i64, OpId)> {
+    let finals = partition.polls.iter().filter(|polled| polled.poll.is_final);
+    let final_end = finals.max_by_key(|polled| (polled.next, polled.id));
+    // A final reader that stopped short of the latest offset it had looked up does not show where the log ends.
+    let goal = |reader: Process| {
+        let latest = partition.lookups.iter().filter(|lookup| lookup.which == Which::Latest);
+        latest.filter(|lookup| lookup.record.process == reader).filter_map(|lookup| lookup.offset).max()
+    };
+    final_end
+        .filter(|last| goal(last.record.process).is_none_or(|goal| goal <= last.next))
+        .map(|last| (last.next, last.id))
+}
+
+/// Checks that a returned log start offset is consistent with retention and DeleteRecords.
+fn check_log_start(
+    view: &View<'_>,
+    partition: &Partition<'_>,
+    lookup: &OffsetLookup<'_>,
+    offset: i64,
+    violations: &mut Violations,
+) {
+    let name = partition.name();
+    if offset > partition.deletable_below {
+        violations.add("retention", name.clone(), || {
+            (
+                format!(
+                    "The log start offset of {name} is {offset}, but neither retention nor DeleteRecords \
+                     allowed the records below it to be deleted."
+                ),
+                vec![view.line(lookup.id)],
+            )
+        });
+    }
+    let deleted =
+        partition.deletions.iter().find(|(seq, start, _)| *seq < lookup.record.invoked.seq && offset < *start);
+    if let Some((_, start, id)) = deleted {
+        violations.add("deletion-forgotten", name.clone(), || {
+            (
+                format!(
+                    "The records of {name} below offset {start} were deleted, but ListOffsets later returned \
+                     log start offset {offset}."
+                ),
+                vec![view.line(*id), view.line(lookup.id)],
             )
         });
     }
@@ -133,7 +167,8 @@ fn check_not_stale(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
         violations.add("false-out-of-range", name.clone(), || {
             (
                 format!(
-                    "A reader of {name} was told that offset {} is out of range; it starts at 0, and was known to reach to {end}.",
+                    "A fetch from {name} at offset {} failed with OFFSET_OUT_OF_RANGE, but that offset cannot \
+                     have been deleted and the log was known to reach offset {end}.",
                     poll.from_offset
                 ),
                 vec![view.line(why), view.line(*id)],
@@ -151,7 +186,9 @@ fn check_not_stale(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
         };
         violations.add("latest-goes-back", name.clone(), || {
             (
-                format!("{name} was known to reach to {end}, and later somebody was told that it ends at {offset}."),
+                format!(
+                    "{name} was known to reach offset {end}, but ListOffsets later returned log end offset {offset}."
+                ),
                 vec![view.line(id), view.line(lookup.id)],
             )
         });
@@ -182,7 +219,8 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
             let stamp = observation.timestamp;
             if stamp < wanted || lookup.timestamp.is_some_and(|returned| returned != stamp) {
                 let message = format!(
-                    "{name} was asked for the first record at or after time {wanted} and named offset {offset}, whose time is {stamp}."
+                    "A lookup of the first record at or after timestamp {wanted} in {name} returned offset \
+                     {offset}, whose timestamp is {stamp}."
                 );
                 report(message, Some(offset));
                 continue;
@@ -191,7 +229,8 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
         if let Some(missing) = lookup.offset.filter(|&o| found.is_none() && partition.covered.contains(o)) {
             report(
                 format!(
-                    "{name} was asked for time {wanted} and named offset {missing}, where no reader found a record."
+                    "A lookup of timestamp {wanted} in {name} returned offset {missing}, where consumers \
+                     found no record."
                 ),
                 None,
             );
@@ -208,7 +247,10 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
         let below = lookup.offset.unwrap_or_else(|| observed.before(lookup).saturating_add(1));
         if first < below {
             report(
-                format!("{name} was asked for the first record at or after time {wanted} and missed offset {first}."),
+                format!(
+                    "A lookup of the first record at or after timestamp {wanted} in {name} missed the record at \
+                     offset {first}."
+                ),
                 Some(first),
             );
         }

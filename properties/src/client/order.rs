@@ -110,7 +110,8 @@ fn report(
         violations.add(if both { "nonmonotonic-send" } else { "order" }, name.clone(), || {
             (
                 format!(
-                    "Producer {} sent value {} before value {value}, and in {name} they stand the other way round, at {} and {offset}.",
+                    "Producer {} sent value {} before value {value}, but {name} stores them in reverse order, \
+                     at offsets {} and {offset}.",
                     written.sent.send.producer, before.sent.send.value, before.offset
                 ),
                 vec![view.line(before.sent.id), view.line(written.sent.id)],
@@ -121,7 +122,8 @@ fn report(
         violations.add("real-time-order", name.clone(), || {
             (
                 format!(
-                    "Value {value} was sent to {name} after value {} had been acknowledged, and stands before it, at {offset} and not after {}.",
+                    "Value {value} was sent to {name} after value {} was acknowledged, but is stored before \
+                     it: at offset {offset}, which is below {}.",
                     earlier.sent.send.value, earlier.offset
                 ),
                 vec![view.line(earlier.sent.id), view.line(written.sent.id)],

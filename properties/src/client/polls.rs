@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
                 self.went_back(
                     polled,
                     violations,
-                    format!("read offset {} after everything below {position}", seen.offset),
+                    format!("read offset {} when its position was {position}", seen.offset),
                 );
             } else {
                 self.skipped(polled, violations, position, seen.offset, inside);
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
             self.went_back(
                 polled,
                 violations,
-                format!("had read everything below {position} and went on from {}", polled.next),
+                format!("continued from offset {} when its position was {position}", polled.next),
             );
         } else {
             self.skipped(polled, violations, position, polled.next, true);
@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
     fn went_back(&self, polled: &Polled<'_>, violations: &mut Violations, detail: String) {
         let name = self.partition.name();
         violations.add("nonmonotonic-poll", name.clone(), || {
-            (format!("Consumer {} of {name} went back: it {detail}.", self.consumer), self.evidence(polled))
+            (format!("Consumer {} went backwards in {name}: it {detail}.", self.consumer), self.evidence(polled))
         });
     }
 
@@ -79,7 +79,11 @@ impl<'a> Reader<'a> {
             evidence.extend(self.partition.seen.get(&missed).map(|there| self.view.seen_line(there.poll, missed)));
             let how = if inside { "within one poll" } else { "between two polls" };
             (
-                format!("Consumer {} of {name} went from offset {from} to {to} {how}, over offset {missed}, which holds a record.", self.consumer),
+                format!(
+                    "Consumer {} skipped the record at offset {missed} of {name}: it jumped from offset {from} to \
+                     {to} {how}.",
+                    self.consumer
+                ),
                 evidence,
             )
         });

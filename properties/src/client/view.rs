@@ -155,7 +155,7 @@ pub(super) struct Partition<'a> {
 
 impl Partition<'_> {
     pub(super) fn name(&self) -> String {
-        format!("{}/{}", self.topic, self.partition)
+        format!("{}-{}", self.topic, self.partition)
     }
 
     /// Returns the offset of a send's value, as clients observed it.
@@ -272,17 +272,25 @@ impl<'a> View<'a> {
                 Op::CreateTopic { .. } | Op::DeleteTopic { .. } | Op::DeleteRecords { .. },
                 None | Some(Outcome::Done | Outcome::Failed { .. } | Outcome::Unknown { .. }),
             ) => self.add_topic_change(id, record, facts),
-            (_, Some(_)) => self.unexplained(id, "An operation ended in a way that is not its own.", violations),
+            (_, Some(_)) => self.unexplained(
+                id,
+                "An operation completed with an outcome that belongs to another type of operation.",
+                violations,
+            ),
         }
     }
 
     fn add_send(&mut self, sent: Sent<'a>, facts: &mut TopicFacts<'a>, violations: &mut Violations) {
         let Sent { id, send, .. } = sent;
         if !matches!(send.acks, -1..=1) {
-            self.unexplained(id, "A send asked for acknowledgements that Kafka does not know.", violations);
+            self.unexplained(id, "A send has an invalid acks value: it must be -1, 0 or 1.", violations);
         }
         if self.sends.insert(send.value, sent).is_some() {
-            self.unexplained(id, "Two sends carry one value, so that nothing can be said of either.", violations);
+            self.unexplained(
+                id,
+                "Two sends have the same value, so neither can be checked. Values must be unique in a history.",
+                violations,
+            );
         }
         if facts.incarnations.contains_key(name_of(&send.topic)) {
             facts.ambiguous.push(sent);
@@ -361,10 +369,10 @@ impl<'a> View<'a> {
         });
         let description = match value.map(|seen| seen.value) {
             Some(Some(value)) => format!("value {value} at offset {offset}"),
-            Some(None) => format!("something unreadable at offset {offset}"),
-            None => format!("nothing at offset {offset}"),
+            Some(None) => format!("an undecodable record at offset {offset}"),
+            None => format!("no record at offset {offset}"),
         };
-        format!("{}; in it {description}", self.line(poll))
+        format!("{}; returned {description}", self.line(poll))
     }
 }
 
@@ -436,7 +444,7 @@ fn view_line(history: &History, id: OpId) -> String {
     };
     let description = match &record.op {
         Op::Send(send) => format!(
-            "producer {} sends value {} to {}/{} (acks={}{})",
+            "producer {} sends value {} to {}-{} (acks={}{})",
             send.producer,
             send.value,
             send.topic,
@@ -447,37 +455,44 @@ fn view_line(history: &History, id: OpId) -> String {
         Op::Poll(poll) => {
             let last = if poll.is_final { " (final)" } else { "" };
             format!(
-                "consumer {} polls {}/{} from {}{last}",
+                "consumer {} polls {}-{} from offset {}{last}",
                 poll.consumer, poll.topic, poll.partition, poll.from_offset
             )
         }
-        Op::Assign { consumer, topic, partition } => format!("consumer {consumer} takes up {topic}/{partition}"),
+        Op::Assign { consumer, topic, partition } => format!("consumer {consumer} is assigned {topic}-{partition}"),
         Op::Seek { consumer, topic, partition, offset } => {
-            format!("consumer {consumer} seeks to {offset} in {topic}/{partition}")
+            format!("consumer {consumer} seeks to offset {offset} in {topic}-{partition}")
         }
-        Op::Offsets { topic, partition, which } => format!("asks for offset {which:?} of {topic}/{partition}"),
+        Op::Offsets { topic, partition, which } => format!("looks up offset {which:?} of {topic}-{partition}"),
         Op::CreateTopic { topic, partitions, .. } => format!("creates topic {topic} with {partitions} partitions"),
         Op::DeleteTopic { topic } => format!("deletes topic {topic}"),
-        Op::DeleteRecords { topic, partition, before } => format!("deletes below {before} in {topic}/{partition}"),
+        Op::DeleteRecords { topic, partition, before } => {
+            format!("deletes records below offset {before} in {topic}-{partition}")
+        }
     };
     let end = match &record.completed {
-        None => "never ended".into(),
+        None => "never completed".into(),
         Some((moment, outcome)) => {
             let how = match outcome {
                 Outcome::Sent { offset: Some(offset) } => format!("acknowledged at offset {offset}"),
                 Outcome::Sent { offset: None } => "acknowledged".into(),
                 Outcome::Polled { records, next } => match (records.first(), records.last()) {
                     (Some(first), Some(last)) => {
-                        format!("{} records {}..={}, next {next}", records.len(), first.offset, last.offset)
+                        format!(
+                            "{} records at offsets {}..={}, next offset {next}",
+                            records.len(),
+                            first.offset,
+                            last.offset
+                        )
                     }
-                    _ => format!("no records, next {next}"),
+                    _ => format!("no records, next offset {next}"),
                 },
                 Outcome::Offsets { offset, timestamp } => format!("offset {offset:?}, timestamp {timestamp:?}"),
                 Outcome::Done => "done".into(),
                 Outcome::Failed { error } => format!("failed: {error}"),
-                Outcome::Unknown { error } => format!("unknown: {error}"),
+                Outcome::Unknown { error } => format!("outcome unknown: {error}"),
             };
-            format!("at {} {how}", seconds(moment.time))
+            format!("at {}: {how}", seconds(moment.time))
         }
     };
     let retries = if record.retries > 0 { format!(", retried {} times", record.retries) } else { String::new() };

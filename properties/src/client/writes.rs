@@ -30,7 +30,10 @@ pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut
         }
         violations.add("unseen", name.clone(), || {
             (
-                format!("Value {value} was read at offset {offset} of {name}, and reading all of it at the end did not find it."),
+                format!(
+                    "Value {value} was read at offset {offset} of {name}, but the final read of the partition did \
+                     not return it."
+                ),
                 evidence(view, partition, view.seen_line(locations.lowest.1, offset)),
             )
         });
@@ -51,7 +54,7 @@ fn check_rejected(
     if let (true, Some(locations)) = (sent.failed(), locations) {
         violations.add("failed-write-visible", name.to_owned(), || {
             (
-                format!("Value {value} was refused for good, and yet a consumer of {name} read it."),
+                format!("Value {value} was rejected with a non-retriable error, but a consumer read it from {name}."),
                 vec![view.line(sent.id), view.seen_line(locations.lowest.1, locations.lowest.0)],
             )
         });
@@ -60,7 +63,8 @@ fn check_rejected(
         violations.add("sequence-broken", name.to_owned(), || {
             (
                 format!(
-                    "Value {value} was next in line of its idempotent producer, and a broker of {name} refused its sequence."
+                    "A broker rejected the sequence number of value {value} for {name}, although it was the \
+                     idempotent producer's next record."
                 ),
                 vec![view.line(sent.id), error.to_owned()],
             )
@@ -81,7 +85,8 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
             evidence.extend(partition.seen.get(&offset).map(|there| view.seen_line(there.poll, offset)));
             (
                 format!(
-                    "Value {value} was acknowledged at offset {offset} of {name}; consumers read past it and nobody ever saw it."
+                    "Value {value} was acknowledged at offset {offset} of {name} and then lost: consumers \
+                     read past that offset without receiving it."
                 ),
                 evidence,
             )
@@ -94,7 +99,10 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
     if view.final_reads && !deletable {
         violations.add("unseen", name.to_owned(), || {
             (
-                format!("Value {value} was acknowledged for {name}, and reading all of it at the end did not find it."),
+                format!(
+                    "Value {value} was acknowledged for {name}, but the final read of the partition did not \
+                     return it."
+                ),
                 evidence(view, partition, view.line(sent.id)),
             )
         });

@@ -37,17 +37,17 @@ impl ClusterInfo {
     /// Checks a list of (id, host, port) and returns the ids.
     fn brokers(&mut self, connection: Connection, listed: &[(i32, &str, i32)]) -> Result<BTreeSet<i32>, String> {
         let brokers: BTreeSet<i32> = listed.iter().map(|broker| broker.0).collect();
-        expect_eq("the number of different brokers", brokers.len(), listed.len())?;
+        expect_eq("number of distinct broker ids", brokers.len(), listed.len())?;
         for (node, host, port) in listed {
             if host.is_empty() || !(1..=65_535).contains(port) {
-                return Err(format!("broker {node} has no address"));
+                return Err(format!("broker {node} has no valid address"));
             }
             self.check_address(*node, host, *port)?;
             self.addresses.entry(*node).or_insert_with(|| ((*host).to_owned(), *port));
         }
         let before = self.brokers.insert(connection, listed.len()).unwrap_or(0);
         match listed.len() < before {
-            true => Err(format!("{} brokers are told, and there were {before}", listed.len())),
+            true => Err(format!("the number of brokers dropped from {before} to {}", listed.len())),
             false => Ok(brokers),
         }
     }
@@ -59,9 +59,9 @@ impl ClusterInfo {
             .get(&node)
             .filter(|(known_host, known_port)| (known_host.as_str(), *known_port) != (host, port))
         {
-            Some((known_host, known_port)) => {
-                Err(format!("broker {node} is said to be at {host}:{port}, and was at {known_host}:{known_port}"))
-            }
+            Some((known_host, known_port)) => Err(format!(
+                "broker {node} is listed at {host}:{port}, but was listed at {known_host}:{known_port} before"
+            )),
             None => Ok(()),
         }
     }
@@ -72,7 +72,7 @@ impl ClusterInfo {
         if self.id.is_none() && brokers.is_empty() {
             return Ok(());
         }
-        expect_eq("its cluster", cluster_id, self.id.get_or_insert_with(|| cluster_id.to_owned()).as_str())
+        expect_eq("cluster_id", cluster_id, self.id.get_or_insert_with(|| cluster_id.to_owned()).as_str())
     }
 }
 
@@ -86,13 +86,14 @@ impl Fields {
     pub(super) fn check_leader(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), String> {
         match self.winners.get(&(group, epoch)) {
             Some(winner) if *winner == node => Ok(()),
-            winner => Err(format!("{node} is said to lead in epoch {epoch}, and {winner:?} was elected in that")),
+            Some(winner) => Err(format!("node {node} is reported as leader in epoch {epoch}, which node {winner} won")),
+            None => Err(format!("node {node} is reported as leader in epoch {epoch}, which had no leader")),
         }
     }
 
     fn controller(&self, controller_id: i32, brokers: &BTreeSet<i32>, settled_before: u64) -> Result<(), String> {
         if !(brokers.contains(&controller_id) || (controller_id == -1 && brokers.is_empty())) {
-            return Err(format!("controller {controller_id} is none of its brokers"));
+            return Err(format!("controller {controller_id} is not in the list of brokers"));
         }
         let elected = self.newest(RaftGroupId::CONTROLLER, settled_before);
         elected.map_or(Ok(()), |(node, _)| expect_eq("the controller", controller_id, node))
@@ -106,13 +107,13 @@ impl Fields {
         settled_before: u64,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let brokers: Vec<_> = response.brokers.iter().map(|it| (it.node_id, it.host.as_str(), it.port)).collect();
         let brokers = self.cluster.brokers(connection, &brokers)?;
         self.controller(response.controller_id, &brokers, settled_before)?;
         self.cluster.cluster(response.cluster_id.as_deref().unwrap_or(""), &brokers)?;
         if !request.include_cluster_authorized_operations {
-            expect_eq("what may be done to the cluster", response.cluster_authorized_operations, NOT_REQUESTED)?;
+            expect_eq("cluster_authorized_operations", response.cluster_authorized_operations, NOT_REQUESTED)?;
         }
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or("");
@@ -121,33 +122,33 @@ impl Fields {
                     || (topic.topic_id != TopicId::ZERO && want.topic_id == topic.topic_id)
             };
             if request.topics.as_ref().is_some_and(|all| !all.iter().any(wanted)) {
-                return Err(format!("nobody asked for {name}"));
+                return Err(format!("topic {name} was not requested"));
             }
             if !request.include_topic_authorized_operations {
                 expect_eq(
-                    format_args!("what may be done to {name}"),
+                    format_args!("topic_authorized_operations of {name}"),
                     topic.topic_authorized_operations,
                     NOT_REQUESTED,
                 )?;
             }
             if topic.error_code != 0 {
                 expect_eq(
-                    format_args!("the number of partitions of {name}, which is not known,"),
+                    format_args!("number of partitions of topic {name}, which has an error"),
                     topic.partitions.len(),
                     0,
                 )?;
                 continue;
             }
             if topic.is_internal && !name.starts_with("__") {
-                return Err(format!("{name} is called internal"));
+                return Err(format!("topic {name} is wrongly marked as internal"));
             }
             let replicas = topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len());
             self.topics.check_topic(topic.topic_id, name, topic.partitions.len(), replicas)?;
             for (next, partition) in (0..).zip(&topic.partitions) {
-                expect_eq("the next partition", partition.partition_index, next)?;
+                expect_eq("partition_index", partition.partition_index, next)?;
                 let group = groups(Topic::of(name, topic.topic_id), partition.partition_index);
                 let checked = self.partition(connection, partition, settled_before, group);
-                checked.map_err(|problem| format!("{name}-{next} {problem}"))?;
+                checked.map_err(|problem| format!("{name}-{next}: {problem}"))?;
             }
         }
         Ok(())
@@ -163,37 +164,40 @@ impl Fields {
         let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
         let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
         if replicas.is_empty() || replicas.len() != partition.replica_nodes.len() {
-            return Err(format!("is held by {:?}", partition.replica_nodes));
+            return Err(format!("the replica list {:?} is empty or has duplicates", partition.replica_nodes));
         }
         if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
-            return Err(format!("is held by {replicas:?}, and others are called in sync or down"));
+            return Err(format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"));
         }
         let (leader, epoch, error) = (partition.leader_id, partition.leader_epoch, partition.error_code);
         if (leader == -1) != (error == ErrorCode::LeaderNotAvailable.code()) || (leader >= 0 && error != 0) {
-            return Err(format!("is led by {leader}, beside error {error}"));
+            return Err(format!("leader {leader} is inconsistent with error code {error}"));
         }
         if leader == -1 {
             // A broker that has just started may not know the leaders yet.
             let has_settled = self.started.get(&connection.0).is_some_and(|at| *at < settled_before);
             return match group.filter(|_| has_settled).and_then(|group| self.newest(group, settled_before)) {
                 Some((node, epoch)) if group.and_then(|group| self.campaigns.get(&group)) <= Some(&epoch) => {
-                    Err(format!("is said to have no leader, and {node} was elected in epoch {epoch} long ago"))
+                    Err(format!("no leader is reported, but node {node} was elected in epoch {epoch} long ago"))
                 }
                 Some(_) | None => Ok(()),
             };
         }
         if !replicas.contains(&leader) || epoch < 1 {
-            return Err(format!("is held by {replicas:?}, and led by {leader} in epoch {epoch}"));
+            return Err(format!(
+                "leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below 1"
+            ));
         }
         let Some(group) = group else { return Ok(()) };
         self.check_leader(group, leader, epoch)?;
         let before = self.epochs.insert((connection, group), epoch).unwrap_or(0);
         if epoch < before {
-            return Err(format!("went back from epoch {before} to {epoch}"));
+            return Err(format!("the leader epoch went back from {before} to {epoch}"));
         }
         match self.newest(group, settled_before).filter(|elected| *elected != (leader, epoch)) {
             Some((node, newest)) => Err(format!(
-                "is said to be led by {leader} in epoch {epoch}, and {node} was elected in {newest} long ago"
+                "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in epoch \
+                 {newest} long ago"
             )),
             None => Ok(()),
         }
@@ -206,9 +210,9 @@ impl Fields {
         response: &DescribeClusterResponse,
         settled_before: u64,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
-        expect_eq("the type of its endpoints", response.endpoint_type, request.endpoint_type)?;
-        expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
+        expect_eq("endpoint_type", response.endpoint_type, request.endpoint_type)?;
+        expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)?;
         if response.error_code != 0 {
             return Ok(());
         }
@@ -217,7 +221,7 @@ impl Fields {
         self.controller(response.controller_id, &brokers, settled_before)?;
         self.cluster.cluster(&response.cluster_id, &brokers)?;
         let operations = response.cluster_authorized_operations != NOT_REQUESTED;
-        expect_eq("whether it tells what may be done", operations, request.include_cluster_authorized_operations)
+        expect_eq("cluster_authorized_operations present", operations, request.include_cluster_authorized_operations)
     }
 
     pub(super) fn quorum(
@@ -227,7 +231,7 @@ impl Fields {
         response: &DescribeQuorumResponse,
         settled_before: u64,
     ) -> Result<(), String> {
-        expect_eq("whether it tells what went wrong", response.error_message.is_some(), response.error_code != 0)?;
+        expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)?;
         if response.error_code != 0 {
             return Ok(());
         }
@@ -238,10 +242,10 @@ impl Fields {
         let wanted = request.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
         let returned = response.topics.iter().flat_map(|it| it.partitions.iter().map(|one| (&it.topic_name, one)));
         let (wanted, returned): (Vec<_>, Vec<_>) = (wanted.collect(), returned.collect());
-        expect_eq("the number of its partitions", returned.len(), wanted.len())?;
+        expect_eq("number of partitions", returned.len(), wanted.len())?;
         for ((name, want), (response_name, data)) in wanted.into_iter().zip(returned) {
             if (name, want.partition_index) != (response_name, data.partition_index) {
-                return Err(format!("{response_name}-{} is told, and nobody asked for it", data.partition_index));
+                return Err(format!("{response_name}-{} was not requested", data.partition_index));
             }
             self.members(connection, data, settled_before)?;
         }
@@ -256,24 +260,27 @@ impl Fields {
     ) -> Result<(), String> {
         let members = || state.current_voters.iter().chain(&state.observers);
         let replicas: BTreeSet<_> = members().map(|it| (it.replica_id, it.replica_directory_id)).collect();
-        expect_eq("the number of different members", replicas.len(), members().count())?;
+        expect_eq("number of distinct quorum members", replicas.len(), members().count())?;
         if members().any(|it| it.replica_id < 1 || it.replica_directory_id == TopicId::ZERO || it.log_end_offset < -1) {
-            return Err("a member is nobody, nowhere, or has less than nothing".to_owned());
+            return Err("a quorum member has an invalid replica id, directory id or log end offset".to_owned());
         }
         let ahead =
             members().find(|it| self.held.get(&it.replica_id).is_some_and(|most| it.log_end_offset > most.0 as i64));
         if let Some(DescribeQuorumReplica { replica_id, log_end_offset, .. }) = ahead {
-            return Err(format!("broker {replica_id} is said to have entry {log_end_offset}, and never had it"));
+            return Err(format!(
+                "broker {replica_id} is reported to have entry {log_end_offset}, which it never stored"
+            ));
         }
         if state.current_voters.is_empty() {
-            return Err("nobody votes".to_owned());
+            return Err("the quorum has no voters".to_owned());
         }
         let (leader, epoch, committed) = (state.leader_id, state.leader_epoch, state.high_watermark);
         let before = self.cluster.quorum.get(&connection).copied().unwrap_or((0, 0));
         if committed < before.1 || (leader >= 0 && epoch < before.0.max(1)) {
             let (epoch_before, committed_before) = before;
             return Err(format!(
-                "epoch {epoch} and {committed} are told, after epoch {epoch_before} and {committed_before}"
+                "(epoch, high watermark) went back from ({epoch_before}, {committed_before}) to ({epoch}, \
+                 {committed})"
             ));
         }
         if leader >= 0 {
@@ -284,13 +291,17 @@ impl Fields {
             return Ok(());
         };
         if (leader, epoch) != (node, newest) {
-            return Err(format!("{leader} is said to lead in epoch {epoch}, and {node} was elected in {newest}"));
+            return Err(format!(
+                "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in epoch {newest}"
+            ));
         }
         // Only the leader knows the progress of the other voters.
         let has_all = |it: &&DescribeQuorumReplica| it.log_end_offset >= committed;
         let holders = state.current_voters.iter().filter(has_all).count();
         match NodeId(leader.unsigned_abs()) == connection.0 && holders * 2 <= state.current_voters.len() {
-            true => Err(format!("{committed} is said to be committed, and {holders} voters are said to have it")),
+            true => Err(format!(
+                "the high watermark is {committed}, but only {holders} voters are reported to have reached it"
+            )),
             false => Ok(()),
         }
     }
@@ -298,13 +309,13 @@ impl Fields {
 
 /// Checks the advertised API versions. `supported_version` is whether the broker supports the version of the request.
 pub(super) fn versions(response: &ApiVersionsResponse, supported_version: bool) -> Result<(), String> {
-    expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+    expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let error = if supported_version { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
-    expect_eq("its error", response.error_code, error.code())?;
+    expect_eq("error_code", response.error_code, error.code())?;
     let served = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version));
     match served.eq(SUPPORTED.iter().map(|(api, low, high)| (api.code(), *low, *high))) {
         true => levels(response),
-        false => Err("other versions are told than are served".to_owned()),
+        false => Err("the advertised API versions differ from the supported ones".to_owned()),
     }
 }
 
@@ -314,6 +325,6 @@ fn levels(response: &ApiVersionsResponse) -> Result<(), String> {
     let supported = response.supported_features.iter().map(|feature| feature.max_version).max();
     match finalized <= supported {
         true => Ok(()),
-        false => Err("a feature level is in force that the broker does not know".to_owned()),
+        false => Err("the finalized feature level is higher than the broker supports".to_owned()),
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<()
     let allowed =
         |code: &i16| *code == error.code() || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code);
     match errors(response).iter().find(|code| !allowed(code)) {
-        Some(code) => Err(format!("{request:?} is a mistake whose error is {error}, and it told {code}")),
+        Some(code) => Err(format!("the invalid request {request:?} must fail with {error}, but got error code {code}")),
         None => Ok(()),
     }
 }
@@ -371,12 +371,13 @@ mod tests {
     fn requests_survive_encoding() {
         for request in all() {
             let api_key = request.api_key();
-            let (_, _, api_version) = *SUPPORTED.iter().find(|(api, ..)| *api == api_key).expect("it is served");
+            let (_, _, api_version) =
+                *SUPPORTED.iter().find(|(api, ..)| *api == api_key).expect("the API is supported");
             let header = RequestHeader { api_key, api_version, correlation_id: 1, client_id: None };
             let mut reader = FrameReader::new();
             encode_request(&header, request).iter().for_each(|bytes| reader.feed(bytes));
-            let frame = reader.next_frame().expect("it is sound").expect("it is whole");
-            assert_eq!(decode_request(frame).expect("it can be read").body, *request);
+            let frame = reader.next_frame().expect("the frame is valid").expect("the frame is complete");
+            assert_eq!(decode_request(frame).expect("the request decodes").body, *request);
         }
     }
 

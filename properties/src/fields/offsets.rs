@@ -45,17 +45,17 @@ impl Fields {
         response: &ListOffsetsResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted =
             request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
         let mut returned =
             response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
         for (name, want) in wanted {
-            let (response_name, data) = returned.next().ok_or("a partition that was asked for is missing")?;
+            let (response_name, data) = returned.next().ok_or("a requested partition is missing")?;
             let index = want.partition_index;
             if (name, index) != (response_name, data.partition_index) {
                 return Err(format!(
-                    "{name}-{index} was asked for, and {response_name}-{} is told",
+                    "{name}-{index} was requested, but {response_name}-{} was returned",
                     data.partition_index
                 ));
             }
@@ -70,19 +70,29 @@ impl Fields {
             };
             let none = data.offset == -1 && want.timestamp != EARLIEST && want.timestamp != LATEST;
             if !none && (data.offset < 0 || most.is_some_and(|most| data.offset > most)) {
-                return Err(format!("{name}-{index} has offset {} for {}", data.offset, want.timestamp));
+                return Err(format!(
+                    "offset {} for timestamp {} is outside the committed range of {name}-{index}",
+                    data.offset, want.timestamp
+                ));
             }
             if want.timestamp >= 0 && data.offset >= 0 && data.timestamp < want.timestamp {
-                return Err(format!("{name}-{index} has a record of {} for {}", data.timestamp, want.timestamp));
+                return Err(format!(
+                    "{name}-{index} returned timestamp {}, which is before the requested {}",
+                    data.timestamp, want.timestamp
+                ));
             }
             if [EARLIEST, LATEST].contains(&want.timestamp) {
-                expect_eq(format_args!("the time of an end of {name}-{index}"), data.timestamp, -1)?;
+                expect_eq(
+                    format_args!("timestamp for the earliest or latest offset of {name}-{index}"),
+                    data.timestamp,
+                    -1,
+                )?;
             }
             let group = groups(Topic::Name(name), index).filter(|_| data.offset >= 0);
             let leads = group.map_or(Ok(()), |group| self.check_leader(group, node, data.leader_epoch));
-            leads.map_err(|problem| format!("of {name}-{index}, {problem}"))?;
+            leads.map_err(|problem| format!("{name}-{index}: {problem}"))?;
         }
-        returned.next().map_or(Ok(()), |(name, _)| Err(format!("nobody asked for {name}")))
+        returned.next().map_or(Ok(()), |(name, _)| Err(format!("topic {name} has a result that was not requested")))
     }
 
     pub(super) fn epoch_ends(
@@ -92,21 +102,24 @@ impl Fields {
         response: &OffsetForLeaderEpochResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted =
             request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic.as_str(), it)));
         let mut returned =
             response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic.as_str(), it)));
         for (name, want) in wanted {
-            let (response_name, data) = returned.next().ok_or("a partition that was asked for is missing")?;
+            let (response_name, data) = returned.next().ok_or("a requested partition is missing")?;
             let index = want.partition;
             if (name, index) != (response_name, data.partition) {
-                return Err(format!("{name}-{index} was asked for, and {response_name}-{} is told", data.partition));
+                return Err(format!(
+                    "{name}-{index} was requested, but {response_name}-{} was returned",
+                    data.partition
+                ));
             }
             let checked = self.epoch_end(request_seq, want, data, groups(Topic::Name(name), index));
-            checked.map_err(|problem| format!("of epoch {} of {name}-{index}, {problem}", want.leader_epoch))?;
+            checked.map_err(|problem| format!("epoch {} of {name}-{index}: {problem}", want.leader_epoch))?;
         }
-        returned.next().map_or(Ok(()), |(name, _)| Err(format!("nobody asked for {name}")))
+        returned.next().map_or(Ok(()), |(name, _)| Err(format!("topic {name} has a result that was not requested")))
     }
 
     fn epoch_end(
@@ -119,15 +132,15 @@ impl Fields {
         let (requested_epoch, epoch, end) = (want.leader_epoch, data.leader_epoch, data.end_offset);
         let over = group.is_some_and(|group| self.ends.is_over(group, requested_epoch, request_seq));
         if data.error_code != 0 || (epoch, end) == (-1, -1) {
-            expect_eq("the epoch beside no end", epoch, -1)?;
-            expect_eq("the end beside no epoch", end, -1)?;
+            expect_eq("leader_epoch of an error result", epoch, -1)?;
+            expect_eq("end_offset of an error result", end, -1)?;
             return match data.error_code == 0 && over && requested_epoch >= 0 {
-                true => Err("no end is told, and others led after it".to_owned()),
+                true => Err("no end offset was returned, although a later epoch has started".to_owned()),
                 false => Ok(()),
             };
         }
         if !(0..=requested_epoch).contains(&epoch) || end < 0 {
-            return Err(format!("epoch {epoch} and offset {end} are told"));
+            return Err(format!("the returned epoch {epoch} or end offset {end} is out of range"));
         }
         let Some(group) = group else { return Ok(()) };
         // Epochs between the returned and the requested one have no records, so both must end at the same offset.
@@ -138,12 +151,13 @@ impl Fields {
             let deleted = expected < end && end <= self.committed(group).start;
             if !deleted && (end > expected || (over && end < expected)) {
                 return Err(format!(
-                    "the end is told to be {end}, and its records, or those of {epoch}, end at {expected}"
+                    "the returned end offset is {end}, but the records up to epoch {epoch} end at offset \
+                     {expected}"
                 ));
             }
         }
         match over && epoch < requested_epoch && self.ends.of(group, epoch - 1) == end {
-            true => Err(format!("epoch {epoch} is told, which has no records")),
+            true => Err(format!("the returned epoch {epoch} has no records")),
             false => Ok(()),
         }
     }

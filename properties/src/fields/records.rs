@@ -42,8 +42,8 @@ impl Fields {
         response: &FetchResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
-        expect_eq("its session", response.session_id, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
+        expect_eq("session_id", response.session_id, 0)?;
         if response.error_code != 0 {
             return Ok(());
         }
@@ -54,19 +54,18 @@ impl Fields {
             topic.partitions.iter().map(|partition| (topic.topic.as_str(), topic.topic_id, partition))
         });
         for (name, id, want) in wanted {
-            let (response_name, response_id, data) =
-                returned.next().ok_or("a partition that was asked for is missing")?;
+            let (response_name, response_id, data) = returned.next().ok_or("a requested partition is missing")?;
             let named = if id == TopicId::ZERO { name == response_name } else { id == response_id };
             if !named || want.partition != data.partition_index {
                 return Err(format!(
-                    "{name}-{} was asked for, and {response_name}-{} is told",
+                    "{name}-{} was requested, but {response_name}-{} was returned",
                     want.partition, data.partition_index
                 ));
             }
             let tp = PartitionRef { name, id, partition: want.partition };
-            expect_eq(format_args!("the preferred replica of {tp}"), data.preferred_read_replica, -1)?;
+            expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
             expect_eq(
-                format_args!("the number of aborted transactions of {tp}"),
+                format_args!("number of aborted transactions of {tp}"),
                 data.aborted_transactions.as_ref().map_or(0, Vec::len),
                 0,
             )?;
@@ -74,15 +73,15 @@ impl Fields {
                 && !is_one_batch(records)
             {
                 let (len, most) = (records.len(), want.partition_max_bytes);
-                return Err(format!("{len} bytes of {tp} are given, and at most {most} were asked for"));
+                return Err(format!("{tp} returned {len} bytes in several batches, but partition_max_bytes is {most}"));
             }
             let (start, end) = (data.log_start_offset, data.high_watermark);
-            expect_eq(format_args!("the last stable offset of {tp}"), data.last_stable_offset, end)?;
+            expect_eq(format_args!("last_stable_offset of {tp}"), data.last_stable_offset, end)?;
             let group = groups(Topic::of(name, id), want.partition);
             let hint = (&data.current_leader, response.node_endpoints.as_slice());
-            self.hint(hint, data.error_code, group).map_err(|problem| format!("of {tp}, {problem}"))?;
+            self.hint(hint, data.error_code, group).map_err(|problem| format!("{tp}: {problem}"))?;
             if !name.is_empty() && data.error_code == ErrorCode::UnknownTopicId.code() {
-                return Err(format!("{tp} was asked for by its name, and its id is called unknown"));
+                return Err(format!("{tp} was requested by name, but failed with UNKNOWN_TOPIC_ID"));
             }
             if data.error_code != 0 {
                 continue;
@@ -90,23 +89,29 @@ impl Fields {
             let at = want.fetch_offset;
             let diverges = data.diverging_epoch.epoch >= 0;
             if !(0 <= start && start <= end && (diverges || (start <= at && at <= end))) {
-                return Err(format!("offset {at} of {tp} was asked for, and its log is from {start} to {end}"));
+                return Err(format!(
+                    "the fetch at offset {at} of {tp} succeeded, but the returned log range is {start}..{end}"
+                ));
             }
             if let Some(group) = group {
                 let committed = self.committed(group);
                 if end > committed.end || start > committed.start {
                     return Err(format!(
-                        "{tp} is from {start} to {end}, and what is committed ends at {}",
+                        "the log range {start}..{end} of {tp} is ahead of the committed log, which ends at \
+                         offset {}",
                         committed.end
                     ));
                 }
                 let before = self.last_fetched.insert((connection, group), Range { start, end }).unwrap_or_default();
                 if end < before.end || start < before.start {
-                    return Err(format!("{tp} went back from {}..{} to {start}..{end}", before.start, before.end));
+                    return Err(format!(
+                        "the log range of {tp} went back from {}..{} to {start}..{end}",
+                        before.start, before.end
+                    ));
                 }
             }
         }
-        returned.next().map_or(Ok(()), |(name, ..)| Err(format!("nobody asked for {name}")))
+        returned.next().map_or(Ok(()), |(name, ..)| Err(format!("topic {name} has a result that was not requested")))
     }
 
     pub(super) fn produce(
@@ -115,7 +120,7 @@ impl Fields {
         response: &ProduceResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted = request
             .topic_data
             .iter()
@@ -125,45 +130,50 @@ impl Fields {
             .iter()
             .flat_map(|topic| topic.partition_responses.iter().map(|partition| (topic.name.as_str(), partition)));
         for (name, index) in wanted {
-            let (response_name, data) = returned.next().ok_or("a partition that was written to is missing")?;
+            let (response_name, data) = returned.next().ok_or("a partition of the request is missing")?;
             if (name, index) != (response_name, data.index) {
-                return Err(format!("{name}-{index} was written to, and {response_name}-{} is told", data.index));
+                return Err(format!(
+                    "the request wrote to {name}-{index}, but the result is for {response_name}-{}",
+                    data.index
+                ));
             }
             let group = groups(Topic::Name(name), index);
             let hint = (&data.current_leader, response.node_endpoints.as_slice());
-            self.hint(hint, data.error_code, group).map_err(|problem| format!("of {name}-{index}, {problem}"))?;
+            self.hint(hint, data.error_code, group).map_err(|problem| format!("{name}-{index}: {problem}"))?;
             if !(-1..=1).contains(&request.acks) {
                 let invalid_acks = ErrorCode::InvalidRequiredAcks.code();
                 expect_eq(
-                    format_args!("the error for acks={} to {name}-{index}", request.acks),
+                    format_args!("error_code for acks={} to {name}-{index}", request.acks),
                     data.error_code,
                     invalid_acks,
                 )?;
             }
             if data.error_code != 0 || !self.topics.may_stamp(name) {
-                expect_eq(format_args!("the time at which {name}-{index} was appended"), data.log_append_time_ms, -1)?;
+                expect_eq(format_args!("log_append_time_ms of {name}-{index}"), data.log_append_time_ms, -1)?;
             }
             if data.error_code != 0 {
-                expect_eq(format_args!("the base offset of {name}-{index}, which was refused,"), data.base_offset, -1)?;
+                expect_eq(format_args!("base_offset of a rejected batch for {name}-{index}"), data.base_offset, -1)?;
                 continue;
             }
-            expect_eq(format_args!("the number of wrong records of {name}-{index}"), data.record_errors.len(), 0)?;
+            expect_eq(format_args!("number of record_errors of {name}-{index}"), data.record_errors.len(), 0)?;
             // A duplicate of a batch that is no longer cached has no offset. A duplicate whose original is below the
             // log start offset keeps the original offset. The log start offset is unknown if several topics have had
             // this name.
             let start = group.map_or(i64::MAX, |group| self.committed(group).start).max(data.base_offset);
             if data.base_offset >= 0 && !(0..=start).contains(&data.log_start_offset) {
-                return Err(format!("{name}-{index} has {} at {}", data.log_start_offset, data.base_offset));
+                return Err(format!(
+                    "{name}-{index} has an impossible log start offset {} for base offset {}",
+                    data.log_start_offset, data.base_offset
+                ));
             }
             let end = group.map(|group| self.committed(group).end);
             if end.is_some_and(|end| data.base_offset >= end) {
-                return Err(format!(
-                    "{name}-{index} is written at {}, and nothing is committed there",
-                    data.base_offset
-                ));
+                return Err(format!("base offset {} of {name}-{index} is not committed", data.base_offset));
             }
         }
-        returned.next().map_or(Ok(()), |(name, _)| Err(format!("nobody wrote to {name}")))
+        returned.next().map_or(Ok(()), |(name, _)| {
+            Err(format!("topic {name} has a result for a partition that the request did not write to"))
+        })
     }
 
     /// Checks the leader hint for a client that contacted the wrong broker (KIP-951). A hint must name an elected
@@ -176,13 +186,13 @@ impl Fields {
     ) -> Result<(), String> {
         let (leader, epoch) = (hint.leader_id, hint.leader_epoch);
         if leader == -1 {
-            return expect_eq("the epoch of no leader", epoch, -1);
+            return expect_eq("leader_epoch of an empty leader hint", epoch, -1);
         }
         if error == 0 {
-            return Err(format!("{leader} is said to lead instead, beside no error"));
+            return Err(format!("a successful result has a leader hint for node {leader}"));
         }
         let at = endpoints.iter().find(|endpoint| endpoint.node_id == leader);
-        let at = at.ok_or_else(|| format!("{leader} is said to lead, and not where it is"))?;
+        let at = at.ok_or_else(|| format!("the leader hint names node {leader}, but its endpoint is missing"))?;
         self.cluster.check_address(leader, &at.host, at.port)?;
         group.map_or(Ok(()), |group| self.check_leader(group, leader, epoch))
     }

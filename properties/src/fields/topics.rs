@@ -97,7 +97,9 @@ impl Topics {
     pub(super) fn check_topic(&mut self, id: TopicId, name: &str, parts: usize, replicas: usize) -> Result<(), String> {
         let grown = self.grown.get(name).is_some_and(|grown| grown.contains(&parts));
         if !grown && !self.was_requested(name, |request| has_shape(request, parts, replicas)) {
-            return Err(format!("{name} has {parts} partitions of {replicas} replicas, and nobody asked for that"));
+            return Err(format!(
+                "topic {name} has {parts} partitions with {replicas} replicas, which no client requested"
+            ));
         }
         if id == TopicId::ZERO {
             return Ok(());
@@ -107,7 +109,7 @@ impl Topics {
         let same = *known == reported || (grown && (&known.0, known.2) == (&reported.0, reported.2));
         match same || self.grown.contains_key(name) {
             true => Ok(()),
-            false => Err(format!("topic {id} is told as {reported:?}, and was {known:?}")),
+            false => Err(format!("(name, partitions, replicas) of topic {id} changed from {known:?} to {reported:?}")),
         }
     }
 }
@@ -139,14 +141,14 @@ impl Fields {
         response: &CreateTopicsResponse,
         groups: Groups<'_>,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let names = distinct(request.topics.iter().map(|topic| topic.name.as_str()));
-        expect_eq("the number of its topics", response.topics.len(), names.len())?;
+        expect_eq("number of topics", response.topics.len(), names.len())?;
         for (name, result) in names.into_iter().zip(&response.topics) {
-            expect_eq("the next topic", result.name.as_str(), name)?;
-            let spec = request.topics.iter().find(|topic| topic.name == name).expect("it is one of them");
+            expect_eq("topic name", result.name.as_str(), name)?;
+            let spec = request.topics.iter().find(|topic| topic.name == name).expect("the name comes from the request");
             let checked = self.creation(spec, result, request.validate_only, groups);
-            checked.map_err(|problem| format!("of {name}, {problem}"))?;
+            checked.map_err(|problem| format!("topic {name}: {problem}"))?;
         }
         Ok(())
     }
@@ -160,19 +162,19 @@ impl Fields {
     ) -> Result<(), String> {
         let (id, parts, replicas) = (result.topic_id, result.num_partitions, result.replication_factor);
         let configs = result.configs.as_deref().unwrap_or_default();
-        expect_eq("whether it is told what went wrong", result.error_message.is_some(), result.error_code != 0)?;
-        expect_eq("the error of its configuration", result.topic_config_error_code, 0)?;
+        expect_eq("error_message present", result.error_message.is_some(), result.error_code != 0)?;
+        expect_eq("topic_config_error_code", result.topic_config_error_code, 0)?;
         if result.error_code != 0 {
-            expect_eq("whether it is told what there is of it", (id == TopicId::ZERO) && configs.is_empty(), true)?;
-            expect_eq("the number of partitions", parts, -1)?;
-            return expect_eq("the number of replicas", replicas, -1);
+            expect_eq("no topic id or configs in an error result", (id == TopicId::ZERO) && configs.is_empty(), true)?;
+            expect_eq("num_partitions", parts, -1)?;
+            return expect_eq("replication_factor", replicas, -1);
         }
         let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
         let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, *replicas)) else {
-            return Err(format!("{parts} partitions of {replicas} replicas are told"));
+            return Err(format!("{parts} partitions with {replicas} replicas do not match the request"));
         };
-        expect_eq("the number of settings", configs.len(), DEFINITIONS.len())?;
+        expect_eq("number of configs", configs.len(), DEFINITIONS.len())?;
         for (setting, config) in DEFINITIONS.iter().zip(configs) {
             let expected = value_of(request, setting);
             let reported = (config.value.as_deref(), config.config_source);
@@ -180,34 +182,37 @@ impl Fields {
                 || (expected.1 == FROM_DEFAULT && self.topics.may_have(&request.name, setting, reported));
             let fits = is_current && config.name == setting.name;
             if !fits || config.read_only || config.is_sensitive {
-                return Err(format!("{config:?} is told, and {} is {expected:?}", setting.name));
+                return Err(format!("got {config:?}, but {} should be {expected:?}", setting.name));
             }
         }
-        expect_eq("whether it has no id", id == TopicId::ZERO, validate_only)?;
+        expect_eq("topic id absent", id == TopicId::ZERO, validate_only)?;
         if validate_only {
             return Ok(());
         }
         self.topics.check_topic(id, &request.name, parts, replicas)?;
         let known = groups(Topic::Name(&request.name), 0);
         match known.is_some() && known != groups(Topic::Id(id), 0) {
-            true => Err(format!("the id is told to be {id}, which is that of another")),
+            true => Err(format!("the returned id {id} belongs to another topic")),
             false => Ok(()),
         }
     }
 
     pub(super) fn deleted(&self, request: &DeleteTopicsRequest, response: &DeleteTopicsResponse) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let by_name = request.topic_names.iter().map(|name| (Some(name.as_str()), TopicId::ZERO));
         let either = request.topics.iter().map(|topic| (topic.name.as_deref(), topic.topic_id));
         let wanted = distinct(by_name.chain(either));
-        expect_eq("the number of its topics", response.responses.len(), wanted.len())?;
+        expect_eq("number of topics", response.responses.len(), wanted.len())?;
         for ((name, id), result) in wanted.into_iter().zip(&response.responses) {
             let DeletableTopicResult { name: response_name, topic_id, error_code, error_message } = result;
             let named = name.is_none_or(|name| response_name.as_deref() == Some(name));
             if !named || !((id == TopicId::ZERO) || id == *topic_id) {
-                return Err(format!("{response_name:?} {topic_id} is told, and {name:?} {id} was to be deleted"));
+                return Err(format!(
+                    "the request deleted {name:?} with id {id}, but the result is for {response_name:?} with id \
+                     {topic_id}"
+                ));
             }
-            expect_eq("whether it tells what went wrong", error_message.is_some(), *error_code != 0)?;
+            expect_eq("error_message present", error_message.is_some(), *error_code != 0)?;
             if *error_code != 0 {
                 continue;
             }
@@ -216,7 +221,10 @@ impl Fields {
                 || response_name.is_none()
                 || known.is_some_and(|known| Some(known) != response_name.as_ref())
             {
-                return Err(format!("{response_name:?} is told to be deleted as {topic_id}, which was {known:?}"));
+                return Err(format!(
+                    "the deleted topic is reported as {response_name:?} with id {topic_id}, but that id belonged \
+                     to {known:?}"
+                ));
             }
         }
         Ok(())
@@ -228,16 +236,16 @@ impl Fields {
         request: &DescribeConfigsRequest,
         response: &DescribeConfigsResponse,
     ) -> Result<(), String> {
-        expect_eq("its throttle time", response.throttle_time_ms, 0)?;
-        expect_eq("the number of its resources", response.results.len(), request.resources.len())?;
+        expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
+        expect_eq("number of resources", response.results.len(), request.resources.len())?;
         for (want, result) in request.resources.iter().zip(&response.results) {
             let (kind, name) = (want.resource_type, &want.resource_name);
             if (kind, name) != (result.resource_type, &result.resource_name) {
-                return Err(format!("{name} was asked for, and {} is told", result.resource_name));
+                return Err(format!("resource {name} was requested, but {} was returned", result.resource_name));
             }
-            expect_eq("whether it tells what went wrong", result.error_message.is_some(), result.error_code != 0)?;
+            expect_eq("error_message present", result.error_message.is_some(), result.error_code != 0)?;
             if result.error_code != 0 {
-                expect_eq("the number of settings beside an error", result.configs.len(), 0)?;
+                expect_eq("number of configs in an error result", result.configs.len(), 0)?;
                 continue;
             }
             let is_consistent = |config: &DescribeConfigsResourceResult| {
@@ -247,7 +255,9 @@ impl Fields {
                 fits && documented && !config.is_sensitive && (request.include_synonyms || config.synonyms.is_empty())
             };
             if let Some(config) = result.configs.iter().find(|config| !is_consistent(config)) {
-                return Err(format!("of {name}, {config:?} is told"));
+                return Err(format!(
+                    "resource {name} has a config with wrong synonyms, documentation or sensitivity: {config:?}"
+                ));
             }
             match kind {
                 TOPIC => self.check_topic_configs(want, result)?,
@@ -267,11 +277,11 @@ impl Fields {
         let keys = want.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
         let wanted = |setting: &&Definition| keys.is_none_or(|keys| keys.iter().any(|key| key == setting.name));
         let settings: Vec<&Definition> = DEFINITIONS.iter().filter(wanted).collect();
-        expect_eq("the number of settings", described.configs.len(), settings.len())?;
+        expect_eq("number of configs", described.configs.len(), settings.len())?;
         for (setting, config) in settings.iter().zip(&described.configs) {
-            expect_eq("the next setting", config.name.as_str(), setting.name)?;
-            expect_eq(format_args!("the type of {}", setting.name), config.config_type, setting.kind.code())?;
-            expect_eq(format_args!("whether {} can not be changed", setting.name), config.read_only, false)?;
+            expect_eq("config name", config.name.as_str(), setting.name)?;
+            expect_eq(format_args!("config_type of {}", setting.name), config.config_type, setting.kind.code())?;
+            expect_eq(format_args!("read_only of {}", setting.name), config.read_only, false)?;
         }
         let fits = |request: &CreatableTopic| {
             let described = described.configs.iter().map(|config| (config.value.as_deref(), config.config_source));
@@ -284,7 +294,7 @@ impl Fields {
         };
         match self.topics.was_requested(name, fits) {
             true => Ok(()),
-            false => Err(format!("{name} is told to have settings that nobody asked for: {:?}", described.configs)),
+            false => Err(format!("topic {name} has configs that no client requested: {:?}", described.configs)),
         }
     }
 }
@@ -295,6 +305,6 @@ fn check_broker_configs(node: NodeId, described: &DescribeConfigsResult) -> Resu
     let own = described.configs.iter().filter(|config| ["node.id", "broker.id"].contains(&config.name.as_str()));
     own.map(|config| config.value.as_ref()).try_for_each(|value| match value == Some(&number) {
         true => Ok(()),
-        false => Err(format!("it is broker {node}, and calls itself {value:?}")),
+        false => Err(format!("broker {node} reports its own id as {value:?}")),
     })
 }

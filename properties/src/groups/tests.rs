@@ -115,7 +115,7 @@ fn fetch_returns_the_last_committed_offset() {
     fixture.commit_response(open, ErrorCode::NotCoordinator);
     let read = fixture.read();
     fixture.fetch_response(read, 5);
-    assert!(fixture.kinds().is_empty(), "what is not known may have happened, or not yet");
+    assert!(fixture.kinds().is_empty(), "a commit with an unknown outcome may or may not be visible");
     let last = fixture.commit(-1, 12);
     fixture.commit_response(last, ErrorCode::None);
     let read = fixture.read();
@@ -137,7 +137,7 @@ fn fetch_of_all_offsets_omits_none() {
         fixture.respond(id, OffsetFetchResponse { groups: vec![group], ..Default::default() });
     };
     request(&mut fixture, Some(Vec::new()));
-    assert!(fixture.kinds().is_empty(), "it asked for none");
+    assert!(fixture.kinds().is_empty(), "the request lists no topics");
     request(&mut fixture, None);
     assert_eq!(fixture.kinds(), ["lost-commit"]);
 }
@@ -159,7 +159,7 @@ fn commit_from_an_old_generation_must_be_rejected() {
     let early = fixture.commit(1, 5);
     fixture.joined("b", 2, &["b"]);
     fixture.commit_response(early, ErrorCode::None);
-    assert!(fixture.kinds().is_empty(), "it was sent before the other began");
+    assert!(fixture.kinds().is_empty(), "the commit was sent before generation 2 started");
     let late = fixture.commit(1, 6);
     fixture.commit_response(late, ErrorCode::None);
     assert_eq!(fixture.kinds(), ["stale-commit"]);

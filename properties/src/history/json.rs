@@ -36,9 +36,11 @@ pub enum ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoHeader => f.write_str("the first line is not the header of a history"),
-            Self::Version(version) => write!(f, "histories of version {version} are unknown here"),
-            Self::Line { number, reason } => write!(f, "line {number} is not an event: {reason}"),
+            Self::NoHeader => f.write_str("not a history file: the first line must be {\"tidelog_history\":1}"),
+            Self::Version(version) => {
+                write!(f, "history format version {version} is not supported; this build reads version {VERSION}")
+            }
+            Self::Line { number, reason } => write!(f, "line {number} is not a valid event: {reason}"),
         }
     }
 }
@@ -72,7 +74,10 @@ impl History {
                 Line::Invoke { id, process, time, op } => {
                     let expected = history.invoke(process, time, op);
                     if expected != id {
-                        return Err(invalid(format!("operation {} stands where {} must", id.0, expected.0)));
+                        return Err(invalid(format!(
+                            "operation id is {}, expected {}; ids must count up from 0",
+                            id.0, expected.0
+                        )));
                     }
                 }
                 Line::Retry { id, time } => history.retry(id, time),
@@ -83,7 +88,7 @@ impl History {
     }
 
     fn line(&self, step: Step) -> Line {
-        let record = |id: OpId| self.record(id).expect("a step names an operation of its history");
+        let record = |id: OpId| self.record(id).expect("every step refers to a recorded operation");
         match step {
             Step::Invoked(id) => {
                 let record = record(id);
@@ -99,6 +104,6 @@ impl History {
 }
 
 fn push_line(text: &mut String, value: &impl Serialize) {
-    text.push_str(&serde_json::to_string(value).expect("histories hold no maps with odd keys and no failing types"));
+    text.push_str(&serde_json::to_string(value).expect("history events always serialize"));
     text.push('\n');
 }

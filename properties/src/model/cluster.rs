@@ -15,7 +15,7 @@ const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
 impl Cluster {
     pub(super) fn metadata(&self, cx: &Context<'_>, request: &MetadataRequest) -> MetadataResponse {
-        let wanted = request.topics.as_deref().expect("the model does not know all topics");
+        let wanted = request.topics.as_deref().expect("the model does not support requests for all topics");
         let by_id = wanted.iter().any(|topic| topic.name.is_none() || topic.topic_id != TopicId::ZERO);
         let topics = if by_id && cx.version < 12 {
             wanted.iter().map(|topic| no_topic(topic, ErrorCode::InvalidRequest)).collect()
@@ -219,6 +219,6 @@ pub(super) fn unsupported_feature(request: &RequestBody) -> ResponseBody {
             DescribeUserScramCredentialsResponse { results: results.collect(), ..Default::default() }.into()
         }
         RequestBody::ListPartitionReassignments(_) => ListPartitionReassignmentsResponse::default().into(),
-        other => panic!("the model does not know {:?}", other.api_key()),
+        other => panic!("the model does not support {:?}", other.api_key()),
     }
 }

@@ -172,11 +172,11 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the effective value of a topic config.
 pub(super) fn text<'a>(set: &'a Set, name: &str) -> &'a str {
-    Setting::named(name).expect("there is such a config").of(set, CHANGES_FROM).0.trim()
+    Setting::named(name).expect("the config is defined").of(set, CHANGES_FROM).0.trim()
 }
 
 pub(super) fn number(set: &Set, name: &str) -> i64 {
-    text(set, name).parse().expect("it was allowed")
+    text(set, name).parse().expect("the value was validated")
 }
 
 /// Validates a topic's config overrides and returns them.

@@ -77,7 +77,7 @@ impl Model {
     }
 
     fn log_mut(&mut self, (topic, partition): PartitionRef<'_>) -> &mut Log {
-        &mut self.topics.get_mut(topic).expect("it is led").logs[partition as usize]
+        &mut self.topics.get_mut(topic).expect("the caller checked that the partition exists").logs[partition as usize]
     }
 
     /// Returns the log of a partition if `node` has a replica of it.
@@ -186,7 +186,7 @@ impl Model {
         stamp: i64,
     ) -> PartitionProduceResponse {
         let (set, now) = (&self.topics[tp.0].configs, self.cluster.clocks[&cx.node]);
-        let (log, epoch) = self.led(cx.node, tp, -1).expect("it takes the batch");
+        let (log, epoch) = self.led(cx.node, tp, -1).expect("the batch was validated");
         let records = views(batch.bytes(), Check::Header).flatten().flat_map(|it| it.records().unwrap_or_default());
         let records: Vec<Record> = records.collect();
         if let Some(rejection) = rejection(set, &records, now) {
@@ -197,7 +197,7 @@ impl Model {
             let near_clock = (now - 2..=cx.after.clocks[&cx.node] + 2).contains(&stamp);
             cx.require(
                 near_clock || (stamp > 0 && stamp.abs_diff(now) > CLOCK_JUMP_MS),
-                "records bear the time of their leader",
+                "the log append time comes from the leader's clock",
             );
             batch = batch.with_log_append_time(Timestamp(stamp));
         }
@@ -258,7 +258,10 @@ impl Model {
                 match found {
                     Ok(Found::Batches(all)) => {
                         let accepted = covering(&all, returned.len());
-                        cx.require(returned == accepted.concat(), "batches are read whole, as they were written");
+                        cx.require(
+                            returned == accepted.concat(),
+                            "a fetch returns whole batches, as they were written",
+                        );
                         any |= !all.is_empty();
                         beyond += if returned.len() as i32 > wanted.partition_max_bytes { accepted.len() } else { 0 };
                         sizes.extend(accepted.iter().map(|batch| batch.len() as i32));
@@ -275,12 +278,12 @@ impl Model {
             let (topic, topic_id) = (topic.topic.clone(), topic.topic_id);
             response.responses.push(FetchableTopicResponse { topic, topic_id, partitions });
         }
-        cx.require(any != sizes.is_empty(), "a batch is given if there is one");
+        cx.require(any != sizes.is_empty(), "a fetch returns a batch if one is available");
         let within = sizes.len() <= 1 || sizes.iter().sum::<i32>() <= request.max_bytes;
-        cx.require(within && beyond <= 1, "only the first batch goes beyond a limit");
+        cx.require(within && beyond <= 1, "only the first batch exceeds a size limit");
         // Allow for clock drift.
         let waited = cx.took_ms as i64 >= i64::from(request.max_wait_ms) * 9 / 10;
-        cx.require(waited || !self.waits(cx.node, request), "a fetch waits for records");
+        cx.require(waited || !self.waits(cx.node, request), "a fetch without records waits for max_wait_ms");
         response
     }
 
@@ -346,7 +349,7 @@ impl Model {
 
     pub(super) fn log_dirs(&self, cx: &mut Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
         cx.may_be_stale = true;
-        let wanted = request.topics.as_deref().expect("the model does not know all topics");
+        let wanted = request.topics.as_deref().expect("the model does not support requests for all topics");
         let partition = |topic: &str, partition_index: i32| {
             wanted.iter().find(|it| it.topic == topic && it.partitions.contains(&partition_index))?;
             let log = self.held(cx.node, (topic, partition_index))?;

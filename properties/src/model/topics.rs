@@ -142,21 +142,27 @@ impl Model {
 
     /// Adds partitions to a topic and checks their replica placement.
     fn grow(&mut self, cx: &mut Context<'_>, name: &str, shape: &Shape) {
-        let logs = &mut self.topics.get_mut(name).expect("it was found or made").logs;
+        let logs = &mut self.topics.get_mut(name).expect("the topic exists").logs;
         let placed = cx.after.topics.get(name).into_iter().flat_map(|(_, partitions)| partitions).skip(logs.len());
         let placed: Vec<Vec<i32>> = placed.map(|it| it.replicas.clone()).collect();
         logs.resize_with(logs.len() + shape.partitions, Log::default);
         if !shape.assigned.is_empty() {
-            return cx.require(placed == shape.assigned, "partitions are where they were assigned");
+            return cx.require(placed == shape.assigned, "replicas follow the requested assignment");
         }
-        cx.require(placed.iter().all(|nodes| self.are_brokers(nodes, shape.factor)), "each has its replicas");
+        cx.require(
+            placed.iter().all(|nodes| self.are_brokers(nodes, shape.factor)),
+            "each partition has the requested number of replicas",
+        );
         let brokers = self.cluster.clocks.len();
         for round in placed.chunks(brokers) {
             let spread = |nth| round.iter().map(|nodes| nodes.get(nth)).collect::<BTreeSet<_>>().len() == round.len();
             cx.require((0..shape.factor).all(spread), "leaders and followers are spread evenly");
         }
         let varied = placed.iter().zip(placed.iter().skip(brokers)).all(|(one, next)| one != next);
-        cx.require(varied || brokers < 3 || shape.factor < 2, "the partitions of a leader have different followers");
+        cx.require(
+            varied || brokers < 3 || shape.factor < 2,
+            "partitions with the same leader have different followers",
+        );
     }
 
     pub(super) fn create_partitions(

@@ -31,7 +31,7 @@ impl Commands {
         violations: &mut Violations,
     ) {
         let Origin { node, boot, sequence } = origin;
-        let name = || format!("Command {sequence} of broker {node} in its boot {boot}");
+        let name = || format!("Command {sequence} of broker {node} (boot {boot})");
         match outcome {
             CommandOutcome::Decided => {
                 let (first, when) = *self.0.entry(origin).or_insert((index, at));
@@ -40,7 +40,10 @@ impl Commands {
                         let proof =
                             [(when, first), (at, index)].map(|(at, index)| at.describe(format_args!("entry {index}")));
                         (
-                            format!("{} is decided at entry {first} of the controller, and again at {index}.", name()),
+                            format!(
+                                "{} was executed by the controller at entry {first}, and again at entry {index}.",
+                                name()
+                            ),
                             proof.into(),
                         )
                     });
@@ -52,7 +55,7 @@ impl Commands {
                 if !overtaken && !self.0.contains_key(&origin) {
                     violations.add("command-ignored", String::new(), || {
                         let proof = vec![at.describe(format_args!("entry {index}"))];
-                        (format!("{} is taken for a repetition, and was never decided.", name()), proof)
+                        (format!("{} was skipped as a duplicate, but had never been executed.", name()), proof)
                     });
                 }
             }

@@ -57,7 +57,7 @@ impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let half = |half: &BTreeSet<ReplicaId>| half.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         write!(f, "{}", half(&self.halves[0]))?;
-        if self.halves[1].is_empty() { Ok(()) } else { write!(f, " and of {}", half(&self.halves[1])) }
+        if self.halves[1].is_empty() { Ok(()) } else { write!(f, " and {}", half(&self.halves[1])) }
     }
 }
 

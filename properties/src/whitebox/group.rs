@@ -124,7 +124,7 @@ impl Group {
                 context.reverse();
                 evidence.extend(context);
                 evidence.push(at.describe(format_args!("{event:?}")));
-                (format!("Group {}, broker {}: {message}", self.id, at.node), evidence)
+                (format!("Raft group {}, broker {}: {message}", self.id, at.node), evidence)
             });
         }
         if self.recent.len() == RECENT_KEPT {
@@ -160,10 +160,10 @@ impl Group {
         violations.add("spoke-early", format!("{:?}", self.id), || {
             let durable = replica.hard.0;
             let message = format!(
-                "Group {}, broker {}: it speaks in term {term}, and the last it holds durably is {durable}.",
+                "Raft group {}, broker {}: sent a message in term {term}, but its durable term is {durable}.",
                 self.id, at.node
             );
-            (message, vec![at.describe(format_args!("sends in term {term}"))])
+            (message, vec![at.describe(format_args!("sends a message in term {term}"))])
         });
     }
 
@@ -181,7 +181,11 @@ impl Group {
             return self.recovered(at, event, started, findings, work);
         }
         let Some(&id) = self.current.get(&at.node) else {
-            findings.push(("unexplained", "it speaks for a replica it never recovered.".into(), Vec::new()));
+            findings.push((
+                "unexplained",
+                "emitted an event for a replica that it never recovered.".into(),
+                Vec::new(),
+            ));
             return;
         };
         match event {
@@ -200,7 +204,7 @@ impl Group {
             Event::Persisted { index, term, .. } => {
                 if !self.replica(id).persist(*index, *term, work) {
                     let message =
-                        format!("entry {index} of term {term} is called durable and was not on its way to the disk.");
+                        format!("reported entry {index} of term {term} as durable, but no write of it was pending.");
                     findings.push(("persisted-unknown", message, Vec::new()));
                 }
             }
@@ -237,7 +241,7 @@ impl Group {
         let replica = self.replica(id);
         let own = replica.slot(replica.applied).flatten() == Some(term);
         if replica.leads != Some(term) || !own {
-            let message = format!("it serves as leader of term {term} before it has applied an entry of that term.");
+            let message = format!("served as leader of term {term} before applying an entry of that term.");
             findings.push(("served-early", message, Vec::new()));
         }
     }
@@ -245,11 +249,11 @@ impl Group {
     /// Checks that a replica that steps down was the leader, and that its term did not decrease.
     fn deposed(&mut self, id: ReplicaId, term: Term, findings: &mut Vec<Finding>) {
         match self.replica(id).leads.take() {
-            None => findings.push(("unexplained", "it stopped leading and did not lead.".into(), Vec::new())),
+            None => findings.push(("unexplained", "stepped down without being the leader.".into(), Vec::new())),
             Some(led) if term < led => {
                 findings.push((
                     "term-went-back",
-                    format!("it led term {led} and then knew only term {term}."),
+                    format!("led term {led}, but stepped down in the earlier term {term}."),
                     Vec::new(),
                 ));
             }
@@ -261,17 +265,18 @@ impl Group {
     fn checkpointed(&mut self, id: ReplicaId, applied: Index, findings: &mut Vec<Finding>) {
         let replica = self.replica(id);
         if applied > replica.applied {
-            let message = format!("its checkpoint covers {applied} and only {} is applied.", replica.applied);
+            let message =
+                format!("wrote a checkpoint at entry {applied}, but has only applied up to entry {}.", replica.applied);
             findings.push(("checkpoint-ahead", message, Vec::new()));
         } else if applied < replica.checkpointed {
-            let message = format!("its checkpoint went back from {} to {applied}.", replica.checkpointed);
+            let message = format!("the checkpoint went back from entry {} to entry {applied}.", replica.checkpointed);
             findings.push(("checkpoint-lost", message, Vec::new()));
         }
         replica.checkpointed = applied;
     }
 
     fn replica(&mut self, id: ReplicaId) -> &mut Replica {
-        self.replicas.get_mut(&id).expect("`here` names replicas that are known")
+        self.replicas.get_mut(&id).expect("`current` holds only known replicas")
     }
 
     fn recovered(&mut self, at: At, event: &Event, started: bool, findings: &mut Vec<Finding>, work: &mut u64) {
@@ -283,7 +288,10 @@ impl Group {
         }
         let replica = self.replicas.entry(id).or_insert_with(|| Replica::new(at.node));
         if replica.alive || replica.node != at.node {
-            let message = format!("replica {id} of broker {} lives already, or lives elsewhere.", replica.node);
+            let message = format!(
+                "recovered replica {id}, which is already running or belongs elsewhere (last seen on broker {}).",
+                replica.node
+            );
             findings.push(("unexplained", message, Vec::new()));
             replica.crash();
             replica.node = at.node;
@@ -302,34 +310,36 @@ impl Group {
         if term < old_term {
             findings.push((
                 "term-went-back",
-                format!("it had term {old_term} on its disk and came back with {term}."),
+                format!("recovered term {term}, but term {old_term} was durable before the restart."),
                 Vec::new(),
             ));
         } else if term == old_term && old_vote != ReplicaId(0) && vote != old_vote {
             let message =
-                format!("it had voted for replica {old_vote} in term {term} and came back with a vote for {vote}.");
+                format!("recovered a vote for replica {vote} in term {term}, but had voted for replica {old_vote}.");
             findings.push(("vote-twice", message, Vec::new()));
         }
         replica.recover_hard(term, vote);
         let durable = replica.durable_last();
         if !replica.recover(last, work) {
-            let message = format!("its log was durable to {durable} and came back ending at {last}.");
+            let message =
+                format!("recovered a log that ends at entry {last}, but the durable log ended at entry {durable}.");
             findings.push(("durable-lost", message, Vec::new()));
         }
         if replica.slot(last).flatten().is_some_and(|there| there > term) {
-            let message = format!("its log ends in a later term than {term}, the one it came back with.");
+            let message = format!("recovered term {term}, but the last log entry has a later term.");
             findings.push(("term-went-back", message, Vec::new()));
         }
         if applied < replica.checkpointed || applied > replica.applied_ever {
             let message = format!(
-                "its checkpoint covered {}, at most {} was ever applied, and it came back with {applied}.",
+                "recovered applied index {applied}; expected at least {} (the last checkpoint) and at most {} \
+                 (the highest applied entry).",
                 replica.checkpointed, replica.applied_ever
             );
             findings.push(("checkpoint-lost", message, Vec::new()));
         }
         if applied > commit || commit > last {
             let message =
-                format!("it came back with {applied} applied, {commit} committed, and a log that ends at {last}.");
+                format!("recovered inconsistent indexes: applied {applied}, committed {commit}, last {last}.");
             findings.push(("unexplained", message, Vec::new()));
         }
         replica.applied = applied;
@@ -349,13 +359,13 @@ impl Group {
         // An entry may be committed by a later leader while a replica outside that leader's majority still follows the
         // leader of an intermediate term (Raft section 5.4.2). That replica may truncate the entry, because the commit
         // did not rely on it.
-        let replica = self.replicas.get_mut(&id).expect("`here` names replicas that are known");
+        let replica = self.replicas.get_mut(&id).expect("`current` holds only known replicas");
         let followed_term = if replica.started { term.max(replica.hard.0) } else { term };
         let committer = self.committers.range(..=index).next_back().map(|(_, term)| *term);
         let binds = |committed: &Term| *committed == term || committer <= Some(followed_term.max(*committed));
         let committed = self.applied.get(position(index)).map(|applied| applied.term).filter(binds);
         if index == Index(0) || index > replica.last().next() {
-            let message = format!("entry {index} was appended to a log that ends at {}.", replica.last());
+            let message = format!("appended entry {index} to a log that ends at entry {}.", replica.last());
             findings.push(("log-gap", message, Vec::new()));
             return;
         }
@@ -367,13 +377,12 @@ impl Group {
         } else {
             if let Some(Some(old)) = there {
                 if committed == Some(old) {
-                    let message = format!(
-                        "entry {index} of term {old} is committed, and the replica dropped it for one of term {term}."
-                    );
+                    let message =
+                        format!("replaced the committed entry {index} of term {old} with an entry of term {term}.");
                     findings.push(("committed-dropped", message, Vec::new()));
                 } else if old == term {
                     let message =
-                        format!("entry {index} of term {term} was appended again, and what stood after it is gone.");
+                        format!("appended entry {index} of term {term} again, which truncated the entries after it.");
                     findings.push(("needless-truncation", message, Vec::new()));
                 }
             }
@@ -383,10 +392,12 @@ impl Group {
         let first = self.entries.entry((index, term)).or_insert(entry);
         let differs = first.before.zip(before).is_some_and(|(a, b)| a != b);
         if first.digest != digest || differs {
-            let detail = if differs { "follows another entry" } else { "is another entry" };
-            let proof =
-                vec![first.at.describe(format_args!("first to append ({index}, {term}), after {:?}", first.before))];
-            let message = format!("entry {index} of term {term} {detail} than on broker {}.", first.at.node);
+            let detail = if differs { "a different predecessor" } else { "different contents" };
+            let proof = vec![first.at.describe(format_args!(
+                "first appended entry {index} of term {term}; previous entry's term: {:?}",
+                first.before
+            ))];
+            let message = format!("entry {index} of term {term} has {detail} than on broker {}.", first.at.node);
             findings.push(("log-mismatch", message, proof));
         }
         first.before = first.before.or(before);

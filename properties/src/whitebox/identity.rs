@@ -53,7 +53,8 @@ impl Identities {
             if let Some(shared) = shared.filter(|_| *other != at.node && held.cluster != cluster) {
                 violations.add("charters-overlap", String::new(), || {
                     let message = format!(
-                        "Brokers {other} and {} are members of two clusters, and both count on disk {shared}.",
+                        "Brokers {other} and {} belong to different clusters whose bootstrap records both \
+                         list disk {shared}.",
                         at.node
                     );
                     let proof = [held.at.describe(held.cluster), at.describe(cluster)];
@@ -77,7 +78,7 @@ impl Identities {
         if first != directory {
             violations.add("identity-reused", format!("{group:?}"), || {
                 let message = format!(
-                    "Group {group}, broker {}: it takes part as replica {replica}, which is another disk.",
+                    "Raft group {group}, broker {}: uses replica id {replica}, which belongs to another disk.",
                     at.node
                 );
                 (

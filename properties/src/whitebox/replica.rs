@@ -111,7 +111,7 @@ impl Replica {
     }
 
     fn overlay(&mut self, index: Index, slot: Slot) {
-        let at = position(index).expect("entries have indexes from 1");
+        let at = position(index).expect("log indexes start at 1");
         if at < self.fork {
             self.fork = at;
             self.tail.clear();
@@ -135,9 +135,9 @@ impl Replica {
         };
         for (index, term) in self.pending.drain(..=found) {
             *work += 1;
-            let at = position(index).expect("entries have indexes from 1");
+            let at = position(index).expect("log indexes start at 1");
             self.durable.truncate(at);
-            assert!(self.durable.len() == at, "appends follow each other");
+            assert!(self.durable.len() == at, "pending appends are contiguous");
             self.durable.push(Some(term));
         }
         if self.pending.is_empty() {

@@ -22,21 +22,21 @@ impl Group {
         if replica.installing.take() != Some((index, state.term)) {
             findings.push((
                 "unexplained",
-                format!("it installed a snapshot of entry {index} out of the blue."),
+                format!("finished installing a snapshot at entry {index} that it had not started to install."),
                 Vec::new(),
             ));
         }
         let before = replica.applied;
         match self.applied.get(position(index)) {
             None => {
-                let message = format!("it installed a snapshot of entry {index}, which nobody has applied.");
+                let message = format!("installed a snapshot at entry {index}, which no replica has applied.");
                 findings.push(("divergence", message, Vec::new()));
                 return;
             }
             Some(first) => check_same_state(index, first, &state, findings),
         }
         if index < before {
-            let message = format!("it installed a snapshot of entry {index} over a state of {before}.");
+            let message = format!("installed a snapshot at entry {index}, but had already applied entry {before}.");
             findings.push(("snapshot-regress", message, Vec::new()));
         }
         self.replica(id).install(&terms);
@@ -47,7 +47,7 @@ impl Group {
     pub(super) fn repaired(&mut self, id: ReplicaId, index: Index, state: &Applied, findings: &mut Vec<Finding>) {
         match self.applied.get(position(index)) {
             None => {
-                let message = format!("it healed by files of entry {index}, which nobody has applied.");
+                let message = format!("repaired its files from a copy at entry {index}, which no replica has applied.");
                 findings.push(("divergence", message, Vec::new()));
                 return;
             }
@@ -55,7 +55,10 @@ impl Group {
         }
         let replica = self.replica(id);
         if index < replica.applied {
-            let message = format!("it healed by files of entry {index}, and had applied {}.", replica.applied);
+            let message = format!(
+                "repaired its files from a copy at entry {index}, but had already applied entry {}.",
+                replica.applied
+            );
             findings.push(("snapshot-regress", message, Vec::new()));
         }
         replica.applied = index;
@@ -72,7 +75,7 @@ impl Group {
         let term = applied.term;
         let replica = self.replica(id);
         if index != replica.applied.next() {
-            let message = format!("it applied entry {index} after entry {}.", replica.applied);
+            let message = format!("applied entry {index} directly after entry {}.", replica.applied);
             findings.push(("applied-out-of-order", message, Vec::new()));
         }
         match replica.slot(index) {
@@ -81,9 +84,9 @@ impl Group {
             other => {
                 let message = match other.flatten() {
                     Some(there) => {
-                        format!("it applied entry {index} of term {term}, and its log has one of term {there} there.")
+                        format!("applied entry {index} of term {term}, but its log has term {there} at that index.")
                     }
-                    None => format!("it applied entry {index}, and its log ends before."),
+                    None => format!("applied entry {index}, which is beyond the end of its log."),
                 };
                 findings.push(("applied-other-entry", message, Vec::new()));
             }
@@ -95,7 +98,7 @@ impl Group {
             None if position(index) == self.applied.len() => self.applied_first(index, applied, findings),
             None => findings.push((
                 "unexplained",
-                format!("it applied entry {index} long before anybody else."),
+                format!("applied entry {index}, but no replica has applied the entry before it."),
                 Vec::new(),
             )),
         }
@@ -107,13 +110,15 @@ impl Group {
             && (applied.next_offset < before.next_offset || applied.log_start < before.log_start || term < before.term)
         {
             let message = format!(
-                "entry {index} took (term, next offset, log start) from ({}, {}, {}) to ({term}, {}, {}).",
+                "entry {index} moved (term, log end offset, log start offset) back from ({}, {}, {}) to \
+                 ({term}, {}, {}).",
                 before.term, before.next_offset, before.log_start, applied.next_offset, applied.log_start
             );
             findings.push(("offset-went-back", message, Vec::new()));
         }
         if applied.log_start > applied.next_offset {
-            let message = format!("the log starts at {} and ends at {}.", applied.log_start, applied.next_offset);
+            let message =
+                format!("log start offset {} is beyond log end offset {}.", applied.log_start, applied.next_offset);
             findings.push(("offset-went-back", message, Vec::new()));
         }
         self.applied.push(applied);
@@ -126,7 +131,7 @@ impl Group {
         let Some(config) = configs.next() else {
             findings.push((
                 "unexplained",
-                format!("entry {index} was decided by voters that nobody knows."),
+                format!("entry {index} was committed without a known configuration."),
                 Vec::new(),
             ));
             return;
@@ -134,13 +139,14 @@ impl Group {
         // A leader that had not yet applied the latest configuration change committed under the previous configuration.
         let old = configs.next().filter(|_| config.old_reach.is_none_or(|reach| index <= reach));
         if !config.quorum(holds) && !old.is_some_and(|old| old.quorum(holds)) {
-            let state = |(id, replica): (&ReplicaId, &Replica)| format!("replica {id} to {}", replica.durable_last());
+            let state =
+                |(id, replica): (&ReplicaId, &Replica)| format!("replica {id} up to entry {}", replica.durable_last());
             let durable: Vec<_> = self.replicas.iter().map(state).collect();
-            let message = format!("entry {index} of term {term} was applied before a quorum had it on disk.");
+            let message = format!("applied entry {index} of term {term} before it was durable on a quorum.");
             findings.push((
                 "commit-without-quorum",
                 message,
-                vec![format!("durable: {}; a majority is needed of {config}", durable.join(", "))],
+                vec![format!("durable: {}; voters: {config}", durable.join(", "))],
             ));
         }
     }
@@ -152,15 +158,16 @@ fn check_same_state(index: Index, first: &Applied, applied: &Applied, findings: 
     if state(first) == state(applied) {
         return;
     }
-    let proof = vec![
-        first.at.describe(format_args!("(term, digest, next offset, log start) of {index} is {:?}", state(first))),
-    ];
+    let proof = vec![first.at.describe(format_args!(
+        "(term, digest, log end offset, log start offset) at entry {index} is {:?}",
+        state(first)
+    ))];
     let detail = if first.term != applied.term {
-        "another entry"
+        "a different term"
     } else if first.next_offset != applied.next_offset || first.log_start != applied.log_start {
-        "other offsets"
+        "different offsets"
     } else {
-        "another state"
+        "a different state"
     };
-    findings.push(("divergence", format!("it has {detail} at entry {index} than broker {}.", first.at.node), proof));
+    findings.push(("divergence", format!("has {detail} at entry {index} than broker {}.", first.at.node), proof));
 }

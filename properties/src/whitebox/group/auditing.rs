@@ -10,7 +10,11 @@ impl Group {
     pub(in crate::whitebox) fn audited(&mut self, at: At, audit: &GroupAudit, violations: &mut Violations) {
         let mut findings: Vec<Finding> = Vec::new();
         if let Some(damage) = &audit.damage {
-            findings.push(("files-damaged", format!("its files are not what it says of them: {damage}."), Vec::new()));
+            findings.push((
+                "files-damaged",
+                format!("the files on disk do not match the replica's state: {damage}."),
+                Vec::new(),
+            ));
         }
         let (ours, compacted_to) = (audit.segments.clone(), audit.compacted_to);
         let fresh = || Audited { state: audit.state, segments: ours, compacted_to, at };
@@ -24,26 +28,30 @@ impl Group {
         };
         if !audit.segments.is_empty() && !segments.is_empty() && rest(segments) != rest(&audit.segments) {
             let message = format!(
-                "at entry {} its segments end elsewhere than those of broker {}: {:?}, and {segments:?}.",
+                "has different segment boundaries at entry {} than broker {}: {:?} instead of {segments:?}.",
                 audit.applied, when.node, audit.segments
             );
             findings.push(("segments-differ", message, Vec::new()));
         }
         if first != audit.state {
-            let message = format!("at entry {} it remembers another state than broker {}.", audit.applied, when.node);
-            findings.push(("state-differs", message, vec![when.describe(format_args!("remembers {first:016x}"))]));
+            let message = format!("has a different state at entry {} than broker {}.", audit.applied, when.node);
+            findings.push((
+                "state-differs",
+                message,
+                vec![when.describe(format_args!("has state digest {first:016x}"))],
+            ));
         }
         if let Some(epochs) = self.epochs_to(audit).filter(|epochs| *epochs != audit.epochs) {
             let message = format!(
-                "it says that leader epochs began at {:?}, and they began at {epochs:?}.",
+                "has (leader epoch, start offset) pairs {:?}; expected {epochs:?}.",
                 audit.epochs.iter().map(|(epoch, at)| (*epoch, at.0)).collect::<Vec<_>>()
             );
             findings.push(("epochs-wrong", message, Vec::new()));
         }
         for (kind, message, mut proof) in findings {
             violations.add(kind, format!("{:?}", self.id), || {
-                proof.push(at.describe(format_args!("has applied {}", audit.applied)));
-                (format!("Group {}, broker {}: {message}", self.id, at.node), proof)
+                proof.push(at.describe(format_args!("has applied entry {}", audit.applied)));
+                (format!("Raft group {}, broker {}: {message}", self.id, at.node), proof)
             });
         }
     }

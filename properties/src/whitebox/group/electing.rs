@@ -11,7 +11,7 @@ impl Group {
         let replica = self.replica(id);
         let (old_term, old_vote) = replica.hard_now();
         if term < old_term {
-            findings.push(("term-went-back", format!("it had term {old_term} and wrote term {term}."), Vec::new()));
+            findings.push(("term-went-back", format!("persisted term {term} after term {old_term}."), Vec::new()));
         } else if replica
             .votes
             .get(&term)
@@ -19,7 +19,7 @@ impl Group {
             .or((term == old_term).then_some(old_vote))
             .is_some_and(|old| old != ReplicaId(0) && old != vote)
         {
-            let message = format!("in term {term} it voted for replica {old_vote}, and then wrote a vote for {vote}.");
+            let message = format!("voted for replica {old_vote} and then for replica {vote} in term {term}.");
             findings.push(("vote-twice", message, Vec::new()));
         }
         replica.persist_hard(term, vote);
@@ -28,14 +28,18 @@ impl Group {
     pub(super) fn elected(&mut self, at: At, id: ReplicaId, term: Term, findings: &mut Vec<Finding>) {
         if let Some(first) = self.leaders.get(&term) {
             let proof = vec![first.describe(format_args!("elected in term {term}"))];
-            findings.push(("two-leaders", format!("it leads term {term}, and so did broker {}.", first.node), proof));
+            findings.push((
+                "two-leaders",
+                format!("became leader of term {term}, which broker {} had already won.", first.node),
+                proof,
+            ));
         }
         self.leaders.entry(term).or_insert(at);
         let replica = self.replica(id);
         replica.leads = Some(term);
         let config = replica.config;
         match config.and_then(|index| self.configs.get(&index)) {
-            None => findings.push(("unexplained", "it was elected by voters that nobody knows.".into(), Vec::new())),
+            None => findings.push(("unexplained", "became leader without a known configuration.".into(), Vec::new())),
             Some(config) => {
                 // A replica whose durable term is later counts as a vote: it cannot vote for another candidate in this
                 // term. Its vote may never have been written separately, if the vote and the later term arrived in one
@@ -46,7 +50,7 @@ impl Group {
                         .is_some_and(|replica| replica.votes.get(&term) == Some(&id) || replica.hard.0 > term)
                 };
                 if !config.quorum(|voter| voter == id || voted(voter)) {
-                    let message = format!("it leads term {term} without durable votes of a quorum.");
+                    let message = format!("became leader of term {term} without durable votes from a quorum.");
                     findings.push(("elected-without-votes", message, self.votes_in(term)));
                 }
             }
@@ -55,9 +59,10 @@ impl Group {
             let index = Index(self.applied.len() as u64);
             let slot = self.replicas.get(&id).and_then(|replica| replica.slot(index));
             if slot.is_none_or(|slot| slot.is_some_and(|there| there != applied.term)) {
-                let proof = vec![applied.at.describe(format_args!("first to apply ({index}, {})", applied.term))];
+                let proof =
+                    vec![applied.at.describe(format_args!("first applied entry {index} of term {}", applied.term))];
                 let message = format!(
-                    "it leads term {term} and lacks entry {index} of term {}, which is committed.",
+                    "became leader of term {term} without the committed entry {index} of term {}.",
                     applied.term
                 );
                 findings.push(("leader-incomplete", message, proof));
@@ -83,7 +88,8 @@ impl Group {
         let latest = self.configs.range(..=applied).next_back().filter(|_| read);
         let forgotten = latest.filter(|(_, latest)| !latest.same_voters(&config)).map(|(known, latest)| {
             format!(
-                "it has applied {applied} and goes by the voters {config}, and entry {known} had made them {latest}."
+                "uses voters {config} at applied index {applied}, but entry {known} had changed them to \
+                 {latest}."
             )
         });
         match (self.configs.get(&index), forgotten) {
@@ -96,7 +102,8 @@ impl Group {
                 findings.push(("configuration-forgotten", message, Vec::new()));
             }
             (Some(_), _) => {
-                let message = format!("the configuration of entry {index} has other voters than elsewhere.");
+                let message =
+                    format!("the configuration at entry {index} has different voters than on other replicas.");
                 findings.push(("configuration-split", message, Vec::new()));
             }
             (None, None) => {
@@ -104,9 +111,8 @@ impl Group {
                 let after = self.configs.range(index..).next();
                 for (other, neighbour) in before.into_iter().chain(after) {
                     if !config.overlaps(neighbour) {
-                        let message = format!(
-                            "the configurations of entries {other} and {index} can both decide without each other."
-                        );
+                        let message =
+                            format!("the configurations at entries {other} and {index} allow disjoint quorums.");
                         findings.push(("configuration-jump", message, Vec::new()));
                     }
                 }
