@@ -157,7 +157,8 @@ impl Report {
     /// Checks a history. If `fully_read` is false, the final read did not finish, and records that it did not reach are
     /// not reported as lost.
     pub fn judge(history: &History, fully_read: bool) -> Self {
-        let violations = if fully_read { check_history(history) } else { check_history(&history.clone().without_end()) };
+        let violations =
+            if fully_read { check_history(history) } else { check_history(&history.clone().without_end()) };
         let figures = Figures::of(history);
         let mut vacuous = Vec::new();
         if figures.acknowledged < ACKNOWLEDGED_MIN {
