@@ -9,9 +9,12 @@
 //!
 //! Depend on one of those crates directly if you need only that part.
 
-pub use tidelog_broker::{
-    broker, compute, controller, coverage, disk, effect, event, formation, halt, journal, log, partition, peer, raft,
-};
+mod compat;
+
+#[doc(hidden)]
+pub use compat::marks;
+pub use compat::{controller, effect, formation, limits, log, peer};
+pub use tidelog_broker::{broker, compute, coverage, disk, event, halt, journal, partition, raft};
 pub use tidelog_client as client;
 pub use tidelog_connect as connect;
-pub use tidelog_protocol::{id, kafka, level, limits, mutants, rng, time};
+pub use tidelog_protocol::{id, kafka, level, mutants, rng, time};

@@ -65,6 +65,7 @@ pub mod record;
 
 mod admin;
 mod clock;
+mod compat;
 #[cfg(not(madsim))]
 mod fd_budget;
 mod inbox;

@@ -11,8 +11,9 @@ use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Duration;
 use tracing::warn;
 
-use crate::advertise::Advertise;
 use crate::cluster::Cluster;
+#[doc(hidden)]
+pub use crate::compat::Advertise;
 use crate::error::StartError;
 use crate::record::Recorder;
 

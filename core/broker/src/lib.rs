@@ -9,6 +9,7 @@
 
 pub mod broker;
 mod cluster;
+mod compat;
 pub mod compute;
 mod config;
 pub mod controller;
