@@ -14,4 +14,5 @@ mod open_port;
 mod peer_port;
 mod processes;
 mod recording;
+mod released;
 mod unread_output;

@@ -6,6 +6,7 @@ mod client_violations;
 mod fields_are_read;
 mod history_format;
 mod producers_are_judged;
+mod released;
 mod responses_in_line;
 mod sequences_in_flight;
 mod whitebox_accepts_raft;

@@ -24,6 +24,7 @@ mod compaction;
 mod determinism;
 mod draws;
 mod planted_bugs;
+mod released;
 mod saved_runs;
 mod unread_output;
 mod verdicts;

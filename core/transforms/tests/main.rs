@@ -1,6 +1,7 @@
 //! Tests of transforms, through the door that connectors use.
 
 mod records_as_kafka_changes_them;
+mod released;
 #[path = "../../spi/tests/show.rs"]
 mod show;
 mod what_people_write_wrong;

@@ -1,0 +1,22 @@
+//! Programs that were written against a release must keep working.
+
+#[path = "../../../node/tests/released/snapshot.rs"]
+mod snapshot;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_tidelog-jepsen");
+
+#[test]
+#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
+fn released_paths_resolve() {
+    include!("paths.in");
+}
+
+#[test]
+fn released_flags_are_accepted() {
+    snapshot::assert_flags(BINARY, include_str!("flags.txt"));
+}
+
+#[test]
+fn version_names_the_commit() {
+    snapshot::assert_version(BINARY, "tidelog-jepsen");
+}

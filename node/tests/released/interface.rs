@@ -1,0 +1,82 @@
+//! The flags, JSON keys, HTTP routes and metric names of all releases still exist.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use super::process::{BrokerProcess, binary, eventually, free_address};
+use super::snapshot::{assert_flags, assert_version, check_keys, steps};
+use crate::common::Scratch;
+
+#[test]
+fn released_flags_are_accepted() {
+    assert_flags(&binary(), include_str!("flags.txt"));
+}
+
+#[test]
+fn version_names_the_commit() {
+    assert_version(env!("CARGO_BIN_EXE_tidelog"), "tidelog");
+}
+
+/// Sends `METHOD PATH STATUS [BODY]` and returns the response body if the response has that status.
+fn http(address: SocketAddr, request: &str) -> Result<String, String> {
+    let mut parts = request.splitn(4, ' ');
+    let [method, path, status, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
+    let exchange = || -> io::Result<String> {
+        let mut stream = TcpStream::connect(address)?;
+        let headers = format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
+        let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(request.as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
+    };
+    let response = exchange().map_err(|error| error.to_string())?;
+    match response.split_once("\r\n\r\n") {
+        Some((head, body)) if head.split(' ').nth(1) == Some(status) => Ok(body.to_owned()),
+        _ => Err(format!("unexpected response: {response}")),
+    }
+}
+
+#[test]
+fn released_json_keys_and_routes_exist() {
+    let scratch = Scratch::new();
+    for (name, content) in [
+        ("source.txt", "one\ntwo\n"),
+        ("sink.properties", "name=sink\nconnector.class=FileStreamSink\nfile=sink.txt\ntopics=lines\n"),
+        ("changed.properties", "name=sink\nconnector.class=FileStreamSink\nfile=other.txt\ntopics=lines\n"),
+        ("invalid.properties", "name=invalid\nconnector.class=FileStreamSink\n"),
+    ] {
+        fs::write(scratch.join(name), content).expect("the directory is writable");
+    }
+    let admin = free_address();
+    let flags = format!("--admin-listen={admin} --connect worker.properties");
+    let broker = BrokerProcess::spawn(scratch.path(), &flags).ready();
+    for (step, keys) in steps(include_str!("outputs.txt")) {
+        // Some keys appear only after a connector has made progress.
+        eventually(|| {
+            let output = match step.split_once(' ') {
+                Some(("tidelog", command)) => broker.run(command),
+                Some(("admin", request)) => http(admin, request),
+                Some(("connect", request)) => http(broker.rest_address, request),
+                _ => panic!("unknown kind of step: {step}"),
+            };
+            output.and_then(|output| check_keys(&output, &keys)).map_err(|error| format!("{step}: {error}"))
+        });
+    }
+}
+
+/// Not a step of `outputs.txt`, because it needs a cluster in which a broker has lost its disk.
+#[test]
+fn released_json_keys_of_cluster_admit_exist() {
+    let voters = format!("1@{},2@{},3@{}", free_address(), free_address(), free_address());
+    let spawn = |node: usize, directory: &Scratch| {
+        BrokerProcess::spawn(directory.path(), &format!("--node-id={node} --cluster={voters}"))
+    };
+    let disks = [(); 4].map(|()| Scratch::new());
+    let [first, _second, third] = [1, 2, 3].map(|node| spawn(node, &disks[node])).map(BrokerProcess::ready);
+    drop(third);
+    let _replacement = spawn(3, &disks[0]);
+    let output = eventually(|| first.run("cluster admit 3"));
+    assert_eq!(check_keys(&output, &["admitted", "directory", "node"]), Ok(()));
+}

@@ -1,0 +1,12 @@
+//! Programs that were written against a release must keep working.
+
+mod data_dir;
+mod interface;
+mod process;
+mod snapshot;
+
+#[test]
+#[allow(deprecated, unused_imports, reason = "the test passes if the imports compile")]
+fn released_paths_resolve() {
+    include!("paths.in");
+}

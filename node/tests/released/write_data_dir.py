@@ -1,0 +1,303 @@
+#!/usr/bin/env python3
+"""Writes a data directory with a released tidelog, for the tests in data_dir.rs.
+
+    write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
+
+The archive holds the data directory, the files of two connectors, and expected.json. The expected records come from the
+producers' acknowledgements, not from reading the log back. The broker runs twice: the first run ends with checkpoints
+and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal.
+
+Needs confluent-kafka, GNU tar, fallocate, and 1 GB of temporary disk space. Never regenerate an existing archive with a
+later version.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+# The year 2001: a version that loses `retention.ms=-1` deletes these records at once.
+TIMESTAMP = 10**12
+
+
+class Record(NamedTuple):
+    partition: int
+    key: bytes | None
+    value: bytes | None
+    headers: tuple[tuple[str, bytes | None], ...] = ()
+
+
+def as_json(data: bytes | None) -> str | dict[str, str] | None:
+    """Converts bytes as `tidelog consume --json` does."""
+    try:
+        return None if data is None else data.decode()
+    except UnicodeDecodeError:
+        return {"hex": (data or b"").hex()}
+
+
+def sample_records(count: int, partitions: int = 1) -> Iterator[Record]:
+    edge_cases = [None, b"", bytes(range(128, 256)), "ebb & flöd 🌊".encode()]
+    for n in range(count):
+        key = edge_cases[n % 10] if n % 10 < 4 else b"key %d" % n
+        value = edge_cases[n % 9] if n % 9 < 4 else b"value %d, " % n * 4
+        yield Record(n % partitions, key, value, (("n", b"%d" % n), ("null", None)) if n % 3 == 0 else ())
+
+
+def free_address() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+def wait_for(description: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 180
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting for {description}")
+        time.sleep(0.1)
+
+
+class Writer:
+    """Drives one broker in the current directory and tracks the state that it must keep."""
+
+    def __init__(self, binary: Path) -> None:
+        self.binary = binary
+        self.address = free_address()
+        self.processes: list[subprocess.Popen[bytes]] = []
+        # The first release has no consumer groups, compaction, topic changes or Connect.
+        self.full_featured = subprocess.run([binary, "group", "--help"], capture_output=True).returncode == 0
+        self.topics: dict[str, dict[str, Any]] = {}
+        self.groups: dict[str, dict[int, int]] = {}
+        self.producers: list[dict[str, int]] = []
+        self.lines: list[str] = []
+
+    def spawn(self, *args: str) -> subprocess.Popen[bytes]:
+        self.processes.append(subprocess.Popen([self.binary, "--log", "error", *args], stdout=subprocess.PIPE))
+        return self.processes[-1]
+
+    def start_broker(self, *settings: str) -> subprocess.Popen[bytes]:
+        flags = [f"--config={setting}" for setting in settings if self.full_featured]
+        broker = self.spawn("node", "--listen", self.address, "--data-dir", "data", *flags)
+        assert broker.stdout and broker.stdout.readline(), "the broker did not start"
+        return broker
+
+    def run(self, *args: str) -> str:
+        return subprocess.check_output([self.binary, *args, "--bootstrap-server", self.address], text=True)
+
+    def create(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
+        configs = {"retention.ms": "-1", **(configs or {})}
+        flags = [f"--config={key}={value}" for key, value in configs.items()]
+        created = json.loads(self.run("topic", "create", topic, f"--partitions={partitions}", "--json", *flags))
+        self.topics[topic] = {"id": created["id"], "partitions": partitions, "configs": configs, "records": []}
+
+    def delete(self, topic: str) -> None:
+        self.run("topic", "delete", topic)
+        del self.topics[topic]
+
+    def produce(self, topic: str, records: Iterable[Record], codec: str = "none", batch: int = 16) -> dict[str, int]:
+        """Writes records with a new idempotent producer, and returns the producer's id and epoch."""
+        expected = self.topics[topic]["records"]
+        identity: dict[str, int] = {}
+
+        def on_statistics(text: str) -> None:
+            state = json.loads(text)["eos"]
+            if state["producer_id"] >= 0:
+                identity.update(id=state["producer_id"], epoch=state["producer_epoch"])
+
+        def on_delivery(record: Record, error: KafkaError | None, message: Message) -> None:
+            assert error is None, error
+            expected.append(
+                {
+                    "partition": record.partition,
+                    "offset": message.offset(),
+                    "timestamp": message.timestamp()[1],
+                    "key": as_json(record.key),
+                    "value": as_json(record.value),
+                    "headers": [[name, as_json(value)] for name, value in record.headers],
+                }
+            )
+
+        config: dict[str, Any] = {
+            "bootstrap.servers": self.address,
+            "enable.idempotence": True,
+            "compression.type": codec,
+            "batch.num.messages": batch,
+            "statistics.interval.ms": 50,
+            "stats_cb": on_statistics,
+        }
+        producer = Producer(config)
+        for n, record in enumerate(records):
+            producer.produce(
+                topic,
+                key=record.key,
+                value=record.value,
+                partition=record.partition,
+                headers=list(record.headers),
+                # Segments of the compacted topic roll by time, so its records need current timestamps.
+                timestamp=0 if topic == "compacted" else TIMESTAMP + n,
+                on_delivery=partial(on_delivery, record),
+            )
+        assert producer.flush(60) == 0
+        wait_for("the producer id", lambda: producer.poll(0) >= 0 and identity)
+        return identity
+
+    def produce_everywhere(self) -> None:
+        self.produce("orders", sample_records(60, self.topics["orders"]["partitions"]))
+        for codec in CODECS:
+            self.produce(f"codec-{codec}", sample_records(40), codec)
+        self.produce("append-time", sample_records(10))
+        self.produce("recreated", sample_records(10))
+        self.producers.append({**self.produce("idempotent", sample_records(7), batch=2), "last_sequence": 6})
+
+    def commit(self, group: str, offsets: dict[int, int]) -> None:
+        """Joins a consumer group and commits offsets for the topic `orders`."""
+        consumer = Consumer({"bootstrap.servers": self.address, "group.id": group, "enable.auto.commit": False})
+        consumer.subscribe(["orders"])
+        wait_for("an assignment", lambda: (consumer.poll(0.1), consumer.assignment())[1])
+        consumer.commit(offsets=[TopicPartition("orders", *entry) for entry in offsets.items()], asynchronous=False)
+        consumer.close()
+        self.groups.setdefault(group, {}).update(offsets)
+
+    def delete_records(self, topic: str, before: int) -> None:
+        self.run("topic", "delete-records", topic, f"--before={before}")
+        self.topics[topic]["records"] = [it for it in self.topics[topic]["records"] if it["offset"] >= before]
+
+    def write_compacted_topic(self) -> None:
+        configs = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": str(2**62)}
+        self.create("compacted", configs={**configs, "segment.ms": "100"})
+        # Each round leaves one record of its batch alive, so compaction rewrites batches of every codec.
+        for codec in CODECS:
+            keys = [codec, "a", "b", "c"]
+            self.produce("compacted", [Record(0, key.encode(), codec.encode() * 30) for key in keys], codec)
+            time.sleep(0.3)
+        for record in Record(0, b"b", None), Record(0, b"active segment", b"1"):
+            self.produce("compacted", [record])
+            time.sleep(0.3)
+        topic = self.topics["compacted"]
+        topic["records"] = list({record["key"]: record for record in topic["records"]}.values())
+        read = ("consume", "compacted", "--from-beginning", "--exit-at-end", "--json")
+        wait_for("compaction", lambda: len(self.run(*read).splitlines()) == len(topic["records"]))
+        self.run("topic", "alter", "compacted", "--delete-config=segment.ms")
+        del topic["configs"]["segment.ms"]
+
+    def run_connectors(self) -> None:
+        """Copies source.txt to sink.txt through the topic `lines`."""
+        self.create("lines")
+        self.lines = [f"line {n}" for n in range(20)]
+        source, sink = Path("source.txt"), Path("sink.txt")
+        source.write_text("".join(f"{line}\n" for line in self.lines))
+        files = {
+            "worker": f"bootstrap.servers={self.address} listeners=http://{free_address()} "
+            "key.converter=StringConverter value.converter=StringConverter "
+            "offset.storage.file.filename=connect.offsets",
+            "source": f"name=source connector.class=FileStreamSource file={source} topic=lines",
+            "sink": f"name=sink connector.class=FileStreamSink file={sink} topics=lines",
+        }
+        for name, settings in files.items():
+            Path(f"{name}.properties").write_text(settings.replace(" ", "\n") + "\n")
+        worker = self.spawn("connect", "standalone", *(f"{name}.properties" for name in files))
+        wait_for("the sink", lambda: sink.exists() and sink.read_text() == source.read_text())
+        worker.terminate()
+        assert worker.wait() == 0
+        Path("worker.properties").unlink()
+        self.topics["lines"]["records"] = [
+            {"partition": 0, "offset": offset, "value": line} for offset, line in enumerate(self.lines)
+        ]
+
+    def force_checkpoints(self) -> None:
+        """A broker writes checkpoints only when its journal fills up. Zeros fill it and keep the archive small."""
+        self.create("padding", 16)
+        producer = Producer({"bootstrap.servers": self.address})
+        for n in range(16 * 40):
+            producer.produce("padding", bytes(900_000), partition=n % 16)
+            if n % 16 == 15:
+                assert producer.flush(120) == 0
+        self.delete("padding")
+        # Give the broker time to remove the segments and shrink the journal.
+        time.sleep(30)
+
+    def first_run(self) -> None:
+        broker = self.start_broker("log.retention.check.interval.ms=200", "offsets.topic.num.partitions=2")
+        self.create("orders", 2, {"max.message.bytes": "200000"})
+        self.create("append-time", configs={"message.timestamp.type": "LogAppendTime"})
+        for topic in ["empty", "idempotent", "deleted", "recreated", *(f"codec-{codec}" for codec in CODECS)]:
+            self.create(topic)
+        for topic in "deleted", "recreated":
+            self.produce(topic, sample_records(5))
+            self.delete(topic)
+        self.create("recreated")
+        self.produce_everywhere()
+        self.create("segments", configs={"segment.bytes": str(2**20)})
+        self.produce("segments", [Record(0, b"%d" % n, b"." * 50_000) for n in range(45)], batch=2)
+        if self.full_featured:
+            self.write_compacted_topic()
+            self.delete_records("codec-none", 5)
+            self.commit("billing", {0: 3, 1: 4})
+            self.commit("audit", {1: 9})
+            self.commit("deleted", {0: 1})
+            self.run("group", "delete", "deleted")
+            del self.groups["deleted"]
+            self.run_connectors()
+        self.force_checkpoints()
+        broker.terminate()
+        assert broker.wait() == 0
+        assert len(list(Path("data").glob("state-*"))) >= 10, "too few checkpoints: write more padding"
+
+    def second_run(self) -> None:
+        broker = self.start_broker()
+        if self.full_featured:
+            self.run("topic", "alter", "orders", "--partitions=3", "--config=max.message.bytes=300000")
+            self.topics["orders"]["partitions"] = 3
+            self.topics["orders"]["configs"]["max.message.bytes"] = "300000"
+        self.create("journal-only")
+        self.produce("journal-only", sample_records(10), "zstd")
+        self.produce_everywhere()
+        if self.full_featured:
+            self.delete_records("codec-gzip", 43)
+            self.commit("billing", {0: 35, 2: 6})
+        for entry in self.topics.values():
+            entry["records"].sort(key=lambda record: (record["partition"], record["offset"]))
+        expected = {
+            "cluster": json.loads(self.run("cluster", "status", "--json"))["cluster"],
+            "topics": self.topics,
+            "groups": self.groups,
+            "producers": self.producers,
+            "lines": self.lines,
+        }
+        Path("expected.json").write_text(json.dumps(expected, indent=1))
+        broker.kill()
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    binary, archive = (Path(arg).resolve() for arg in sys.argv[1:])
+    with tempfile.TemporaryDirectory() as directory:
+        os.chdir(directory)
+        writer = Writer(binary)
+        try:
+            writer.first_run()
+            writer.second_run()
+        finally:
+            for process in writer.processes:
+                process.kill()
+                process.wait()
+        for path in Path("data").iterdir():
+            if path.stat().st_size > 2**20:
+                subprocess.run(["fallocate", "--dig-holes", path], check=True)
+        options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
+        subprocess.run(["tar", *options, "-I", "gzip -9n", "-cf", archive, "."], check=True)
+    print(f"wrote {archive} ({archive.stat().st_size} bytes)")
+
+
+if __name__ == "__main__":
+    main()
