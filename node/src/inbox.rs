@@ -35,7 +35,7 @@ pub(crate) enum Message {
     Kill,
     /// The named thread panicked. The driver must stop, or the broker would wait for that thread forever.
     Panicked(&'static str),
-    /// The node cannot listen on the client port. Holds the error message.
+    /// The node cannot listen on the client port, or cannot join its peers. Holds the error message.
     PortLost(String),
 }
 

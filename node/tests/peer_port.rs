@@ -419,16 +419,32 @@ fn the_last_envelopes_leave_before_a_node_stops() {
     assert_eq!(reader.join().expect("it reads"), (0..1_000).collect::<Vec<_>>());
 }
 
-#[test]
-fn a_peer_without_feature_levels_is_refused() {
-    let (scratch, other) = (Scratch::new(), Other::new());
-    let (node, received) = node(&scratch, &other);
+/// Connects as a broker that predates feature levels, and expects the node to close the connection.
+fn connect_as_outdated_peer(node: &Server) {
     let mut stream = as_two(node.peer_address().expect("the node listens"));
     // Such a peer omits the field `newest`, which is how zero is encoded.
     let envelope = Envelope { level: FeatureLevel::FIRST, newest: FeatureLevel::FIRST, ..to_one("outdated") };
     stream.write_all(&envelope.encode().concat()).expect("the node reads");
     expect_end(&mut stream);
+}
+
+#[test]
+fn a_broker_exits_if_its_first_peer_has_no_feature_levels() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, received) = node(&scratch, &other);
+    connect_as_outdated_peer(&node);
+    let message = node.wait().failure().expect("an error message");
+    assert!(message.starts_with("cannot join broker 2") && message.contains("stop all brokers"), "{message}");
     assert!(received.try_recv().is_err(), "the envelope reached the broker");
+}
+
+#[test]
+fn a_broker_with_a_supported_peer_refuses_one_without_feature_levels_and_keeps_running() {
+    let (scratch, other) = (Scratch::new(), Other::new());
+    let (node, received) = node(&scratch, &other);
+    serves(&node, &received);
+    connect_as_outdated_peer(&node);
+    serves(&node, &received);
     node.kill();
 }
 

@@ -76,7 +76,8 @@ pub enum Ended {
     Killed,
     /// The named thread panicked. The panic message has been printed to stderr.
     Panicked(String),
-    /// The node could not listen on its reserved client port. Holds an error message for the operator.
+    /// The node could not listen on its reserved client port, or its peers run a release that it cannot join. Holds an
+    /// error message for the operator.
     PortLost(String),
 }
 

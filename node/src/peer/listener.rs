@@ -55,6 +55,8 @@ pub(super) struct Shared {
     /// The directory id of each connected broker. Dropping the sender closes that broker's connection.
     current: BTreeMap<NodeId, (DirectoryId, oneshot::Sender<()>)>,
     faults: Faults,
+    /// Whether a peer of a supported version has sent an envelope since this broker started.
+    has_supported_peer: bool,
 }
 
 /// Fault counters, keyed by the sending broker and [`Fault::kind`].
@@ -195,6 +197,7 @@ impl PeerListener {
     /// Reads envelopes until the connection closes. Returns the reason for a normal close, or the fault.
     async fn read(&self, stream: &mut TcpStream, from: NodeId) -> Result<String, Fault> {
         let mut frames = Frames::default();
+        let mut is_first = true;
         loop {
             while let Some(frame) = frames.next().map_err(Fault::Frame)? {
                 let permit = reserve_memory(&self.budget, frame.len()).await;
@@ -202,8 +205,8 @@ impl PeerListener {
                 if envelope.from != from || envelope.to != self.own {
                     return Err(Fault::Misaddressed);
                 }
-                if envelope.newest == FeatureLevel::FIRST {
-                    return Err(Fault::Outdated);
+                if std::mem::take(&mut is_first) {
+                    self.check_version(&envelope)?;
                 }
                 if !self.inbox.send(Message::Peer { from, envelope, permit }) {
                     return Ok("the node is shutting down".to_owned());
@@ -215,6 +218,24 @@ impl PeerListener {
                 Err(error) => return Ok(error.to_string()),
             }
         }
+    }
+
+    /// Refuses a peer that predates feature levels.
+    ///
+    /// If no supported peer has been seen yet, this broker is probably the first of a rolling upgrade that cannot work,
+    /// so it exits. Otherwise it keeps running: one outdated broker must not take down an upgraded cluster.
+    fn check_version(&self, envelope: &Envelope) -> Result<(), Fault> {
+        let mut shared = self.shared();
+        if envelope.newest > FeatureLevel::FIRST {
+            shared.has_supported_peer = true;
+            return Ok(());
+        }
+        if !shared.has_supported_peer {
+            // `Ended` is public and exhaustive, so this reuses the variant that carries a complete message.
+            let message = format!("cannot join broker {}: {}", envelope.from, Fault::Outdated);
+            let _ = self.inbox.send(Message::PortLost(message));
+        }
+        Err(Fault::Outdated)
     }
 
     fn fault(&self, peer: &str, from: Option<NodeId>, fault: &Fault) {
