@@ -1,4 +1,4 @@
-//! Writes the generated part of the Kafka codec anew, from `core/protocol/src/kafka/schema.txt`.
+//! Regenerates the Kafka codec from `core/protocol/src/kafka/schema.txt`.
 
 #![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 
@@ -8,10 +8,10 @@ use std::path::Path;
 mod codec_generator;
 
 fn main() -> std::io::Result<()> {
-    let home = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let schema = std::fs::read_to_string(home.join(codec_generator::SCHEMA))?;
+    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let schema = std::fs::read_to_string(crate_dir.join(codec_generator::SCHEMA))?;
     for (path, text) in codec_generator::generate(&schema) {
-        std::fs::write(home.join(path), text)?;
+        std::fs::write(crate_dir.join(path), text)?;
     }
     Ok(())
 }

@@ -8,6 +8,22 @@
 //! | [`broker`] and all others | `tidelog-broker` |
 //!
 //! Depend on one of those crates directly if you need only that part.
+//!
+//! This example encodes a record batch as a producer would, then validates it and assigns its offsets as a broker would.
+//!
+//! ```
+//! use tidelog_core::id::Offset;
+//! use tidelog_core::kafka::batch::{Builder, validate};
+//! use tidelog_core::time::Timestamp;
+//!
+//! let mut builder = Builder::new();
+//! builder.push(Timestamp(1_000), None, Some("first".as_bytes()), &[]);
+//! builder.push(Timestamp(1_001), None, Some("second".as_bytes()), &[]);
+//!
+//! let batch = validate(Some(builder.build())).expect("the batch is valid");
+//! let leader_epoch = 1;
+//! assert_eq!(batch.assign(Offset(40), leader_epoch).last_offset, Offset(41));
+//! ```
 
 mod compat;
 

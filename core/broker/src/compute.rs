@@ -61,7 +61,7 @@ impl Job {
                 Output::FoundTimestamp(batch::find_timestamp_from(batches, from, at_least))
             }
             Job::FindMaxTimestamp { batches, from } => Output::FoundTimestamp(batch::find_max_timestamp(batches, from)),
-            Job::LastOffsets { batches, mut last } => Output::LastOffsets(last.look_at(batches).map(|()| last)),
+            Job::LastOffsets { batches, mut last } => Output::LastOffsets(last.scan(batches).map(|()| last)),
             Job::Compact { batches, survivors } => Output::Compacted(survivors.of(batches)),
         }
     }

@@ -3,6 +3,34 @@
 //! [`Broker::step`](broker::Broker::step) takes the current time and one [`Input`](effect::Input), and returns
 //! [`Effects`](effect::Effects) for the host to perform. This crate uses no files, sockets, clocks or threads, so the
 //! same code runs in the server and in the simulator.
+//!
+//! ```
+//! use tidelog_broker::broker::{Boot, Broker, Config, Settings};
+//! use tidelog_broker::disk::DiskCommand;
+//! use tidelog_broker::effect::{Effect, Effects, Input};
+//! use tidelog_protocol::id::{DirectoryId, NodeId};
+//! use tidelog_protocol::{level::FeatureLevel, mutants::Mutants, time::Now};
+//!
+//! let config = Config {
+//!     node: NodeId(1),
+//!     directory: DirectoryId([1; 16]),
+//!     voters: vec![NodeId(1)],
+//!     host: "localhost".to_owned(),
+//!     port: 9092,
+//!     rack: None,
+//!     log_dir: "data".to_owned(),
+//!     auto_create: false,
+//!     settings: Settings::node(),
+//!     newest_level: FeatureLevel::NEWEST,
+//!     mutants: Mutants::NONE,
+//! };
+//! let mut broker = Broker::new(config, Boot { counter: 1, seed: 7 });
+//! let mut out = Effects::default();
+//! broker.step(Now::default(), Input::Wake, &mut out);
+//!
+//! // Recovery starts by listing the data directory. The host passes the result back as `Input::DiskDone`.
+//! assert!(out.effects.iter().any(|effect| matches!(effect, Effect::Disk { command: DiskCommand::List, .. })));
+//! ```
 
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]

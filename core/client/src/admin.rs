@@ -1,10 +1,10 @@
-//! The requests of administrative calls, and what their answers mean. Pure: it knows neither time nor connections.
+//! Builds admin requests and interprets their responses. Retries and routing are in [`super::calls`].
 
 use std::collections::BTreeMap;
 
-use super::api::{Broker, ConfigEntry, Operation, Outcome, Partition, Position, QuorumMember, Resource, Topic};
+use super::api::{Broker, ConfigEntry, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, Topic};
 use super::groups::{self, GroupRequest};
-use super::replies::{AdminReply, silent, verdict};
+use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{self, TopicRequest};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
@@ -24,15 +24,15 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// The source that DescribeConfigs names for a value that was never set.
+/// The DescribeConfigs source of a value that was never set.
 const DEFAULT_CONFIG: i8 = 5;
-/// What Kafka calls the controller's log.
+/// Kafka's name for the controller's log.
 const CONTROLLER_TOPIC: &str = "__cluster_metadata";
 
-/// A call to one broker: a question, or an order that changes something.
+/// An admin operation that takes one request to one broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum AdminRequest {
-    Offset { topic: String, partition: i32, at: Position },
+    Offset { topic: String, partition: i32, at: OffsetSpec },
     Create { name: String, partitions: i32, replication_factor: i16, configs: Vec<(String, String)> },
     Delete { name: String },
     DeleteById { id: TopicId },
@@ -47,10 +47,10 @@ pub(super) enum AdminRequest {
 }
 
 impl AdminRequest {
-    /// What an operation asks of one broker. A question about topics that are not there `may_create` them.
+    /// Converts an operation. `may_create` lets a Metadata request create missing topics.
     ///
     /// # Panics
-    /// If the operation is one of a producer or consumer.
+    /// If `operation` is a producer or consumer operation.
     pub(super) fn of(operation: Operation, may_create: bool) -> Self {
         match operation {
             Operation::ListOffsets { topic, partition, at } => Self::Offset { topic, partition, at },
@@ -68,11 +68,13 @@ impl AdminRequest {
             Operation::Describe { topics } => Self::Describe { topics, may_create },
             Operation::ListGroups { broker } => Self::Group(GroupRequest::List { broker }),
             Operation::DescribeGroup { group } => Self::Group(GroupRequest::Describe { group }),
-            Operation::GroupPositions { group } => Self::Group(GroupRequest::Positions { group }),
+            Operation::GroupPositions { group } => Self::Group(GroupRequest::FetchOffsets { group }),
             Operation::SetGroupPositions { group, positions } => {
-                Self::Group(GroupRequest::SetPositions { group, positions })
+                Self::Group(GroupRequest::SetOffsets { group, positions })
             }
-            Operation::ForgetGroupPositions { group, places } => Self::Group(GroupRequest::Forget { group, places }),
+            Operation::ForgetGroupPositions { group, places } => {
+                Self::Group(GroupRequest::DeleteOffsets { group, places })
+            }
             Operation::DeleteGroup { group } => Self::Group(GroupRequest::Delete { group }),
             Operation::DescribeConfigs { resource } => Self::Configs { resource },
             Operation::DescribeQuorum => Self::Quorum,
@@ -89,26 +91,26 @@ impl AdminRequest {
         }
     }
 
-    /// Whether carrying it out changes something.
-    pub(super) fn is_order(&self) -> bool {
+    /// Whether the request changes state, so that a lost response leaves its outcome unknown.
+    pub(super) fn is_mutation(&self) -> bool {
         match self {
             Self::Create { .. }
             | Self::Delete { .. }
             | Self::DeleteById { .. }
             | Self::Admit { .. }
             | Self::Upgrade { .. } => true,
-            Self::Group(request) => request.is_order(),
-            Self::Topic(request) => request.is_order(),
+            Self::Group(request) => request.is_mutation(),
+            Self::Topic(request) => request.is_mutation(),
             Self::Offset { .. } | Self::Describe { .. } | Self::Configs { .. } | Self::Quorum | Self::Features => false,
         }
     }
 
-    /// Whether the controller knows best.
+    /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
-        (self.is_order() || *self == Self::Quorum) && self.group().is_none()
+        (self.is_mutation() || *self == Self::Quorum) && self.group().is_none()
     }
 
-    /// The partition whose leader is to be asked.
+    /// The partition whose leader must receive the request.
     pub(super) fn partition(&self) -> Option<(&str, i32)> {
         match self {
             Self::Offset { topic, partition, .. }
@@ -117,7 +119,7 @@ impl AdminRequest {
         }
     }
 
-    /// The broker that is to be asked about itself.
+    /// The broker that must receive the request.
     pub(super) fn broker(&self) -> Option<i32> {
         match self {
             Self::Group(GroupRequest::List { broker }) | Self::Topic(TopicRequest::Sizes { broker }) => Some(*broker),
@@ -125,16 +127,16 @@ impl AdminRequest {
         }
     }
 
-    /// The group whose coordinator is to be asked.
+    /// The consumer group whose coordinator must receive the request.
     pub(super) fn group(&self) -> Option<&str> {
         if let Self::Group(request) = self { request.group() } else { None }
     }
 }
 
-/// The request that asks it.
-pub(super) fn request(what: &AdminRequest, leader_epoch: i32, timeout: Duration) -> RequestBody {
+/// Builds the request. The broker gets 80% of `timeout`, so that its error arrives before the client times out.
+pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> RequestBody {
     let timeout_ms = i32::try_from(timeout.as_millis() / 5 * 4).unwrap_or(i32::MAX).max(1);
-    match what {
+    match request {
         AdminRequest::Offset { topic, partition, at } => offset_request(topic, *partition, *at, leader_epoch).into(),
         AdminRequest::Create { name, partitions, replication_factor, configs } => {
             create_request(name, *partitions, *replication_factor, configs, timeout_ms).into()
@@ -177,8 +179,8 @@ pub(super) fn request(what: &AdminRequest, leader_epoch: i32, timeout: Duration)
         }
         .into(),
         AdminRequest::Configs { resource } => configs_request(resource).into(),
-        AdminRequest::Group(request) => groups::request(request),
-        AdminRequest::Topic(request) => topics::request(request, timeout_ms),
+        AdminRequest::Group(request) => groups::to_body(request),
+        AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::Features => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -197,8 +199,7 @@ pub(super) fn request(what: &AdminRequest, leader_epoch: i32, timeout: Duration)
     }
 }
 
-/// Asks the leader of a partition for the offset at a place.
-fn offset_request(topic: &str, partition: i32, at: Position, leader_epoch: i32) -> ListOffsetsRequest {
+fn offset_request(topic: &str, partition: i32, at: OffsetSpec, leader_epoch: i32) -> ListOffsetsRequest {
     ListOffsetsRequest {
         replica_id: -1,
         isolation_level: 0,
@@ -213,18 +214,18 @@ fn offset_request(topic: &str, partition: i32, at: Position, leader_epoch: i32) 
     }
 }
 
-fn code_of(at: Position) -> i64 {
+fn code_of(at: OffsetSpec) -> i64 {
     match at {
-        Position::Latest => LATEST,
-        Position::Earliest => EARLIEST,
-        Position::MaxTimestamp => MAX_TIMESTAMP,
-        Position::Timestamp(Timestamp(at)) => at.max(0),
-        // Never used: a client that has the offset does not ask a broker for it.
-        Position::Offset(Offset(offset)) => offset,
+        OffsetSpec::Latest => LATEST,
+        OffsetSpec::Earliest => EARLIEST,
+        OffsetSpec::MaxTimestamp => MAX_TIMESTAMP,
+        OffsetSpec::Timestamp(Timestamp(at)) => at.max(0),
+        // Not reached in practice: an explicit offset needs no lookup.
+        OffsetSpec::Offset(Offset(offset)) => offset,
     }
 }
 
-/// Orders a topic, with its brokers left to the controller.
+/// Builds a CreateTopics request that leaves replica placement to the controller.
 fn create_request(
     name: &str,
     partitions: i32,
@@ -247,7 +248,7 @@ fn create_request(
     }
 }
 
-/// Asks for all configs of a topic or a broker.
+/// Builds a request for all configs of a topic or broker.
 fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
     let (resource_type, resource_name) = match resource {
         Resource::Topic(name) => (TOPIC, name.clone()),
@@ -260,77 +261,76 @@ fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
     }
 }
 
-/// What the answer means.
-pub(super) fn said(what: &AdminRequest, body: &ResponseBody) -> AdminReply {
-    if let AdminRequest::Group(request) = what {
-        return groups::said(request, body);
+/// Converts a response into an outcome, a rejection or a retry.
+pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminReply {
+    if let AdminRequest::Group(request) = request {
+        return groups::interpret(request, body);
     }
-    if let AdminRequest::Topic(request) = what {
-        return topics::said(request, body);
+    if let AdminRequest::Topic(request) = request {
+        return topics::interpret(request, body);
     }
-    match (what, body) {
+    match (request, body) {
         (AdminRequest::Offset { topic, partition, at }, ResponseBody::ListOffsets(response)) => {
-            offset_said(topic, *partition, *at, response)
+            interpret_offset(topic, *partition, *at, response)
         }
         (AdminRequest::Create { name, .. }, ResponseBody::CreateTopics(response)) => {
-            let Some(result) = response.topics.iter().find(|theirs| theirs.name == *name) else {
-                return silent();
+            let Some(result) = response.topics.iter().find(|entry| entry.name == *name) else {
+                return incomplete_response();
             };
-            verdict(result.error_code, result.error_message.as_ref(), name, true)
+            classify_error(result.error_code, result.error_message.as_ref(), name, true)
                 .unwrap_or(AdminReply::Done(Outcome::Created { id: result.topic_id }))
         }
         (AdminRequest::Delete { name }, ResponseBody::DeleteTopics(response)) => {
             let mut results = response.responses.iter();
-            let Some(result) = results.find(|theirs| theirs.name.as_ref() == Some(name)) else {
-                return silent();
+            let Some(result) = results.find(|entry| entry.name.as_ref() == Some(name)) else {
+                return incomplete_response();
             };
-            verdict(result.error_code, result.error_message.as_ref(), name, true)
+            classify_error(result.error_code, result.error_message.as_ref(), name, true)
                 .unwrap_or(AdminReply::Done(Outcome::Deleted))
         }
         (AdminRequest::DeleteById { id }, ResponseBody::DeleteTopics(response)) => {
-            let Some(result) = response.responses.iter().find(|theirs| theirs.topic_id == *id) else {
-                return silent();
+            let Some(result) = response.responses.iter().find(|entry| entry.topic_id == *id) else {
+                return incomplete_response();
             };
-            verdict(result.error_code, result.error_message.as_ref(), &format!("topic {id}"), true)
+            classify_error(result.error_code, result.error_message.as_ref(), &format!("topic {id}"), true)
                 .unwrap_or(AdminReply::Done(Outcome::Deleted))
         }
         (AdminRequest::Describe { .. }, ResponseBody::Metadata(response)) => {
-            verdict(response.error_code, None, "the cluster", false)
+            classify_error(response.error_code, None, "the cluster", false)
                 .unwrap_or_else(|| AdminReply::Done(cluster(response)))
         }
         (AdminRequest::Configs { resource }, ResponseBody::DescribeConfigs(response)) => {
-            configs_said(resource, response)
+            interpret_configs(resource, response)
         }
         (AdminRequest::Quorum, ResponseBody::DescribeQuorum(response)) => {
             let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             let Some(partition) = partition else {
-                return verdict(response.error_code, response.error_message.as_ref(), "the controller", false)
-                    .unwrap_or_else(silent);
+                return classify_error(response.error_code, response.error_message.as_ref(), "the controller", false)
+                    .unwrap_or_else(incomplete_response);
             };
-            verdict(partition.error_code, partition.error_message.as_ref(), "the controller", false)
+            classify_error(partition.error_code, partition.error_message.as_ref(), "the controller", false)
                 .unwrap_or_else(|| AdminReply::Done(quorum(partition)))
         }
         (AdminRequest::Admit { node, .. }, ResponseBody::AddRaftVoter(response)) => {
-            verdict(response.error_code, response.error_message.as_ref(), &format!("broker {node}"), true)
+            classify_error(response.error_code, response.error_message.as_ref(), &format!("broker {node}"), true)
                 .unwrap_or(AdminReply::Done(Outcome::Admitted))
         }
         (AdminRequest::Features, ResponseBody::ApiVersions(response)) => {
-            verdict(response.error_code, None, "the broker", false)
+            classify_error(response.error_code, None, "the broker", false)
                 .unwrap_or_else(|| AdminReply::Done(features(response)))
         }
         (AdminRequest::Upgrade { .. }, ResponseBody::UpdateFeatures(response)) => upgraded(response),
-        _ => silent(),
+        _ => incomplete_response(),
     }
 }
 
-/// What the answer means for the offset at a place in a partition.
-fn offset_said(topic: &str, partition: i32, at: Position, response: &ListOffsetsResponse) -> AdminReply {
-    let mut found = response.topics.iter().filter(|theirs| theirs.name == topic).flat_map(|t| &t.partitions);
-    let Some(found) = found.find(|theirs| theirs.partition_index == partition) else {
-        return silent();
+fn interpret_offset(topic: &str, partition: i32, at: OffsetSpec, response: &ListOffsetsResponse) -> AdminReply {
+    let mut found = response.topics.iter().filter(|entry| entry.name == topic).flat_map(|t| &t.partitions);
+    let Some(found) = found.find(|entry| entry.partition_index == partition) else {
+        return incomplete_response();
     };
-    verdict(found.error_code, None, &format!("{topic}/{partition}"), false).unwrap_or_else(|| {
-        let by_time = matches!(at, Position::Timestamp(_) | Position::MaxTimestamp);
+    classify_error(found.error_code, None, &format!("{topic}/{partition}"), false).unwrap_or_else(|| {
+        let by_time = matches!(at, OffsetSpec::Timestamp(_) | OffsetSpec::MaxTimestamp);
         AdminReply::Done(Outcome::Offset {
             offset: Some(Offset(found.offset)).filter(|offset| offset.0 >= 0),
             timestamp: Some(Timestamp(found.timestamp)).filter(|at| by_time && at.0 >= 0),
@@ -339,17 +339,16 @@ fn offset_said(topic: &str, partition: i32, at: Position, response: &ListOffsets
     })
 }
 
-/// What the answer means for the configs of a topic or a broker.
-fn configs_said(resource: &Resource, response: &DescribeConfigsResponse) -> AdminReply {
+fn interpret_configs(resource: &Resource, response: &DescribeConfigsResponse) -> AdminReply {
     let Some(result) = response.results.first() else {
-        return silent();
+        return incomplete_response();
     };
     let name = match resource {
         Resource::Topic(name) => name.clone(),
         Resource::Broker(id) => format!("broker {id}"),
     };
-    // A topic that is not there is an answer, not a reason to ask again.
-    verdict(result.error_code, result.error_message.as_ref(), &name, true).unwrap_or_else(|| {
+    // An unknown topic is a final result here, so it is not retried.
+    classify_error(result.error_code, result.error_message.as_ref(), &name, true).unwrap_or_else(|| {
         let entries = result.configs.iter().map(|config| ConfigEntry {
             name: config.name.clone(),
             value: config.value.clone(),
@@ -387,13 +386,13 @@ fn features(response: &ApiVersionsResponse) -> Outcome {
     }
 }
 
-/// What the answer means for the feature level. Up to version 1 each feature has an answer of its own.
+/// Interprets an UpdateFeatures response. Up to version 1, each feature has its own error code.
 fn upgraded(response: &UpdateFeaturesResponse) -> AdminReply {
     let (error, message) = match response.results.first() {
         Some(result) if response.error_code == 0 => (result.error_code, result.error_message.as_ref()),
         Some(_) | None => (response.error_code, response.error_message.as_ref()),
     };
-    verdict(error, message, "the feature level", true).unwrap_or(AdminReply::Done(Outcome::Upgraded))
+    classify_error(error, message, "the feature level", true).unwrap_or(AdminReply::Done(Outcome::Upgraded))
 }
 
 fn cluster(response: &MetadataResponse) -> Outcome {

@@ -1,7 +1,7 @@
-//! The inputs, effects and outcomes of a client: plain printable data.
+//! The client's inputs, effects and outcomes, as plain printable data.
 //!
-//! Promises that an [`Outcome`] happened, that a [`Failure::Definite`] did not and never will, and that everything else is
-//! [`Failure::Unknown`]. Does not know how any of it is found out.
+//! An [`Outcome`] means that the operation took effect. [`Failure::Definite`] means that it did not and never will.
+//! Every other case is [`Failure::Unknown`].
 
 mod config;
 
@@ -15,535 +15,545 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::{Duration, Instant, Timestamp};
 
-/// The caller's number for an operation. The client gives it back in [`Effect::Completed`] and never looks inside.
+/// An id that the caller chooses for an operation. The client returns it in [`Effect::Completed`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CallId(pub u64);
 
-/// What happened outside.
+/// An event that the host passes to the client.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The moment asked for by [`Effect::WakeAt`] has come. Early, late and extra wakes are harmless.
+    /// The time requested by [`Effect::WakeAt`] has arrived. Early, late and extra wake-ups are harmless.
     Wake,
-    /// A connection asked for by [`Effect::Connect`] stands.
+    /// A connection requested by [`Effect::Connect`] is established.
     Connected {
         /// The connection.
         conn: u64,
     },
-    /// Bytes came, cut anywhere.
+    /// Bytes arrived on a connection. They need not align with frame boundaries.
     Received {
         /// The connection.
         conn: u64,
-        /// What came.
+        /// The bytes received.
         bytes: Bytes,
     },
-    /// A connection failed, was closed by the other side, or was never established.
+    /// A connection failed, was closed by the broker, or could not be established.
     Disconnected {
         /// The connection.
         conn: u64,
     },
-    /// The caller wants something. Exactly one [`Effect::Completed`] follows, at the latest a little after the delivery
-    /// timeout, given wakes.
+    /// Starts an operation. Exactly one [`Effect::Completed`] follows, at the latest shortly after the delivery
+    /// timeout, provided that the host delivers wake-ups.
     Call {
-        /// The caller's number for it, unused so far.
+        /// An id that no pending call uses.
         call: CallId,
-        /// What it wants.
+        /// The operation to perform.
         operation: Operation,
     },
-    /// The caller wants several things at once, which costs less than one after the other.
+    /// Starts several operations in one step, which is cheaper than one step for each.
     Calls(Vec<(CallId, Operation)>),
 }
 
-/// What the client wants done, in order.
+/// An action for the host. Effects must be performed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Connect; say [`Input::Connected`] or [`Input::Disconnected`].
+    /// Open a connection, and report the result with [`Input::Connected`] or [`Input::Disconnected`].
     Connect {
-        /// The name of the connection, ascending, never reused.
+        /// The connection id. Ids increase and are never reused.
         conn: u64,
-        /// Where to.
+        /// The broker's host.
         host: String,
-        /// Which port.
+        /// The broker's port.
         port: u16,
     },
-    /// Send these slices, one after the other, after everything sent before on this connection.
+    /// Send bytes, after everything previously sent on this connection.
     Transmit {
         /// The connection.
         conn: u64,
-        /// The slices.
+        /// The buffers to send, in order.
         bytes: Vec<Bytes>,
     },
-    /// Close the connection. Nothing more need be said about it, and what is said is ignored.
+    /// Close a connection. The client ignores any further input for it.
     Disconnect {
         /// The connection.
         conn: u64,
     },
-    /// Say [`Input::Wake`] at this moment. Replaces the moment asked for before.
+    /// Deliver [`Input::Wake`] at this time. Replaces any earlier `WakeAt`.
     WakeAt(Instant),
-    /// An operation came to its end.
+    /// An operation has finished.
     Completed {
-        /// Which one.
+        /// The id that the caller gave the operation.
         call: CallId,
-        /// How it ended.
+        /// The result of the operation.
         result: Result<Outcome, Failure>,
     },
 }
 
-/// Something a caller can ask for.
+/// A producer, consumer or admin operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// Append a record. Gives [`Outcome::Produced`].
+    /// Appends a record. Returns [`Outcome::Produced`].
     Produce {
-        /// To which topic.
+        /// The topic name.
         topic: String,
-        /// To which partition; `None` lets the key decide as Kafka's Java client does.
+        /// The partition index. `None` partitions by key, as Kafka's Java client does.
         partition: Option<i32>,
-        /// What.
+        /// The record to append.
         record: Record,
     },
-    /// Replace the set of partitions the consumer reads, each from a place. Gives [`Outcome::Assigned`] when every place is
-    /// known; an assignment that fails leaves nothing assigned.
+    /// Replaces the consumer's assignment. Returns [`Outcome::Assigned`] once every start offset is resolved. If it
+    /// fails, no partition is assigned.
     Assign {
-        /// The partitions.
+        /// The partitions and their start offsets.
         partitions: Vec<Assignment>,
     },
-    /// Go on reading an assigned partition from another place. Gives [`Outcome::Assigned`].
+    /// Moves the consumer's position in an assigned partition. Returns [`Outcome::Assigned`].
     Seek {
-        /// The partition and the place.
+        /// The partition and its new position.
         to: Assignment,
     },
-    /// Take records from the assigned partitions: as soon as there are some, or none after `max_wait`. One at a time.
-    /// Gives [`Outcome::Polled`]; an error of one partition fails the poll, moves no position, and is met again. Who commits by its own word
-    /// may be given [`Outcome::Rebalances`].
+    /// Reads records from the assigned partitions. Returns [`Outcome::Polled`] as soon as records are available, or
+    /// with no records after `max_wait`. Only one poll may be pending.
+    ///
+    /// An error in one partition fails the poll and moves no position, so the next poll can fail in the same way. A
+    /// group member that commits manually may get [`Outcome::Rebalances`].
     Poll {
-        /// At most this many records.
+        /// The maximum number of records to return.
         max_records: usize,
-        /// How long to wait for the first.
+        /// How long to wait for the first record.
         max_wait: Duration,
     },
-    /// Read topics as a member of a group, which shares their partitions. Takes the place of what was assigned, and ends with
-    /// [`Operation::Unsubscribe`]. Gives [`Outcome::Subscribed`] with the first share, and once it is known
-    /// where to begin in it, unless a partition has no leader for that long. What is assigned is taken away only while a poll waits.
+    /// Joins a consumer group and subscribes to topics until [`Operation::Unsubscribe`]. Replaces any manual
+    /// assignment.
+    ///
+    /// Returns [`Outcome::Subscribed`] once the first assignment has arrived and its start offsets are resolved. It
+    /// waits at most a second for those offsets, because a partition may have no leader. Partitions are revoked only
+    /// during a poll.
     Subscribe {
-        /// The topics; those that are made later, too.
+        /// The topic names. The topics need not exist yet.
         topics: Vec<String>,
-        /// The group.
+        /// The consumer group's settings.
         group: GroupConfig,
     },
-    /// Commit, for the group, how far this consumer is done. Gives [`Outcome::Committed`].
+    /// Commits offsets for the consumer group. Returns [`Outcome::Committed`].
     Commit {
-        /// Up to where; none is what polls gave so far.
-        at: Option<Vec<Done>>,
+        /// The offsets to commit. `None` commits everything that polls have returned.
+        at: Option<Vec<OffsetToCommit>>,
     },
-    /// Leave the group. Commits nothing. Gives [`Outcome::Unsubscribed`].
+    /// Leaves the consumer group without committing. Returns [`Outcome::Unsubscribed`].
     Unsubscribe {
-        /// Whether a static member (KIP-345) will not come back, so that others need not wait for it.
+        /// Whether a static member (KIP-345) leaves permanently, so that the group rebalances without waiting for it.
         for_good: bool,
     },
-    /// Find an offset. Gives [`Outcome::Offset`].
+    /// Looks up an offset. Returns [`Outcome::Offset`].
     ListOffsets {
-        /// Of which topic.
+        /// The topic name.
         topic: String,
-        /// Of which partition.
+        /// The partition index.
         partition: i32,
-        /// Which offset.
-        at: Position,
+        /// The offset to look up.
+        at: OffsetSpec,
     },
-    /// Create a topic. Gives [`Outcome::Created`].
+    /// Creates a topic. Returns [`Outcome::Created`].
     CreateTopic {
-        /// Its name.
+        /// The topic name.
         name: String,
-        /// How many partitions; -1 is the broker's default.
+        /// The number of partitions, or -1 for the broker's default.
         partitions: i32,
-        /// How many replicas of each; -1 is the broker's default.
+        /// The number of replicas per partition, or -1 for the broker's default.
         replication_factor: i16,
-        /// Its configuration, where it differs from the default.
+        /// Topic configs that override the defaults.
         configs: Vec<(String, String)>,
     },
-    /// Delete a topic. Gives [`Outcome::Deleted`].
+    /// Deletes a topic. Returns [`Outcome::Deleted`].
     DeleteTopic {
-        /// Its name.
+        /// The topic name.
         name: String,
     },
-    /// Delete a topic by its id, so that no other topic of its name is hit. Gives [`Outcome::Deleted`].
+    /// Deletes a topic by id, which cannot affect a recreated topic of the same name. Returns [`Outcome::Deleted`].
     DeleteTopicById {
-        /// Its id.
+        /// The topic id.
         id: TopicId,
     },
-    /// Change the configuration of a topic: each config gets a value, or its default if there is none. Gives [`Outcome::Altered`].
+    /// Changes topic configs. Returns [`Outcome::Altered`].
     AlterTopic {
-        /// Its name.
+        /// The topic name.
         name: String,
-        /// The configs.
+        /// The configs to change. A value of `None` restores the default.
         configs: Vec<(String, Option<String>)>,
     },
-    /// Give a topic more partitions. Gives [`Outcome::Altered`].
+    /// Adds partitions to a topic. Returns [`Outcome::Altered`].
     CreatePartitions {
-        /// Its name.
+        /// The topic name.
         name: String,
-        /// How many it is to have in all.
+        /// The new total number of partitions.
         partitions: i32,
     },
-    /// Delete the oldest records of a partition. Gives [`Outcome::RecordsDeleted`].
+    /// Deletes the oldest records of a partition. Returns [`Outcome::RecordsDeleted`].
     DeleteRecords {
-        /// Of which topic.
+        /// The topic name.
         topic: String,
-        /// Of which partition.
+        /// The partition index.
         partition: i32,
-        /// The first offset that stays; none deletes all that there is.
+        /// The new log start offset. `None` deletes all records.
         before: Option<Offset>,
     },
-    /// Ask a broker for the size of its partitions. Gives [`Outcome::Sizes`].
+    /// Reads the sizes of the partitions on a broker. Returns [`Outcome::Sizes`].
     DescribeSizes {
-        /// The broker.
+        /// The broker id.
         broker: i32,
     },
-    /// Describe the brokers, and these topics or all of them. Gives [`Outcome::Cluster`]. A topic that is missing is
-    /// described by its error, and may be created by the question if `allow_auto_topic_creation` is set.
+    /// Describes the brokers and topics. Returns [`Outcome::Cluster`].
+    ///
+    /// A missing topic is listed with an error code. If `allow_auto_topic_creation` is set, the request may create it.
     Describe {
-        /// Which topics; `None` is all, an empty list is none.
+        /// The topics to describe. `None` means all topics, and an empty list means none.
         topics: Option<Vec<String>>,
     },
-    /// Describe the members of the controller, and how far each has replicated its log. Gives [`Outcome::Quorum`].
+    /// Describes the controller quorum and each member's replication progress. Returns [`Outcome::Quorum`].
     DescribeQuorum,
-    /// Make a broker on this data directory what its number says, under new replica ids. Gives [`Outcome::Admitted`].
+    /// Admits a broker with this data directory to the cluster, under new replica ids. It replaces any earlier
+    /// directory of the same broker id. Returns [`Outcome::Admitted`].
     Admit {
-        /// The broker.
+        /// The broker id.
         node: NodeId,
-        /// Its data directory.
+        /// The id of the broker's data directory.
         directory: DirectoryId,
     },
-    /// Ask a broker for the feature level. Gives [`Outcome::Features`].
+    /// Reads the feature level from any broker. Returns [`Outcome::Features`].
     DescribeFeatures,
-    /// Raise the feature level of the cluster. Gives [`Outcome::Upgraded`].
+    /// Raises the cluster's feature level. Returns [`Outcome::Upgraded`].
     Upgrade {
         /// The new level.
         level: FeatureLevel,
     },
-    /// List the groups that a broker coordinates. Gives [`Outcome::Groups`].
+    /// Lists the consumer groups that a broker coordinates. Returns [`Outcome::Groups`].
     ListGroups {
-        /// The broker.
+        /// The broker id.
         broker: i32,
     },
-    /// Describe a group and its members. Gives [`Outcome::Group`].
+    /// Describes a consumer group and its members. Returns [`Outcome::Group`].
     DescribeGroup {
-        /// The group.
+        /// The group id.
         group: String,
     },
-    /// Read where a group stands in all partitions. Gives [`Outcome::Positions`].
+    /// Reads all committed offsets of a consumer group. Returns [`Outcome::Positions`].
     GroupPositions {
-        /// The group.
+        /// The group id.
         group: String,
     },
-    /// Set where a group stands; it must have no members. Gives [`Outcome::PositionsSet`].
+    /// Sets the committed offsets of a consumer group, which must be empty. Returns [`Outcome::PositionsSet`].
     SetGroupPositions {
-        /// The group.
+        /// The group id.
         group: String,
         /// Topic, partition, and the next offset to read.
         positions: Vec<(String, i32, Offset)>,
     },
-    /// Have a group stand nowhere in these partitions; no member may read their topics. Gives [`Outcome::PositionsSet`].
+    /// Deletes the group's committed offsets for these partitions. No member may be subscribed to their topics. Returns
+    /// [`Outcome::PositionsSet`].
     ForgetGroupPositions {
-        /// The group.
+        /// The group id.
         group: String,
-        /// Topics and partitions.
+        /// The partitions, as topic name and index.
         places: Vec<(String, i32)>,
     },
-    /// Forget a group and its positions; it must have no members. Gives [`Outcome::Deleted`].
+    /// Deletes an empty consumer group and its committed offsets. Returns [`Outcome::Deleted`].
     DeleteGroup {
-        /// The group.
+        /// The group id.
         group: String,
     },
-    /// Read the configuration of a topic or a broker. Gives [`Outcome::Configs`].
+    /// Reads the configs of a topic or broker. Returns [`Outcome::Configs`].
     DescribeConfigs {
-        /// Whose.
+        /// The topic or broker.
         resource: Resource,
     },
 }
 
-/// A partition and where to read it.
+/// A partition to consume, and where to start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assignment {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
     /// The first record to read.
-    pub from: Position,
+    pub from: OffsetSpec,
 }
 
-/// A place in a partition.
+/// Selects an offset in a partition, like Kafka's `OffsetSpec`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Position {
-    /// This offset.
+pub enum OffsetSpec {
+    /// An explicit offset.
     Offset(Offset),
-    /// The log start.
+    /// The log start offset.
     Earliest,
     /// The high watermark.
     Latest,
     /// The record with the largest timestamp (KIP-734).
     MaxTimestamp,
-    /// The first record at or after this time; the high watermark if there is none.
+    /// The first record with a timestamp at or after this one. If there is none, a consumer starts at the high
+    /// watermark.
     Timestamp(Timestamp),
 }
 
-/// Whose configuration.
+/// A resource that has configs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Resource {
-    /// A topic's.
+    /// A topic, by name.
     Topic(String),
-    /// A broker's.
+    /// A broker, by id.
     Broker(NodeId),
 }
 
 /// A record to append.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
-    /// Decides the partition where none is named.
+    /// The key. It selects the partition unless the caller specifies one.
     pub key: Option<Bytes>,
-    /// `None` is a tombstone.
+    /// The value. `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// In their order.
+    /// The headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// `None` is the wall time of the call.
+    /// The timestamp. `None` uses the wall-clock time of the call.
     pub timestamp: Option<Timestamp>,
 }
 
-/// A record that was read.
+/// A record returned by a poll.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Consumed {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// The id of the topic it was fetched from; zero if the broker was asked by name.
+    /// The topic id, or zero if the fetch identified the topic by name.
     pub topic_id: TopicId,
-    /// Its partition.
+    /// The partition index.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp, by whichever clock the topic keeps.
+    /// The create time or log append time, depending on the topic's `message.timestamp.type`.
     pub timestamp: Timestamp,
-    /// Its key.
+    /// The key.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The value. `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers in their order.
+    /// The headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
-/// Up to where a caller is done with a partition.
+/// An offset to commit for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Done {
-    /// The topic.
+pub struct OffsetToCommit {
+    /// The topic name.
     pub topic: String,
-    /// The id under which its records were given: what was done of a topic does not count for another of its name.
+    /// The [`Consumed::topic_id`] of the processed records. The offset is not committed if the topic has since been
+    /// recreated.
     pub topic_id: TopicId,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
     /// The next offset to read.
     pub next: Offset,
 }
 
-/// How far the consumer is in one assigned partition.
+/// The consumer's position in one assigned partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The offset that the next poll gives first; -1 while it is looked for.
+    /// The offset of the next record to return, or -1 while it is being looked up.
     pub position: Offset,
-    /// The high watermark of the last answer; `None` before the first.
+    /// The high watermark in the latest Fetch response, or `None` before the first.
     pub high_watermark: Option<Offset>,
 }
 
-/// A broker as its cluster describes it.
+/// A broker in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broker {
-    /// Its id.
+    /// The broker id.
     pub id: i32,
-    /// Where clients reach it.
+    /// The advertised host.
     pub host: String,
-    /// At which port.
+    /// The advertised port.
     pub port: i32,
 }
 
-/// A topic as its cluster describes it.
+/// A topic in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id; zero where the broker told none.
+    /// The topic id, or zero if the broker did not report one.
     pub id: TopicId,
-    /// [`ErrorCode::None`], or why the rest is empty.
+    /// [`ErrorCode::None`], or the reason why the topic could not be described.
     pub error: ErrorCode,
-    /// Ascending by number.
+    /// The partitions, sorted by index.
     pub partitions: Vec<Partition>,
 }
 
-/// A partition as its cluster describes it.
+/// A partition in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Partition {
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
-    /// Its leader; `None` while there is none.
+    /// The leader's broker id, or `None` if there is no leader.
     pub leader: Option<i32>,
-    /// The leader's epoch; -1 where the broker told none.
+    /// The leader epoch, or -1 if the broker did not report one.
     pub leader_epoch: i32,
-    /// The brokers that hold it.
+    /// The brokers that have a replica.
     pub replicas: Vec<i32>,
-    /// Those of them that keep up.
+    /// The brokers whose replicas are in sync.
     pub in_sync: Vec<i32>,
 }
 
-/// One key of a configuration.
+/// One config of a topic or broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value; `None` where it is secret or unset.
+    /// The value, or `None` if it is sensitive or unset.
     pub value: Option<String>,
     /// Whether it was never set, so that the default applies.
     pub is_default: bool,
 }
 
-/// What a broker holds of a partition.
+/// The size of one partition on a broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionSize {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
-    /// How many bytes its records take.
+    /// The size of the records, in bytes.
     pub bytes: i64,
-    /// Up to where it is compacted there; 0 if it is not, or the broker does not say.
+    /// The offset up to which this replica is compacted. 0 if it is not compacted or the broker does not report it.
     pub compacted_to: Offset,
-    /// How many of its bytes stand before that.
+    /// The size of the records below `compacted_to`, in bytes.
     pub compacted_bytes: i64,
 }
 
-/// What an operation gave.
+/// The result of a successful operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The record is in the log as `acks` asked.
+    /// The record was acknowledged as `acks` requires.
     Produced {
-        /// Where.
+        /// The partition that the record was appended to.
         partition: i32,
-        /// Where there; `None` if the broker did not say (`acks` 0, or a duplicate it no longer remembers exactly).
+        /// The record's offset. `None` with `acks` 0, or for a duplicate whose offset the broker no longer has.
         offset: Option<Offset>,
-        /// The timestamp the record has in the log.
+        /// The record's timestamp in the log.
         timestamp: Timestamp,
     },
-    /// The consumer reads these partitions from these offsets.
+    /// The assignment or seek has taken effect.
     Assigned {
-        /// All that is assigned.
+        /// The position in every assigned partition.
         progress: Vec<Progress>,
     },
-    /// What was read.
+    /// The result of a poll.
     Polled {
-        /// Ascending by offset within a partition.
+        /// The records, in offset order within each partition.
         records: Vec<Consumed>,
-        /// How far every assigned partition is, this poll included.
+        /// The position in every assigned partition after this poll.
         progress: Vec<Progress>,
     },
-    /// The next poll ends this generation of the group, and others may read on in its partitions: what was done is to be committed before.
+    /// The group is rebalancing, and the next poll may revoke partitions. Commit the processed records first.
     Rebalances,
-    /// The consumer is a member of its group, and reads its share.
+    /// The consumer has joined its group and received an assignment.
     Subscribed,
-    /// The group stands here now.
+    /// The offsets were committed.
     Committed {
-        /// The positions that count; those in topics that are gone do not.
+        /// The committed offsets, without those of deleted topics.
         positions: Vec<Progress>,
     },
-    /// The consumer is in no group.
+    /// The consumer has left its group.
     Unsubscribed,
-    /// What was found.
+    /// The result of an offset lookup.
     Offset {
-        /// `None` if there is no such record.
+        /// The offset, or `None` if no record matches.
         offset: Option<Offset>,
-        /// The record's timestamp, where one was asked for and found.
+        /// The record's timestamp, if the lookup was by timestamp and found a record.
         timestamp: Option<Timestamp>,
-        /// The epoch of the leader that said so; -1 where it did not tell.
+        /// The leader epoch in the response, or -1 if there was none.
         leader_epoch: i32,
     },
-    /// The topic exists now.
+    /// The topic was created.
     Created {
-        /// Its id; zero where the broker told none.
+        /// The topic id, or zero if the broker did not report one.
         id: TopicId,
     },
-    /// The topic is gone.
+    /// The topic or consumer group was deleted.
     Deleted,
-    /// The topic is what it was asked to be.
+    /// The topic's configs or partition count were changed.
     Altered,
-    /// Records are deleted.
+    /// The records were deleted.
     RecordsDeleted {
-        /// The first offset that is left.
+        /// The new log start offset.
         log_start: Offset,
     },
-    /// The partitions of a broker.
+    /// The sizes of a broker's partitions.
     Sizes {
-        /// In no order.
+        /// The partitions, in no particular order.
         partitions: Vec<PartitionSize>,
     },
-    /// The cluster.
+    /// The cluster metadata.
     Cluster {
-        /// Its id, if it has one.
+        /// The cluster id, if the broker reported one.
         cluster_id: Option<String>,
-        /// The broker to send administrative requests to; `None` while it is unknown.
+        /// The controller's broker id, or `None` if it is unknown.
         controller: Option<i32>,
-        /// Ascending by id.
+        /// The brokers, sorted by id.
         brokers: Vec<Broker>,
-        /// Ascending by name.
+        /// The topics, sorted by name.
         topics: Vec<Topic>,
     },
-    /// The members of the controller.
+    /// The state of the controller quorum.
     Quorum {
-        /// The leader; `None` while there is none.
+        /// The leader's broker id, or `None` if there is no leader.
         leader: Option<i32>,
-        /// In which epoch.
+        /// The leader epoch.
         epoch: i32,
-        /// What is committed.
+        /// The high watermark of the controller's log.
         committed: i64,
-        /// Voters first, then those that only listen, or ask to be admitted.
+        /// The voters, followed by the observers and the brokers waiting to be admitted.
         members: Vec<QuorumMember>,
     },
-    /// The broker is admitted.
+    /// The broker was admitted.
     Admitted,
-    /// What a broker says of the feature level.
+    /// The feature levels that a broker reports.
     Features {
-        /// The one in force.
+        /// The cluster's current level.
         level: FeatureLevel,
-        /// The newest that the broker knows.
+        /// The highest level that the broker supports.
         newest: FeatureLevel,
     },
-    /// The feature level is in force.
+    /// The feature level was raised.
     Upgraded,
-    /// The groups of a broker: each with its kind and state.
+    /// The consumer groups that a broker coordinates.
     Groups {
-        /// Ascending by name.
+        /// The id, protocol type and state of each group, sorted by id.
         groups: Vec<(String, String, String)>,
     },
-    /// A group.
+    /// The description of a consumer group.
     Group {
-        /// Its state, as Kafka calls it.
+        /// The group state, such as `Stable` or `Empty`.
         state: String,
-        /// What kind of group it is.
+        /// The protocol type, such as `consumer`.
         kind: String,
-        /// How its partitions are shared, if that was agreed on.
+        /// The selected assignor, or empty if there is none.
         protocol: String,
-        /// The broker that coordinates it.
+        /// The coordinator's broker id.
         coordinator: i32,
-        /// Its members.
+        /// The current members.
         members: Vec<GroupMember>,
     },
-    /// Where a group stands.
+    /// The committed offsets of a consumer group.
     Positions {
         /// Topic, partition, and the next offset to read.
         positions: Vec<(String, i32, Offset)>,
     },
-    /// The group stands where it was asked to.
+    /// The committed offsets were set or deleted.
     PositionsSet,
-    /// The configuration, in the broker's order.
+    /// The configs of a topic or broker.
     Configs {
-        /// Its keys.
+        /// The configs, in the order that the broker returned them.
         entries: Vec<ConfigEntry>,
     },
 }
@@ -551,44 +561,45 @@ pub enum Outcome {
 /// A member of a consumer group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub id: String,
-    /// Its name, if it is static.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// The name of its client.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it comes from.
+    /// The host that the member connected from.
     pub host: String,
-    /// What it reads, if it is a consumer.
+    /// The assigned partitions. Empty unless the protocol type is `consumer`.
     pub partitions: Vec<(String, i32)>,
 }
 
-/// A member of the controller, or a broker that wants to be one.
+/// A member of the controller quorum, or a broker waiting to be admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuorumMember {
-    /// The broker.
+    /// The broker id.
     pub node: i32,
-    /// Its data directory; zero where the broker that was asked does not tell.
+    /// The id of the broker's data directory, or zero if it was not reported.
     pub directory: DirectoryId,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub voter: bool,
-    /// How far its log reaches; `None` if that is not known.
+    /// The member's log end offset, if known.
     pub end: Option<i64>,
 }
 
-/// How an operation failed: the two kinds a history distinguishes.
+/// A failed operation. History checkers rely on the difference between the two variants.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// It has no effect and never will. A read always fails in this way.
+    /// The operation had no effect and never will. Reads always fail with this variant.
     Definite {
-        /// The broker's reason, or the nearest of Kafka's names for ours ([`ErrorCode::RequestTimedOut`] if time ran out).
+        /// The broker's error code, or the closest match for a client-side error, such as
+        /// [`ErrorCode::RequestTimedOut`].
         error: ErrorCode,
-        /// A sentence for people.
+        /// A human-readable explanation.
         message: String,
     },
-    /// It may have happened, may happen later, or never.
+    /// The operation may have taken effect, or may still do so.
     Unknown {
-        /// A sentence for people.
+        /// A human-readable explanation.
         why: String,
     },
 }
@@ -614,24 +625,24 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Why something that was asked for is not done yet: what a broker said of it last, or did not say, before it is tried again.
+/// The latest error of an operation that the client is still retrying.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Trouble {
-    /// The partition it is about, if it is about one.
+pub struct RetriableError {
+    /// The affected topic and partition, if any.
     pub place: Option<(String, i32)>,
-    /// The broker that was asked last, if its number is known.
+    /// The broker that the last attempt went to, if known.
     pub broker: Option<i32>,
-    /// What it said ([`ErrorCode::NetworkException`] if it said nothing).
+    /// The error code, or [`ErrorCode::NetworkException`] if no response arrived.
     pub error: ErrorCode,
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for RetriableError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.error.name())?;
         if let Some((topic, partition)) = &self.place {
             write!(f, " for {topic}/{partition}")?;
         }
-        // Brokers that are known by their address alone have no number yet.
+        // Bootstrap addresses have negative placeholder ids.
         self.broker.filter(|broker| *broker >= 0).map_or(Ok(()), |broker| write!(f, " by broker {broker}"))
     }
 }

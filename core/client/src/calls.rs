@@ -1,42 +1,42 @@
-//! Calls that take one request each: questions and orders about offsets, topics and configurations.
+//! Routes and retries admin requests, and the consumer's offset lookups.
 //!
-//! Promises that each is tried until it is answered or its time is over, and that an order that may have been carried out is
-//! never called failed. Does not know the consumer, which asks for offsets here too.
+//! Each call is retried until it gets a final response or the delivery timeout expires. A mutation that may have been
+//! applied never fails with [`Failure::Definite`].
 
 use std::collections::BTreeMap;
 
 use super::admin::{self, AdminRequest};
-use super::api::{CallId, Config, Effect, Failure, Outcome, Resource, Trouble};
-use super::connections::{Ask, Channel, Connections, Lost, Node, Outgoing};
+use super::api::{CallId, Config, Effect, Failure, Outcome, Resource, RetriableError};
+use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::groups;
-use super::metadata::{Metadata, Turn};
+use super::metadata::{BrokerRotation, Metadata};
 use super::replies::AdminReply;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
 
-/// Where a call comes from.
+/// The recipient of a call's result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Owner {
-    /// The caller.
+    /// The user of the client.
     Caller(CallId),
-    /// The consumer, under a number of its own.
+    /// The consumer, with the id of its offset lookup.
     Consumer(u64),
 }
 
 #[derive(Debug)]
 struct Call {
     owner: Owner,
-    what: AdminRequest,
+    request: AdminRequest,
     deadline: Instant,
     not_before: Instant,
     in_flight: bool,
-    /// An order that may have been carried out.
-    doubtful: bool,
+    /// Whether an earlier attempt of this mutation may have been applied.
+    maybe_applied: bool,
     last_error: Option<(ErrorCode, String)>,
-    /// The broker that was asked last.
+    /// The broker that the last attempt went to.
     node: Option<Node>,
-    /// The one that coordinates the group it is about, once that is known.
+    /// The coordinator of the request's consumer group, once it is known.
     coordinator: Option<Node>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Calls {
     retry_backoff: Duration,
     calls: BTreeMap<u64, Call>,
     last: u64,
-    turn: Turn,
+    rotation: BrokerRotation,
 }
 
 impl Calls {
@@ -58,19 +58,19 @@ impl Calls {
             retry_backoff: config.retry_backoff,
             calls: BTreeMap::new(),
             last: 0,
-            turn: Turn::new(&mut Rng::stream(config.seed, &[super::STREAM_CALLS])),
+            rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_CALLS])),
         }
     }
 
-    pub(super) fn begin(&mut self, now: Instant, owner: Owner, what: AdminRequest) {
+    pub(super) fn begin(&mut self, now: Instant, owner: Owner, request: AdminRequest) {
         self.last += 1;
         let call = Call {
             owner,
-            what,
+            request,
             deadline: now + self.timeout,
             not_before: now,
             in_flight: false,
-            doubtful: false,
+            maybe_applied: false,
             last_error: None,
             node: None,
             coordinator: None,
@@ -78,10 +78,10 @@ impl Calls {
         self.calls.insert(self.last, call);
     }
 
-    /// Drops what the consumer does not want to know any more.
-    pub(super) fn forget(&mut self, mut awaits: impl FnMut(u64) -> bool) {
+    /// Drops the offset lookups that the consumer no longer needs.
+    pub(super) fn cancel_lookups(&mut self, mut awaits: impl FnMut(u64) -> bool) {
         self.calls.retain(|_, call| match call.owner {
-            Owner::Consumer(question) => awaits(question),
+            Owner::Consumer(lookup_id) => awaits(lookup_id),
             Owner::Caller(_) => true,
         });
     }
@@ -94,68 +94,68 @@ impl Calls {
         done: &mut Vec<(Owner, Result<Outcome, Failure>)>,
         out: &mut Vec<Effect>,
     ) {
-        let late: Vec<u64> =
+        let expired: Vec<u64> =
             self.calls.iter().filter(|(_, call)| now >= call.deadline).map(|(number, _)| *number).collect();
-        for number in late {
+        for number in expired {
             if let Some(call) = self.calls.remove(&number) {
-                done.push(call.give_up());
+                done.push(call.time_out());
             }
         }
         for (number, call) in &mut self.calls {
             if call.in_flight || now < call.not_before {
                 continue;
             }
-            let leader = match call.what.partition() {
+            let leader = match call.request.partition() {
                 None => None,
                 Some((topic, partition)) => match metadata.leader(now, topic, partition) {
                     Some(leader) => Some(leader),
                     None => continue,
                 },
             };
-            let asked = call.what.broker().or(call.coordinator);
-            let node = match (&call.what, leader) {
+            let target = call.request.broker().or(call.coordinator);
+            let node = match (&call.request, leader) {
                 (_, Some((node, _))) => Some(node).filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
-                _ if asked.is_some_and(|node| !metadata.knows_broker(node)) => {
-                    metadata.is_stale();
+                _ if target.is_some_and(|node| !metadata.knows_broker(node)) => {
+                    metadata.mark_stale();
                     None
                 }
-                _ if asked.is_some() => asked.filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
+                _ if target.is_some() => target.filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
                 (AdminRequest::Configs { resource: Resource::Broker(id) }, None)
                     if metadata.knows_broker(id.0 as Node) =>
                 {
                     Some(id.0 as Node).filter(|node| net.ready(now, *node, Channel::Main, out))
                 }
-                (what, None) if what.is_for_controller() => {
+                (request, None) if request.is_for_controller() => {
                     let controller = metadata.controller();
                     if controller.is_none() {
-                        // Any broker will do for now; new metadata will name the controller.
-                        metadata.is_stale();
+                        // Use any broker until a metadata refresh names the controller.
+                        metadata.mark_stale();
                     }
                     // An unreachable broker may no longer be the controller.
                     controller
                         .filter(|controller| metadata.reach(now, net, *controller, Channel::Main, out))
-                        .or_else(|| self.turn.pick(now, net, out))
+                        .or_else(|| self.rotation.pick(now, net, out))
                 }
-                (_, None) => self.turn.pick(now, net, out),
+                (_, None) => self.rotation.pick(now, net, out),
             };
             let Some(node) = node else { continue };
             let epoch = leader.map_or(-1, |(_, epoch)| epoch);
-            let body = match call.what.group().filter(|_| call.coordinator.is_none()) {
-                Some(group) => groups::find(group),
-                None => admin::request(&call.what, epoch, self.request_timeout),
+            let body = match call.request.group().filter(|_| call.coordinator.is_none()) {
+                Some(group) => groups::find_coordinator(group),
+                None => admin::to_body(&call.request, epoch, self.request_timeout),
             };
             call.in_flight = true;
             call.node = Some(node);
-            let version_max = match &call.what {
+            let version_max = match &call.request {
                 AdminRequest::Group(request) => groups::version_max(request),
                 _ => i16::MAX,
             };
             let request = Outgoing { version_max, ..Outgoing::new(body) };
-            net.send(now, (node, Channel::Main), Ask::Call(*number), request, out);
+            net.send(now, (node, Channel::Main), RequestTag::Call(*number), request, out);
         }
     }
 
-    pub(super) fn answered(
+    pub(super) fn on_result(
         &mut self,
         now: Instant,
         number: u64,
@@ -168,42 +168,42 @@ impl Calls {
             return;
         };
         call.in_flight = false;
-        let said = match result {
+        let reply = match result {
             Ok(body) => {
                 if let ResponseBody::Metadata(response) = &body {
-                    metadata.learn(now, response, net, out);
+                    metadata.update(now, response, net, out);
                 }
                 match body {
-                    ResponseBody::FindCoordinator(told) => match groups::found(&told) {
+                    ResponseBody::FindCoordinator(response) => match groups::coordinator_of(&response) {
                         Ok(node) => {
                             call.coordinator = Some(node);
                             return;
                         }
                         Err(reply) => reply,
                     },
-                    body => admin::said(&call.what, &body),
+                    body => admin::interpret(&call.request, &body),
                 }
             }
             Err(lost @ Lost::Connection(_)) => {
-                AdminReply::Again { error: ErrorCode::NetworkException, message: lost.to_string(), doubtful: true }
+                AdminReply::Retry { error: ErrorCode::NetworkException, message: lost.to_string(), maybe_applied: true }
             }
-            Err(lost @ Lost::Unsupported(_)) => AdminReply::Refused(ErrorCode::UnsupportedVersion, lost.to_string()),
+            Err(lost @ Lost::Unsupported(_)) => AdminReply::Rejected(ErrorCode::UnsupportedVersion, lost.to_string()),
         };
-        let outcome = match said {
+        let outcome = match reply {
             AdminReply::Done(Outcome::Group { state, kind, protocol, members, .. }) => {
                 let coordinator = call.coordinator.unwrap_or(-1);
                 Ok(Outcome::Group { state, kind, protocol, coordinator, members })
             }
             AdminReply::Done(outcome) => Ok(outcome),
-            // It may be our own earlier attempt that stands in the way.
-            AdminReply::Refused(_, message) if call.doubtful => Err(Failure::unknown(message)),
-            AdminReply::Refused(error, message) => Err(Failure::Definite { error, message }),
-            AdminReply::Again { error, message, doubtful } => {
-                call.doubtful |= doubtful && call.what.is_order();
+            // The rejection may be the result of an earlier attempt that succeeded, as with TOPIC_ALREADY_EXISTS.
+            AdminReply::Rejected(_, message) if call.maybe_applied => Err(Failure::unknown(message)),
+            AdminReply::Rejected(error, message) => Err(Failure::Definite { error, message }),
+            AdminReply::Retry { error, message, maybe_applied } => {
+                call.maybe_applied |= maybe_applied && call.request.is_mutation();
                 call.last_error = Some((error, message));
                 call.not_before = now + self.retry_backoff;
                 call.coordinator = None;
-                metadata.is_stale();
+                metadata.mark_stale();
                 return;
             }
         };
@@ -212,16 +212,16 @@ impl Calls {
         }
     }
 
-    /// Calls that were not answered to the purpose, and why.
-    pub(super) fn troubles(&self) -> impl Iterator<Item = Trouble> {
+    /// Returns the last error of each call that is being retried.
+    pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
         self.calls.values().filter_map(|call| {
             let (error, _) = call.last_error.as_ref()?;
-            let place = call.what.partition().map(|(topic, partition)| (topic.to_owned(), partition));
-            Some(Trouble { place, broker: call.node, error: *error })
+            let tp = call.request.partition().map(|(topic, partition)| (topic.to_owned(), partition));
+            Some(RetriableError { place: tp, broker: call.node, error: *error })
         })
     }
 
-    /// The next moment at which something here changes by itself, after `now`.
+    /// Returns the earliest timeout or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let calls = self.calls.values();
         calls.flat_map(|call| [call.deadline, call.not_before]).filter(|at| *at > now).min()
@@ -229,12 +229,12 @@ impl Calls {
 }
 
 impl Call {
-    fn give_up(self) -> (Owner, Result<Outcome, Failure>) {
+    fn time_out(self) -> (Owner, Result<Outcome, Failure>) {
         let (error, why) = match self.last_error {
             Some((error, why)) => (error, format!("no broker answered in time; the last reason was: {why}")),
             None => (ErrorCode::RequestTimedOut, "no broker answered in time".to_owned()),
         };
-        let failure = if self.doubtful || (self.in_flight && self.what.is_order()) {
+        let failure = if self.maybe_applied || (self.in_flight && self.request.is_mutation()) {
             Failure::unknown(why)
         } else {
             Failure::definite(error, why)

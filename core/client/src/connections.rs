@@ -1,8 +1,8 @@
-//! Connections to brokers: made on demand, begun with ApiVersions, closed when an answer is late or wrong.
+//! Broker connections. They are opened on demand, start with ApiVersions, and are closed when a response is late or
+//! invalid.
 //!
-//! Promises that every request that was sent is answered once, by its response or by [`Lost`], in the order of sending within a
-//! connection; that what a broker sends cannot do more than cost its connection; that a failing broker is asked at growing
-//! intervals. Does not know what the requests are about, nor which broker leads a partition.
+//! Every request that expects a response gets exactly one result, either the response or [`Lost`], in send order per
+//! connection. Invalid bytes from a broker affect only that connection. Reconnects use exponential backoff.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -20,10 +20,11 @@ use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
 
-/// A broker's id; negative ones are the bootstrap addresses, whose broker ids are not known yet.
+/// A broker id. Negative values are placeholders for the bootstrap addresses.
 pub(super) type Node = i32;
 
-/// Which of a broker's connections. Answers come in line, so fetches and members of groups that wait would hold back everything behind them.
+/// One of the connections to a broker. Responses arrive in order, so Fetch and group requests, which can wait at the
+/// broker, have their own connections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Channel {
     Main,
@@ -31,43 +32,43 @@ pub(super) enum Channel {
     Group,
 }
 
-/// What was asked for a group; one of each is under way at a time.
+/// The kind of a consumer group request. At most one of each kind is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Question {
-    Find,
+pub(super) enum GroupApi {
+    FindCoordinator,
     Join,
     Sync,
     Heartbeat,
     Leave,
-    Positions,
+    OffsetFetch,
     Commit,
 }
 
-/// Which part of the client sent a request, and for what.
+/// Routes a response to the component that sent the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Ask {
+pub(super) enum RequestTag {
     Versions,
     Metadata,
     ProducerId,
     Produce(u64),
     Fetch(u64),
     Call(u64),
-    Group(Question, u64),
+    Group(GroupApi, u64),
 }
 
-/// Why there is no response.
+/// The reason why a request got no response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Lost {
-    /// The request may have been carried out.
+    /// The connection failed. The broker may have processed the request.
     Connection(String),
-    /// The broker does not serve the API in a version we speak; nothing was sent.
+    /// The client and broker have no version of this API in common. The request was not sent.
     Unsupported(ApiKey),
 }
 
 impl fmt::Display for Lost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Connection(why) => f.write_str(why),
+            Self::Connection(reason) => f.write_str(reason),
             Self::Unsupported(api) => {
                 write!(
                     f,
@@ -78,10 +79,10 @@ impl fmt::Display for Lost {
     }
 }
 
-/// What became of a request.
+/// The response to a request, or the reason why there is none.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
-    pub(super) ask: Ask,
+pub(super) struct RequestResult {
+    pub(super) tag: RequestTag,
     pub(super) result: Result<ResponseBody, Lost>,
 }
 
@@ -90,7 +91,7 @@ struct Sent {
     correlation_id: i32,
     api_key: ApiKey,
     api_version: i16,
-    ask: Ask,
+    tag: RequestTag,
     deadline: Instant,
 }
 
@@ -105,17 +106,17 @@ struct Stream {
 enum State {
     Idle,
     Connecting { conn: u64, deadline: Instant },
-    Greeting { conn: u64, stream: Stream },
+    Negotiating { conn: u64, stream: Stream },
     Ready { conn: u64, stream: Stream, versions: BTreeMap<ApiKey, (i16, i16)> },
 }
 
 #[derive(Debug)]
 struct Connection {
     state: State,
-    /// Failures since the last useful answer.
+    /// Failures since the last response other than the ApiVersions handshake.
     failures: u32,
     not_before: Instant,
-    /// A request was held back because of `not_before`.
+    /// Whether a request is waiting for the backoff to end.
     wanted: bool,
 }
 
@@ -130,7 +131,7 @@ pub(super) struct Connections {
     addresses: BTreeMap<Node, (String, u16)>,
     connections: BTreeMap<(Node, Channel), Connection>,
     by_conn: BTreeMap<u64, (Node, Channel)>,
-    answers: VecDeque<Answer>,
+    results: VecDeque<RequestResult>,
 }
 
 impl Connections {
@@ -146,11 +147,11 @@ impl Connections {
             addresses: bootstrap.map(|(i, address)| (-1 - i as i32, address.clone())).collect(),
             connections: BTreeMap::new(),
             by_conn: BTreeMap::new(),
-            answers: VecDeque::new(),
+            results: VecDeque::new(),
         }
     }
 
-    /// Takes the brokers that the cluster has now. One that moved is connected to anew.
+    /// Replaces the list of brokers. Closes the connections to brokers that were removed or changed their address.
     pub(super) fn set_brokers(&mut self, now: Instant, brokers: &BTreeMap<Node, (String, u16)>, out: &mut Vec<Effect>) {
         let moved: Vec<Node> = (self.addresses.iter())
             .filter(|(node, address)| **node >= 0 && brokers.get(node) != Some(address))
@@ -166,8 +167,8 @@ impl Connections {
         self.addresses.extend(brokers.iter().map(|(node, address)| (*node, address.clone())));
     }
 
-    /// The brokers to choose from if any broker can answer: the known ones; while none of them answers, the bootstrap addresses
-    /// too.
+    /// Returns the candidates for a request that any broker can serve. They include the bootstrap addresses only while
+    /// every known broker is failing.
     pub(super) fn candidates(&self) -> Vec<Node> {
         let failing = |node: &Node| self.is_failing(*node, Channel::Main);
         let known = self.addresses.keys().filter(|node| **node >= 0);
@@ -179,12 +180,13 @@ impl Connections {
         matches!(self.connections.get(&(node, channel)), Some(Connection { state: State::Ready { .. }, .. }))
     }
 
-    /// Whether the last attempt to reach or ask the broker failed.
+    /// Whether the last connection attempt or request failed.
     pub(super) fn is_failing(&self, node: Node, channel: Channel) -> bool {
         self.connections.get(&(node, channel)).is_some_and(|connection| connection.failures > 0)
     }
 
-    /// Whether requests can be sent. If not, sees to it that they can be as soon as may be.
+    /// Returns whether the connection is ready for requests. If it is closed, starts connecting once the backoff has
+    /// passed.
     pub(super) fn ready(&mut self, now: Instant, node: Node, channel: Channel, out: &mut Vec<Effect>) -> bool {
         let Some((host, port)) = self.addresses.get(&node) else {
             return false;
@@ -197,7 +199,7 @@ impl Connections {
         });
         match connection.state {
             State::Ready { .. } => true,
-            State::Connecting { .. } | State::Greeting { .. } => false,
+            State::Connecting { .. } | State::Negotiating { .. } => false,
             State::Idle if now < connection.not_before => {
                 connection.wanted = true;
                 false
@@ -214,42 +216,42 @@ impl Connections {
         }
     }
 
-    /// Sends a request over a connection that is ready, in the newest version both sides speak, up to `version_max`. An answer
-    /// may take `patience` longer than usual. Says whether the request went out; if not, [`Lost`] is the answer.
+    /// Sends a request on a ready connection, in the highest version up to `version_max` that both sides support.
+    ///
+    /// Returns whether it was sent. If not, a [`Lost`] result is queued for it.
     pub(super) fn send(
         &mut self,
         now: Instant,
         to: (Node, Channel),
-        ask: Ask,
+        tag: RequestTag,
         request: Outgoing,
         out: &mut Vec<Effect>,
     ) -> bool {
         let api_key = request.body.api_key();
         let Some(Connection { state: State::Ready { conn, stream, versions }, .. }) = self.connections.get_mut(&to)
         else {
-            let why = "the connection was gone before the request was sent".to_owned();
-            self.answers.push_back(Answer { ask, result: Err(Lost::Connection(why)) });
+            let reason = "the connection was gone before the request was sent".to_owned();
+            self.results.push_back(RequestResult { tag, result: Err(Lost::Connection(reason)) });
             return false;
         };
         let version = (versions.get(&api_key)).map(|(low, high)| (*low, (*high).min(request.version_max)));
         let Some((_, api_version)) = version.filter(|(low, high)| low <= high) else {
-            self.answers.push_back(Answer { ask, result: Err(Lost::Unsupported(api_key)) });
+            self.results.push_back(RequestResult { tag, result: Err(Lost::Unsupported(api_key)) });
             return false;
         };
-        let deadline = now + self.request_timeout + request.patience;
-        let answered = request.answered.then_some((ask, deadline));
-        let bytes = stream.send(&self.client_id, api_key, api_version, &request.body, answered);
+        let deadline = now + self.request_timeout + request.extra_timeout;
+        let expects_response = request.expects_response.then_some((tag, deadline));
+        let bytes = stream.send(&self.client_id, api_key, api_version, &request.body, expects_response);
         out.push(Effect::Transmit { conn: *conn, bytes });
         true
     }
 
-    /// The next answer, if one is there.
-    pub(super) fn next_answer(&mut self) -> Option<Answer> {
-        self.answers.pop_front()
+    pub(super) fn next_result(&mut self) -> Option<RequestResult> {
+        self.results.pop_front()
     }
 
-    pub(super) fn has_answers(&self) -> bool {
-        !self.answers.is_empty()
+    pub(super) fn has_results(&self) -> bool {
+        !self.results.is_empty()
     }
 
     pub(super) fn connected(&mut self, now: Instant, conn: u64, out: &mut Vec<Effect>) {
@@ -261,8 +263,8 @@ impl Connections {
         }
         let mut stream = Stream::default();
         let version = *ApiKey::ApiVersions.served().end();
-        let bytes = stream.greet(&self.client_id, version, now + self.request_timeout);
-        connection.state = State::Greeting { conn, stream };
+        let bytes = stream.send_api_versions(&self.client_id, version, now + self.request_timeout);
+        connection.state = State::Negotiating { conn, stream };
         out.push(Effect::Transmit { conn, bytes });
     }
 
@@ -270,19 +272,19 @@ impl Connections {
         let Some(key) = self.by_conn.get(&conn).copied() else {
             return;
         };
-        if let Some(Connection { state: State::Greeting { stream, .. } | State::Ready { stream, .. }, .. }) =
+        if let Some(Connection { state: State::Negotiating { stream, .. } | State::Ready { stream, .. }, .. }) =
             self.connections.get_mut(&key)
         {
             stream.reader.feed(bytes);
         }
-        if let Err(why) = self.read(now, key, out) {
-            self.drop_connection(now, key, &why, out);
+        if let Err(reason) = self.read(now, key, out) {
+            self.drop_connection(now, key, &reason, out);
         }
     }
 
     fn read(&mut self, now: Instant, key: (Node, Channel), out: &mut Vec<Effect>) -> Result<(), String> {
         while let Some(connection) = self.connections.get_mut(&key) {
-            let (State::Greeting { stream, .. } | State::Ready { stream, .. }) = &mut connection.state else {
+            let (State::Negotiating { stream, .. } | State::Ready { stream, .. }) = &mut connection.state else {
                 return Err("bytes came before the connection stood".to_owned());
             };
             let frame = stream.reader.next_frame().map_err(|e| format!("the broker sent a frame we refuse: {e}"))?;
@@ -293,14 +295,20 @@ impl Connections {
             if response.correlation_id != first.correlation_id {
                 return Err("the broker answered out of turn".to_owned());
             }
-            let ask = stream.in_flight.pop_front().map(|sent| (sent.ask, sent.api_version));
-            match (response.body, ask) {
-                (ResponseBody::ApiVersions(versions), Some((Ask::Versions, asked))) => {
-                    connection.greeted(&self.client_id, &versions, asked, now + self.request_timeout, out)?;
+            let tag = stream.in_flight.pop_front().map(|sent| (sent.tag, sent.api_version));
+            match (response.body, tag) {
+                (ResponseBody::ApiVersions(versions), Some((RequestTag::Versions, requested_version))) => {
+                    connection.on_api_versions(
+                        &self.client_id,
+                        &versions,
+                        requested_version,
+                        now + self.request_timeout,
+                        out,
+                    )?;
                 }
-                (body, Some((ask, _))) => {
+                (body, Some((tag, _))) => {
                     connection.failures = 0;
-                    self.answers.push_back(Answer { ask, result: Ok(body) });
+                    self.results.push_back(RequestResult { tag, result: Ok(body) });
                 }
                 (_, None) => return Ok(()),
             }
@@ -310,11 +318,11 @@ impl Connections {
 
     pub(super) fn disconnected(&mut self, now: Instant, conn: u64) {
         if let Some(key) = self.by_conn.get(&conn).copied() {
-            self.fail_line(now, key, "the connection was lost");
+            self.reset(now, key, "the connection was lost");
         }
     }
 
-    /// Gives up what is late.
+    /// Closes the connections on which a connect or a request has timed out.
     pub(super) fn expire(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let late: Vec<(Node, Channel)> = (self.connections.iter())
             .filter(|(_, connection)| connection.deadline().is_some_and(|deadline| deadline <= now))
@@ -325,7 +333,7 @@ impl Connections {
         }
     }
 
-    /// The next moment after `now` at which something here is late, or can be tried again.
+    /// Returns the earliest timeout or end of a backoff after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let late = self.connections.values().filter_map(Connection::deadline);
         let forgets = self.mutants.planted(Mutant::BackoffForgotten);
@@ -337,52 +345,53 @@ impl Connections {
         late.chain(again).filter(|at| *at > now).min()
     }
 
-    fn drop_connection(&mut self, now: Instant, key: (Node, Channel), why: &str, out: &mut Vec<Effect>) {
-        if let Some(conn) = self.fail_line(now, key, why) {
+    fn drop_connection(&mut self, now: Instant, key: (Node, Channel), reason: &str, out: &mut Vec<Effect>) {
+        if let Some(conn) = self.reset(now, key, reason) {
             out.push(Effect::Disconnect { conn });
         }
     }
 
-    /// Forgets a connection and answers what was in flight on it.
-    fn fail_line(&mut self, now: Instant, key: (Node, Channel), why: &str) -> Option<u64> {
+    /// Marks a connection as closed and fails its requests in flight. Returns its id if it was open.
+    fn reset(&mut self, now: Instant, key: (Node, Channel), reason: &str) -> Option<u64> {
         let connection = self.connections.get_mut(&key)?;
         let (conn, stream, was_ready) = match std::mem::replace(&mut connection.state, State::Idle) {
             State::Idle => return None,
             State::Connecting { conn, .. } => (conn, Stream::default(), false),
-            State::Greeting { conn, stream } => (conn, stream, false),
+            State::Negotiating { conn, stream } => (conn, stream, false),
             State::Ready { conn, stream, .. } => (conn, stream, true),
         };
         self.by_conn.remove(&conn);
-        // A broker may close a connection that has nothing to do; that is no failure.
-        let quiet = was_ready && stream.in_flight.is_empty();
-        if !quiet {
+        // Brokers may close idle connections, so that does not count as a failure.
+        let was_idle = was_ready && stream.in_flight.is_empty();
+        if !was_idle {
             connection.failures = connection.failures.saturating_add(1);
             let doubled = self.retry_backoff.0.saturating_mul(1 << (connection.failures - 1).min(10));
             let backoff = doubled.min(limits::BACKOFF_MAX.0).max(self.retry_backoff.0);
             connection.not_before = now + Duration(backoff) + Duration(self.rng.below(backoff / 4 + 1));
         }
         for sent in stream.in_flight {
-            if sent.ask != Ask::Versions {
-                self.answers.push_back(Answer { ask: sent.ask, result: Err(Lost::Connection(why.to_owned())) });
+            if sent.tag != RequestTag::Versions {
+                self.results
+                    .push_back(RequestResult { tag: sent.tag, result: Err(Lost::Connection(reason.to_owned())) });
             }
         }
         Some(conn)
     }
 }
 
-/// A request on its way.
+/// A request to send. `extra_timeout` extends the request timeout by the time that the broker may hold the request.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) body: RequestBody,
-    pub(super) patience: Duration,
+    pub(super) extra_timeout: Duration,
     pub(super) version_max: i16,
-    /// Whether a response will come at all (a produce with `acks` 0 has none).
-    pub(super) answered: bool,
+    /// False for a Produce request with `acks` 0.
+    pub(super) expects_response: bool,
 }
 
 impl Outgoing {
     pub(super) fn new(body: impl Into<RequestBody>) -> Self {
-        Self { body: body.into(), patience: Duration::ZERO, version_max: i16::MAX, answered: true }
+        Self { body: body.into(), extra_timeout: Duration::ZERO, version_max: i16::MAX, expects_response: true }
     }
 }
 
@@ -391,47 +400,47 @@ impl Connection {
         match &self.state {
             State::Idle => None,
             State::Connecting { deadline, .. } => Some(*deadline),
-            State::Greeting { stream, .. } | State::Ready { stream, .. } => {
+            State::Negotiating { stream, .. } | State::Ready { stream, .. } => {
                 stream.in_flight.iter().map(|sent| sent.deadline).min()
             }
         }
     }
 
-    fn greeted(
+    fn on_api_versions(
         &mut self,
         client_id: &str,
-        answer: &ApiVersionsResponse,
-        asked: i16,
+        response: &ApiVersionsResponse,
+        requested_version: i16,
         deadline: Instant,
         out: &mut Vec<Effect>,
     ) -> Result<(), String> {
-        let State::Greeting { conn, stream } = &mut self.state else {
+        let State::Negotiating { conn, stream } = &mut self.state else {
             return Err("the broker told its versions twice".to_owned());
         };
         let mut versions = BTreeMap::new();
         for (ours, ..) in SUPPORTED {
-            for theirs in answer.api_keys.iter().filter(|theirs| theirs.api_key == ours.code()) {
-                let low = theirs.min_version.max(*ours.served().start());
-                let high = theirs.max_version.min(*ours.served().end());
+            for entry in response.api_keys.iter().filter(|entry| entry.api_key == ours.code()) {
+                let low = entry.min_version.max(*ours.served().start());
+                let high = entry.max_version.min(*ours.served().end());
                 if low <= high {
                     versions.insert(*ours, (low, high));
                 }
             }
         }
-        if answer.error_code == ErrorCode::UnsupportedVersion.code() {
-            // KIP-511: the broker lists the versions of ApiVersions that it speaks.
+        if response.error_code == ErrorCode::UnsupportedVersion.code() {
+            // KIP-511: the response lists the ApiVersions versions that the broker supports.
             let best = versions.get(&ApiKey::ApiVersions).map_or(0, |(_, high)| *high);
-            if best >= asked {
+            if best >= requested_version {
                 return Err("the broker refuses every version of ApiVersions".to_owned());
             }
-            let bytes = stream.greet(client_id, best, deadline);
+            let bytes = stream.send_api_versions(client_id, best, deadline);
             out.push(Effect::Transmit { conn: *conn, bytes });
             return Ok(());
         }
-        if answer.error_code != 0 {
-            return Err(format!("the broker refused ApiVersions with error {}", answer.error_code));
+        if response.error_code != 0 {
+            return Err(format!("the broker refused ApiVersions with error {}", response.error_code));
         }
-        if let State::Greeting { conn, stream } = std::mem::replace(&mut self.state, State::Idle) {
+        if let State::Negotiating { conn, stream } = std::mem::replace(&mut self.state, State::Idle) {
             self.state = State::Ready { conn, stream, versions };
         }
         Ok(())
@@ -439,12 +448,12 @@ impl Connection {
 }
 
 impl Stream {
-    fn greet(&mut self, client_id: &str, version: i16, deadline: Instant) -> Vec<Bytes> {
+    fn send_api_versions(&mut self, client_id: &str, version: i16, deadline: Instant) -> Vec<Bytes> {
         let body = RequestBody::ApiVersions(ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
         });
-        self.send(client_id, ApiKey::ApiVersions, version, &body, Some((Ask::Versions, deadline)))
+        self.send(client_id, ApiKey::ApiVersions, version, &body, Some((RequestTag::Versions, deadline)))
     }
 
     fn send(
@@ -453,12 +462,12 @@ impl Stream {
         api_key: ApiKey,
         api_version: i16,
         body: &RequestBody,
-        answered: Option<(Ask, Instant)>,
+        expects_response: Option<(RequestTag, Instant)>,
     ) -> Vec<Bytes> {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id = self.next_correlation_id.wrapping_add(1);
-        if let Some((ask, deadline)) = answered {
-            self.in_flight.push_back(Sent { correlation_id, api_key, api_version, ask, deadline });
+        if let Some((tag, deadline)) = expects_response {
+            self.in_flight.push_back(Sent { correlation_id, api_key, api_version, tag, deadline });
         }
         let client_id = Some(client_id.to_owned());
         encode_request(&RequestHeader { api_key, api_version, correlation_id, client_id }, body)

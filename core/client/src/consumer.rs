@@ -1,40 +1,41 @@
-//! The consumer: assigned partitions, their positions, and records fetched ahead of the caller.
+//! The consumer's assigned partitions, positions and prefetched records.
 //!
-//! Promises that records of a partition are given in the order of their offsets, each once, from the position on, and that a
-//! position changes only by what was given or by the caller's word: an offset out of range is an error, not a jump. Does not
-//! know how a group shares its partitions, nor connections.
+//! Each partition's records are returned once and in offset order. A position changes only when a poll passes it or the
+//! caller seeks, so an out-of-range offset is an error and never a silent reset. Group membership is in
+//! [`super::group`].
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::admin::AdminRequest;
-use super::api::{Assignment, CallId, Config, Consumed, Failure, Outcome, Position, Progress, Trouble};
+use super::api::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Outcome, Progress, RetriableError};
 use super::calls::Owner;
 use super::decode::{Fetched, decode};
-use super::producer::{Completion, Place};
+use super::producer::{Completion, TopicPartition};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::messages::PartitionData;
 use tidelog_protocol::time::{Duration, Instant};
 
-/// The position of a partition whose offset is still looked for.
+/// The position of a partition whose start offset is still being looked up.
 pub(super) const UNKNOWN: Offset = Offset(-1);
 
 /// One assigned partition.
 ///
-/// - `position` is what the caller gets next; `fetched`, never below it, is what is fetched next; `ahead` is between them.
-/// - A fetch in flight belongs to one `life`; a seek begins another.
+/// - `position` is the next offset to return, and `fetched` is the next offset to fetch. `buffered` holds the records
+///   between them.
+/// - A seek starts a new `incarnation`, so that responses to earlier fetches are ignored.
 #[derive(Debug)]
-struct Reading {
-    life: u64,
+struct PartitionState {
+    incarnation: u64,
     position: i64,
     fetched: i64,
-    ahead: VecDeque<Consumed>,
+    buffered: VecDeque<Consumed>,
     high_watermark: Option<Offset>,
     error: Option<Failure>,
     in_flight: bool,
     retry_at: Instant,
-    /// What came of the last fetch, if that is to be tried again.
-    trouble: Option<(i32, ErrorCode)>,
+    /// The broker and error of the last fetch, if it will be retried.
+    last_error: Option<(i32, ErrorCode)>,
 }
 
 #[derive(Debug)]
@@ -44,49 +45,48 @@ struct Poll {
     deadline: Instant,
 }
 
-/// A partition that is to be read from an offset that is not known yet.
+/// A start offset that must be resolved with ListOffsets.
 #[derive(Debug)]
-struct Sought {
-    at: Position,
-    by: Seeker,
-    /// The number of the question under way.
-    asked: Option<u64>,
+struct OffsetLookup {
+    at: OffsetSpec,
+    requester: Requester,
+    /// The id of the request in flight.
+    in_flight_id: Option<u64>,
     retry_at: Instant,
-    /// Why there will be no offset unless somebody does something, until a poll tells.
+    /// A non-retriable error for the next poll to report.
     error: Option<Failure>,
 }
 
-/// For whom an offset is looked for.
+/// The origin of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Seeker {
-    /// The group, which wants the others read meanwhile, and this one as soon as its offset is found.
+enum Requester {
+    /// A group assignment. Each partition is consumed as soon as its own offset is known.
     Group,
-    /// A caller, who waits for all of them.
+    /// An `Assign` call, which completes when all its offsets are known.
     Assign(CallId),
     Seek(CallId),
 }
 
-/// What to ask a leader for.
+/// A partition and offset to fetch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Wanted {
-    pub(super) place: Place,
-    pub(super) life: u64,
+pub(super) struct FetchTarget {
+    pub(super) tp: TopicPartition,
+    pub(super) incarnation: u64,
     pub(super) offset: i64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Consumer {
     retry_backoff: Duration,
-    assigned: BTreeMap<Place, Reading>,
-    /// The partition that was served last: the others come first.
-    served: Option<Place>,
-    last_life: u64,
+    assigned: BTreeMap<TopicPartition, PartitionState>,
+    /// The partition whose records were returned last. The next poll starts after it, for fairness.
+    served: Option<TopicPartition>,
+    last_incarnation: u64,
     poll: Option<Poll>,
-    sought: BTreeMap<Place, Sought>,
-    /// What was asked for and not answered; some of it is not sought any more.
-    questions: BTreeMap<u64, Place>,
-    last_question: u64,
+    lookups: BTreeMap<TopicPartition, OffsetLookup>,
+    /// The ListOffsets requests in flight, including those whose lookup was cancelled.
+    lookup_requests: BTreeMap<u64, TopicPartition>,
+    last_lookup_id: u64,
 }
 
 impl Consumer {
@@ -95,15 +95,15 @@ impl Consumer {
             retry_backoff: config.retry_backoff,
             assigned: BTreeMap::new(),
             served: None,
-            last_life: 0,
+            last_incarnation: 0,
             poll: None,
-            sought: BTreeMap::new(),
-            questions: BTreeMap::new(),
-            last_question: 0,
+            lookups: BTreeMap::new(),
+            lookup_requests: BTreeMap::new(),
+            last_lookup_id: 0,
         }
     }
 
-    /// Reads these partitions, and no others. The caller is told once all offsets are known.
+    /// Replaces the assignment. The call completes once all start offsets are known.
     pub(super) fn assign(
         &mut self,
         now: Instant,
@@ -111,28 +111,28 @@ impl Consumer {
         partitions: Vec<Assignment>,
         done: &mut Vec<Completion>,
     ) {
-        self.replace(now, Seeker::Assign(call), partitions, done);
+        self.replace(now, Requester::Assign(call), partitions, done);
     }
 
-    /// Reads these partitions, and no others, for a group: each as soon as its offset is known.
-    pub(super) fn share(&mut self, now: Instant, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
-        self.replace(now, Seeker::Group, partitions, done);
+    /// Replaces the assignment on behalf of the group. Each partition is consumed as soon as its start offset is known.
+    pub(super) fn assign_for_group(&mut self, now: Instant, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
+        self.replace(now, Requester::Group, partitions, done);
     }
 
-    fn replace(&mut self, now: Instant, by: Seeker, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
+    fn replace(&mut self, now: Instant, requester: Requester, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
         self.assigned.clear();
         let failure = Failure::definite(ErrorCode::InvalidRequest, "another assignment took its place");
-        while let Some(sought) = self.sought.values().next() {
-            self.give_up(sought.by, &failure, done);
+        while let Some(lookup) = self.lookups.values().next() {
+            self.abort_lookups(lookup.requester, &failure, done);
         }
-        self.begin(now, by, partitions, done);
+        self.begin(now, requester, partitions, done);
     }
 
-    /// Reads an assigned partition from another place.
+    /// Moves the position in an assigned partition.
     pub(super) fn seek(&mut self, now: Instant, call: CallId, to: Assignment, done: &mut Vec<Completion>) {
-        let place = (to.topic.clone(), to.partition);
-        if !self.assigned.contains_key(&place) {
-            let (error, message) = match self.sought.contains_key(&place) {
+        let tp = (to.topic.clone(), to.partition);
+        if !self.assigned.contains_key(&tp) {
+            let (error, message) = match self.lookups.contains_key(&tp) {
                 true => (ErrorCode::OffsetNotAvailable, "its offset is still looked for: seek again later"),
                 false => (ErrorCode::InvalidRequest, "it is not assigned: assign it first"),
             };
@@ -140,131 +140,138 @@ impl Consumer {
             done.push((call, Err(Failure::definite(error, message))));
             return;
         }
-        if let Some(sought) = self.sought.get(&place) {
+        if let Some(lookup) = self.lookups.get(&tp) {
             let failure = Failure::definite(ErrorCode::InvalidRequest, "another seek took its place");
-            self.give_up(sought.by, &failure, done);
+            self.abort_lookups(lookup.requester, &failure, done);
         }
-        self.begin(now, Seeker::Seek(call), vec![to], done);
+        self.begin(now, Requester::Seek(call), vec![to], done);
     }
 
-    fn begin(&mut self, now: Instant, by: Seeker, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
+    fn begin(&mut self, now: Instant, requester: Requester, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
         for Assignment { topic, partition, from } in partitions {
-            let place = (topic, partition);
+            let tp = (topic, partition);
             match from {
-                Position::Offset(offset) => self.read(now, place, offset),
-                at @ (Position::Earliest | Position::Latest | Position::MaxTimestamp | Position::Timestamp(_)) => {
-                    self.sought.insert(place, Sought { at, by, asked: None, retry_at: now, error: None });
+                OffsetSpec::Offset(offset) => self.read(now, tp, offset),
+                at @ (OffsetSpec::Earliest
+                | OffsetSpec::Latest
+                | OffsetSpec::MaxTimestamp
+                | OffsetSpec::Timestamp(_)) => {
+                    self.lookups
+                        .insert(tp, OffsetLookup { at, requester, in_flight_id: None, retry_at: now, error: None });
                 }
             }
         }
-        self.finish(by, done);
+        self.finish(requester, done);
     }
 
-    fn read(&mut self, now: Instant, place: Place, Offset(position): Offset) {
-        self.last_life += 1;
-        let reading = Reading {
-            life: self.last_life,
+    fn read(&mut self, now: Instant, tp: TopicPartition, Offset(position): Offset) {
+        self.last_incarnation += 1;
+        let state = PartitionState {
+            incarnation: self.last_incarnation,
             position,
             fetched: position,
-            ahead: VecDeque::new(),
+            buffered: VecDeque::new(),
             high_watermark: None,
             error: None,
             in_flight: false,
             retry_at: now,
-            trouble: None,
+            last_error: None,
         };
-        self.assigned.insert(place, reading);
+        self.assigned.insert(tp, state);
     }
 
-    /// Which offsets are to be asked for now.
-    pub(super) fn questions(&mut self, now: Instant) -> Vec<(Owner, AdminRequest)> {
-        let due = self.sought.iter_mut().filter(|(_, sought)| sought.asked.is_none() && sought.retry_at <= now);
-        let questions = due.map(|((topic, partition), sought)| {
-            self.last_question += 1;
-            sought.asked = Some(self.last_question);
-            self.questions.insert(self.last_question, (topic.clone(), *partition));
-            let what = AdminRequest::Offset { topic: topic.clone(), partition: *partition, at: sought.at };
-            (Owner::Consumer(self.last_question), what)
+    /// Returns the ListOffsets requests that are due, and marks them as in flight.
+    pub(super) fn due_lookups(&mut self, now: Instant) -> Vec<(Owner, AdminRequest)> {
+        let due = self.lookups.iter_mut().filter(|(_, lookup)| lookup.in_flight_id.is_none() && lookup.retry_at <= now);
+        let requests = due.map(|((topic, partition), lookup)| {
+            self.last_lookup_id += 1;
+            lookup.in_flight_id = Some(self.last_lookup_id);
+            self.lookup_requests.insert(self.last_lookup_id, (topic.clone(), *partition));
+            let request = AdminRequest::Offset { topic: topic.clone(), partition: *partition, at: lookup.at };
+            (Owner::Consumer(self.last_lookup_id), request)
         });
-        questions.collect()
+        requests.collect()
     }
 
-    /// Whether it still wants to know this.
-    pub(super) fn awaits(&mut self, question: u64) -> bool {
-        let place = self.questions.get(&question);
-        let sought = place.and_then(|place| self.sought.get(place));
-        let awaits = sought.is_some_and(|sought| sought.asked == Some(question));
+    /// Returns whether the result of this lookup is still needed, and drops the lookup if not.
+    pub(super) fn awaits(&mut self, lookup_id: u64) -> bool {
+        let tp = self.lookup_requests.get(&lookup_id);
+        let lookup = tp.and_then(|tp| self.lookups.get(tp));
+        let awaits = lookup.is_some_and(|lookup| lookup.in_flight_id == Some(lookup_id));
         if !awaits {
-            self.questions.remove(&question);
+            self.lookup_requests.remove(&lookup_id);
         }
         awaits
     }
 
-    /// Whether an offset is still looked for.
-    pub(super) fn seeks(&self) -> bool {
-        !self.sought.is_empty()
+    /// Whether any start offset is unresolved.
+    pub(super) fn has_lookups(&self) -> bool {
+        !self.lookups.is_empty()
     }
 
-    /// Takes the answer to a question.
-    pub(super) fn found(
+    /// Handles the result of an offset lookup.
+    pub(super) fn on_lookup_result(
         &mut self,
         now: Instant,
-        question: u64,
+        lookup_id: u64,
         result: Result<Outcome, Failure>,
         done: &mut Vec<Completion>,
     ) {
-        let Some(place) = self.questions.remove(&question) else { return };
-        let Some(sought) = self.sought.get_mut(&place).filter(|sought| sought.asked == Some(question)) else { return };
-        let by = sought.by;
-        sought.asked = None;
+        let Some(tp) = self.lookup_requests.remove(&lookup_id) else { return };
+        let Some(lookup) = self.lookups.get_mut(&tp).filter(|lookup| lookup.in_flight_id == Some(lookup_id)) else {
+            return;
+        };
+        let requester = lookup.requester;
+        lookup.in_flight_id = None;
         let failure = match result {
             Ok(Outcome::Offset { offset: Some(offset), .. }) => {
-                self.sought.remove(&place);
-                self.read(now, place, offset);
-                self.finish(by, done);
+                self.lookups.remove(&tp);
+                self.read(now, tp, offset);
+                self.finish(requester, done);
                 return;
             }
-            Ok(_) if sought.at != Position::Latest => {
-                // There is no such record yet.
-                sought.at = Position::Latest;
+            Ok(_) if lookup.at != OffsetSpec::Latest => {
+                // No record matches yet, so start at the end of the log.
+                lookup.at = OffsetSpec::Latest;
                 return;
             }
             Ok(_) => {
-                let message = format!("the leader of {}/{} tells no offset", place.0, place.1);
+                let message = format!("the leader of {}/{} tells no offset", tp.0, tp.1);
                 Failure::definite(ErrorCode::OffsetNotAvailable, message)
             }
             Err(failure) => failure,
         };
-        if by == Seeker::Group {
-            // Its topic may be gone: then the next generation knows.
-            sought.retry_at = now + self.retry_backoff;
-            let lasts = |error: &ErrorCode| !error.is_retriable() && *error != ErrorCode::UnknownServerError;
-            sought.error = Some(failure).filter(|it| matches!(it, Failure::Definite { error, .. } if lasts(error)));
+        if requester == Requester::Group {
+            // Keep retrying. If the topic was deleted, the next rebalance removes the partition.
+            lookup.retry_at = now + self.retry_backoff;
+            let is_permanent = |error: &ErrorCode| !error.is_retriable() && *error != ErrorCode::UnknownServerError;
+            lookup.error =
+                Some(failure).filter(|it| matches!(it, Failure::Definite { error, .. } if is_permanent(error)));
         } else {
-            self.give_up(by, &failure, done);
+            self.abort_lookups(requester, &failure, done);
         }
     }
 
-    fn give_up(&mut self, by: Seeker, failure: &Failure, done: &mut Vec<Completion>) {
-        self.sought.retain(|_, sought| sought.by != by);
-        match by {
-            Seeker::Group => {}
-            Seeker::Seek(call) => done.push((call, Err(failure.clone()))),
-            Seeker::Assign(call) => {
+    fn abort_lookups(&mut self, requester: Requester, failure: &Failure, done: &mut Vec<Completion>) {
+        self.lookups.retain(|_, lookup| lookup.requester != requester);
+        match requester {
+            Requester::Group => {}
+            Requester::Seek(call) => done.push((call, Err(failure.clone()))),
+            Requester::Assign(call) => {
                 self.assigned.clear();
                 done.push((call, Err(failure.clone())));
-                // Seeks in what was assigned.
-                while let Some(sought) = self.sought.values().next() {
-                    self.give_up(sought.by, failure, done);
+                // Also fail the pending seeks, since their partitions are no longer assigned.
+                while let Some(lookup) = self.lookups.values().next() {
+                    self.abort_lookups(lookup.requester, failure, done);
                 }
             }
         }
     }
 
-    /// Tells a caller that all offsets are known that it waits for, if they are.
-    fn finish(&self, by: Seeker, done: &mut Vec<Completion>) {
-        if let Seeker::Assign(call) | Seeker::Seek(call) = by
-            && self.sought.values().all(|sought| sought.by != by)
+    /// Completes an `Assign` or `Seek` call if all its offsets are known.
+    fn finish(&self, requester: Requester, done: &mut Vec<Completion>) {
+        if let Requester::Assign(call) | Requester::Seek(call) = requester
+            && self.lookups.values().all(|lookup| lookup.requester != requester)
         {
             done.push((call, Ok(Outcome::Assigned { progress: self.progress() })));
         }
@@ -286,14 +293,15 @@ impl Consumer {
         self.poll = Some(Poll { call, max_records: max_records.max(1), deadline: now + max_wait });
     }
 
-    /// Answers the poll that waits, if it can be; with records only if it `gives` some now.
-    pub(super) fn serve(&mut self, now: Instant, gives: bool, done: &mut Vec<Completion>) {
+    /// Completes the pending poll if it has records or an error, or has timed out. Without `may_deliver` it can only
+    /// time out.
+    pub(super) fn complete_poll(&mut self, now: Instant, may_deliver: bool, done: &mut Vec<Completion>) {
         let Some(poll) = self.poll.take() else { return };
-        let records = if gives { self.take_records(poll.max_records) } else { Vec::new() };
-        let error = if gives && records.is_empty() {
-            let mut errors = self.assigned.values_mut().map(|reading| &mut reading.error);
-            let mut seeks = self.sought.values_mut().map(|sought| &mut sought.error);
-            errors.find_map(Option::take).or_else(|| seeks.find_map(Option::take))
+        let records = if may_deliver { self.take_records(poll.max_records) } else { Vec::new() };
+        let error = if may_deliver && records.is_empty() {
+            let mut errors = self.assigned.values_mut().map(|state| &mut state.error);
+            let mut lookups = self.lookups.values_mut().map(|lookup| &mut lookup.error);
+            errors.find_map(Option::take).or_else(|| lookups.find_map(Option::take))
         } else {
             None
         };
@@ -308,67 +316,66 @@ impl Consumer {
 
     fn take_records(&mut self, max: usize) -> Vec<Consumed> {
         let mut records = Vec::new();
-        let after = |place: &Place| self.served.as_ref().is_some_and(|served| place > served);
-        let (first, then): (Vec<Place>, Vec<Place>) = self.assigned.keys().cloned().partition(after);
-        for place in first.into_iter().chain(then) {
-            let Some(reading) = self.assigned.get_mut(&place) else {
+        let after = |tp: &TopicPartition| self.served.as_ref().is_some_and(|served| tp > served);
+        let (first, then): (Vec<TopicPartition>, Vec<TopicPartition>) = self.assigned.keys().cloned().partition(after);
+        for tp in first.into_iter().chain(then) {
+            let Some(state) = self.assigned.get_mut(&tp) else {
                 continue;
             };
-            let room = max - records.len();
-            if room == 0 {
+            let budget = max - records.len();
+            if budget == 0 {
                 break;
             }
-            let count = room.min(reading.ahead.len());
+            let count = budget.min(state.buffered.len());
             if count == 0 {
                 continue;
             }
-            records.extend(reading.ahead.drain(..count));
-            // What lies between the last record and the next fetch is gaps: passed once everything before them was given.
-            let next = reading.ahead.front().map(|next| next.offset.0);
-            reading.position = next.unwrap_or(reading.fetched);
-            self.served = Some(place);
+            records.extend(state.buffered.drain(..count));
+            // Once the buffer is empty, skip any offset gap between the last record and the next fetch.
+            let next = state.buffered.front().map(|next| next.offset.0);
+            state.position = next.unwrap_or(state.fetched);
+            self.served = Some(tp);
         }
         records
     }
 
-    /// Whether a poll waits: then its caller is done with what it was given before.
+    /// Whether a poll is pending, which implies that the caller has processed all earlier records.
     pub(super) fn is_polled(&self) -> bool {
         self.poll.is_some()
     }
 
-    /// The partitions whose position is out of range, which the next poll would tell as an error.
-    pub(super) fn take_out_of_range(&mut self) -> Vec<Place> {
+    /// Returns the partitions whose position is out of range, and clears their error so that no poll reports it.
+    pub(super) fn take_out_of_range(&mut self) -> Vec<TopicPartition> {
         let out = |error: &mut Failure| matches!(error, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. });
-        let readings =
-            self.assigned.iter_mut().filter_map(|(place, reading)| reading.error.take_if(out).map(|_| place));
-        readings.cloned().collect()
+        let states = self.assigned.iter_mut().filter_map(|(tp, state)| state.error.take_if(out).map(|_| tp));
+        states.cloned().collect()
     }
 
-    /// Ends the poll that waits so.
+    /// Completes the pending poll with `result`.
     pub(super) fn interrupt(&mut self, result: Result<Outcome, Failure>, done: &mut Vec<Completion>) {
         done.extend(self.poll.take().map(|poll| (poll.call, result)));
     }
 
-    /// Reads nothing any more, for this reason, which the poll that waits is told.
+    /// Fails the pending poll and clears the assignment.
     pub(super) fn fail(&mut self, now: Instant, failure: Failure, done: &mut Vec<Completion>) {
         self.interrupt(Err(failure), done);
-        self.share(now, Vec::new(), done);
+        self.assign_for_group(now, Vec::new(), done);
     }
 
-    /// What it reads, and from where it would go on.
+    /// Returns the assigned partitions with their current positions.
     pub(super) fn assignments(&self) -> Vec<Assignment> {
-        let read = self.assigned.iter().map(|(place, reading)| (place, Position::Offset(Offset(reading.position))));
-        // A caller who seeks is told that he has to do so again.
-        let sought = self.sought.iter().filter(|(_, sought)| sought.by == Seeker::Group);
-        let sought = sought.map(|(place, sought)| (place, sought.at));
-        let all = read.chain(sought);
+        let read = self.assigned.iter().map(|(tp, state)| (tp, OffsetSpec::Offset(Offset(state.position))));
+        // Pending seeks are left out. They fail when the assignment is replaced.
+        let lookup = self.lookups.iter().filter(|(_, lookup)| lookup.requester == Requester::Group);
+        let lookup = lookup.map(|(tp, lookup)| (tp, lookup.at));
+        let all = read.chain(lookup);
         all.map(|((topic, partition), from)| Assignment { topic: topic.clone(), partition: *partition, from }).collect()
     }
 
     pub(super) fn progress(&self) -> Vec<Progress> {
-        let read = self.assigned.iter().map(|(place, reading)| (place, reading.position, reading.high_watermark));
-        let unread = self.sought.keys().filter(|place| !self.assigned.contains_key(*place));
-        let all = read.chain(unread.map(|place| (place, UNKNOWN.0, None)));
+        let read = self.assigned.iter().map(|(tp, state)| (tp, state.position, state.high_watermark));
+        let unread = self.lookups.keys().filter(|tp| !self.assigned.contains_key(*tp));
+        let all = read.chain(unread.map(|tp| (tp, UNKNOWN.0, None)));
         let progress = all.map(|((topic, partition), position, high_watermark)| Progress {
             topic: topic.clone(),
             partition: *partition,
@@ -378,123 +385,123 @@ impl Consumer {
         progress.collect()
     }
 
-    /// What the waiting poll wants fetched; nothing if no poll waits. The partitions that were not served last come first.
-    pub(super) fn wanted(&self, now: Instant) -> Vec<Wanted> {
+    /// Returns the partitions to fetch, starting after the one served last. Nothing is fetched unless a poll is
+    /// pending.
+    pub(super) fn wanted(&self, now: Instant) -> Vec<FetchTarget> {
         if self.poll.is_none() {
             return Vec::new();
         }
-        let idle = self.assigned.iter().filter(|(_, reading)| {
-            reading.ahead.is_empty() && !reading.in_flight && reading.error.is_none() && now >= reading.retry_at
+        let idle = self.assigned.iter().filter(|(_, state)| {
+            state.buffered.is_empty() && !state.in_flight && state.error.is_none() && now >= state.retry_at
         });
         let mut wanted: Vec<_> = idle
-            .map(|(place, reading)| Wanted { place: place.clone(), life: reading.life, offset: reading.fetched })
+            .map(|(tp, state)| FetchTarget { tp: tp.clone(), incarnation: state.incarnation, offset: state.fetched })
             .collect();
-        let served = wanted.partition_point(|wanted| Some(&wanted.place) <= self.served.as_ref());
+        let served = wanted.partition_point(|wanted| Some(&wanted.tp) <= self.served.as_ref());
         wanted.rotate_left(served);
         wanted
     }
 
-    /// How long the waiting poll still waits.
-    pub(super) fn patience(&self, now: Instant) -> Duration {
+    /// Returns the time until the pending poll times out.
+    pub(super) fn remaining_wait(&self, now: Instant) -> Duration {
         self.poll.as_ref().map_or(Duration::ZERO, |poll| poll.deadline.since(now))
     }
 
-    pub(super) fn sent(&mut self, wanted: &Wanted) {
-        if let Some(reading) = self.reading(wanted) {
-            reading.in_flight = true;
+    pub(super) fn sent(&mut self, wanted: &FetchTarget) {
+        if let Some(state) = self.state(wanted) {
+            state.in_flight = true;
         }
     }
 
-    fn reading(&mut self, wanted: &Wanted) -> Option<&mut Reading> {
-        self.assigned.get_mut(&wanted.place).filter(|reading| reading.life == wanted.life)
+    fn state(&mut self, wanted: &FetchTarget) -> Option<&mut PartitionState> {
+        self.assigned.get_mut(&wanted.tp).filter(|state| state.incarnation == wanted.incarnation)
     }
 
-    /// Takes what came of a fetch from this broker; `None` if nothing did. Says whether metadata proved stale.
+    /// Handles one partition of a Fetch response. `data` is `None` if the request failed or the response omits the
+    /// partition. Returns whether the metadata is stale.
     pub(super) fn fetched(
         &mut self,
         now: Instant,
         node: i32,
-        wanted: &Wanted,
+        wanted: &FetchTarget,
         data: Option<(TopicId, &PartitionData)>,
-        room: &mut usize,
+        budget: &mut usize,
     ) -> bool {
         let retry_at = now + self.retry_backoff;
-        let Some(reading) = self.reading(wanted) else {
+        let Some(state) = self.state(wanted) else {
             return false;
         };
-        reading.in_flight = false;
+        state.in_flight = false;
         let Some((topic_id, data)) = data else {
-            reading.retry_at = retry_at;
-            reading.trouble = Some((node, ErrorCode::NetworkException));
+            state.retry_at = retry_at;
+            state.last_error = Some((node, ErrorCode::NetworkException));
             return true;
         };
-        reading.trouble = None;
-        let (topic, partition) = &wanted.place;
+        state.last_error = None;
+        let (topic, partition) = &wanted.tp;
         let known = ErrorCode::from_code(data.error_code);
         match known.unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => {
-                reading.high_watermark = Some(Offset(data.high_watermark)).filter(|at| at.0 >= 0);
+                state.high_watermark = Some(Offset(data.high_watermark)).filter(|at| at.0 >= 0);
                 let records = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
-                match decode(&wanted.place, topic_id, wanted.offset, records, room) {
+                match decode(&wanted.tp, topic_id, wanted.offset, records, budget) {
                     Ok(Fetched { records, next }) => {
                         if next == wanted.offset && data.high_watermark > wanted.offset {
-                            // Nothing although there is something: not at once again.
-                            reading.retry_at = retry_at;
+                            // The response was empty below the high watermark. Back off to avoid a busy loop.
+                            state.retry_at = retry_at;
                         }
-                        reading.fetched = next;
-                        reading.ahead = records;
-                        if reading.ahead.is_empty() {
-                            reading.position = next;
+                        state.fetched = next;
+                        state.buffered = records;
+                        if state.buffered.is_empty() {
+                            state.position = next;
                         }
                     }
                     Err(damage) => {
                         let message = format!("{topic}/{partition} can not be read at {}: {damage}", wanted.offset);
-                        reading.error = Some(Failure::definite(ErrorCode::CorruptMessage, message));
-                        reading.retry_at = retry_at;
+                        state.error = Some(Failure::definite(ErrorCode::CorruptMessage, message));
+                        state.retry_at = retry_at;
                     }
                 }
                 false
             }
             ErrorCode::OffsetOutOfRange => {
                 let message = format!("offset {} of {topic}/{partition} is out of range: seek first", wanted.offset);
-                reading.error = Some(Failure::definite(ErrorCode::OffsetOutOfRange, message));
+                state.error = Some(Failure::definite(ErrorCode::OffsetOutOfRange, message));
                 false
             }
             error if error.is_retriable() || error == ErrorCode::UnknownServerError => {
-                reading.retry_at = retry_at;
-                reading.trouble = Some((node, error));
+                state.retry_at = retry_at;
+                state.last_error = Some((node, error));
                 true
             }
             error => {
                 let message = format!("{topic}/{partition} can not be read: {}", error.name());
-                reading.error = Some(Failure::definite(error, message));
-                reading.retry_at = retry_at;
+                state.error = Some(Failure::definite(error, message));
+                state.retry_at = retry_at;
                 false
             }
         }
     }
 
-    /// Whether there are records of some partition, or its leader is asked for them.
-    pub(super) fn is_fed(&self) -> bool {
-        self.assigned.values().any(|it| it.trouble.is_none() && (it.in_flight || !it.ahead.is_empty()))
+    /// Whether some partition without an error has buffered records or a fetch in flight.
+    pub(super) fn is_making_progress(&self) -> bool {
+        self.assigned.values().any(|it| it.last_error.is_none() && (it.in_flight || !it.buffered.is_empty()))
     }
 
-    /// Partitions that could not be fetched from, and why.
-    pub(super) fn troubles(&self) -> impl Iterator<Item = Trouble> {
-        self.assigned.iter().filter_map(|(place, reading)| {
-            let (broker, error) = reading.trouble?;
-            Some(Trouble { place: Some(place.clone()), broker: Some(broker), error })
+    /// Returns the last error of each partition whose fetch is being retried.
+    pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
+        self.assigned.iter().filter_map(|(tp, state)| {
+            let (broker, error) = state.last_error?;
+            Some(RetriableError { place: Some(tp.clone()), broker: Some(broker), error })
         })
     }
 
-    /// The next moment at which something here changes by itself, after `now`.
+    /// Returns the earliest poll timeout or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let seeks = self.sought.values().map(|sought| sought.retry_at);
-        let polls = self
-            .poll
-            .iter()
-            .flat_map(|poll| self.assigned.values().map(|reading| reading.retry_at).chain([poll.deadline]));
-        seeks.chain(polls).filter(|at| *at > now).min()
+        let lookups = self.lookups.values().map(|lookup| lookup.retry_at);
+        let polls =
+            self.poll.iter().flat_map(|poll| self.assigned.values().map(|state| state.retry_at).chain([poll.deadline]));
+        lookups.chain(polls).filter(|at| *at > now).min()
     }
 }
 
@@ -503,30 +510,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_without_a_leader_keeps_its_group_from_no_other() {
+    fn leaderless_partition_does_not_block_the_others() {
         let mut consumer = Consumer::new(&Config::new(Vec::new()));
         let (mut now, mut done) = (Instant(0), Vec::new());
         let one = |partition, from| Assignment { topic: "t".to_owned(), partition, from };
-        let both = vec![one(0, Position::Earliest), one(1, Position::Offset(Offset(5)))];
-        consumer.share(now, both.clone(), &mut done);
+        let both = vec![one(0, OffsetSpec::Earliest), one(1, OffsetSpec::Offset(Offset(5)))];
+        consumer.assign_for_group(now, both.clone(), &mut done);
         consumer.poll(now, CallId(1), 1, Duration::from_secs(9), &mut done);
         let read = |consumer: &Consumer, now| -> Vec<i32> {
-            consumer.wanted(now).into_iter().map(|wanted| wanted.place.1).collect()
+            consumer.wanted(now).into_iter().map(|wanted| wanted.tp.1).collect()
         };
         for _ in 0..3 {
-            let questions = consumer.questions(now);
-            let [(Owner::Consumer(question), _)] = &questions[..] else { panic!("{questions:?}") };
+            let requests = consumer.due_lookups(now);
+            let [(Owner::Consumer(lookup_id), _)] = &requests[..] else { panic!("{requests:?}") };
             assert_eq!(read(&consumer, now), [1]);
             let failure = Failure::definite(ErrorCode::LeaderNotAvailable, "no leader");
-            consumer.found(now, *question, Err(failure), &mut done);
-            assert_eq!(consumer.questions(now), []);
+            consumer.on_lookup_result(now, *lookup_id, Err(failure), &mut done);
+            assert_eq!(consumer.due_lookups(now), []);
             assert_eq!(consumer.assignments().len(), both.len());
             now = consumer.deadline(now).unwrap();
         }
-        let question = consumer.last_question + 1;
-        assert_eq!(consumer.questions(now).len(), 1);
+        let lookup_id = consumer.last_lookup_id + 1;
+        assert_eq!(consumer.due_lookups(now).len(), 1);
         let found = Outcome::Offset { offset: Some(Offset(3)), timestamp: None, leader_epoch: 0 };
-        consumer.found(now, question, Ok(found), &mut done);
+        consumer.on_lookup_result(now, lookup_id, Ok(found), &mut done);
         assert_eq!(read(&consumer, now), [0, 1]);
         assert_eq!(done, []);
     }

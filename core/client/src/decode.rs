@@ -1,17 +1,16 @@
-//! From the bytes of a fetched partition to records for the caller.
+//! Decodes the batches of one fetched partition into records.
 //!
-//! Promises that offsets ascend from the one that was asked for, and that gaps are passed over. Does not know where it came from.
+//! The records are in increasing offset order, starting at the fetch offset. Offset gaps are skipped.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::api::Consumed;
-use super::producer::Place;
+use super::producer::TopicPartition;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::batch::{Check, Damage, views};
 
-/// What a fetch brought.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) records: VecDeque<Consumed>,
@@ -19,23 +18,25 @@ pub(super) struct Fetched {
     pub(super) next: i64,
 }
 
-/// Reads the records from `from` on. A batch may begin earlier: its first records are passed over. Stops early when `room`
-/// bytes are used up; what was left is fetched again. Damage counts only if nothing stands before it: next time it will be first.
+/// Decodes the records at or after `from`, which may lie inside the first batch.
+///
+/// Stops early when `budget` bytes are used up, and leaves the rest to the next fetch. An unreadable batch is an error
+/// only if no progress was made before it. Otherwise the next fetch starts there and reports it.
 pub(super) fn decode(
-    place: &Place,
+    tp: &TopicPartition,
     topic_id: TopicId,
     from: i64,
     bytes: Bytes,
-    room: &mut usize,
+    budget: &mut usize,
 ) -> Result<Fetched, Damage> {
     let mut fetched = Fetched { records: VecDeque::new(), next: from };
     for view in views(bytes, Check::Crc) {
-        if *room == 0 && !fetched.records.is_empty() {
+        if *budget == 0 && !fetched.records.is_empty() {
             break;
         }
         let records = view.and_then(|view| match view.last_offset().0.checked_add(1) {
             None => Err(Damage::Record("its offset is the last there is")),
-            // A marker of a transaction has an offset, but nothing for the caller.
+            // Transaction markers take up an offset but are not returned to the caller.
             Some(end) if view.header().is_control() || end <= fetched.next => Ok((end, Vec::new())),
             Some(end) => view.records().map(|records| (end, records)),
         });
@@ -52,12 +53,12 @@ pub(super) fn decode(
                 return Err(Damage::Record("its offset is beyond its batch"));
             }
             let part = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
-            *room = room.saturating_sub(64 + part(&record.key) + part(&record.value));
+            *budget = budget.saturating_sub(64 + part(&record.key) + part(&record.value));
             fetched.next = record.offset.0 + 1;
             fetched.records.push_back(Consumed {
-                topic: place.0.clone(),
+                topic: tp.0.clone(),
                 topic_id,
-                partition: place.1,
+                partition: tp.1,
                 offset: Offset(record.offset.0),
                 timestamp: record.timestamp,
                 key: record.key,

@@ -1,17 +1,17 @@
-//! Carries the producer's batches to the leaders, and the answers back; fetches producer ids.
+//! Sends the producer's batches to the partition leaders, dispatches the responses, and obtains producer ids.
 //!
-//! Promises that no connection carries more produce requests than configured, and that each batch of a request is settled once.
-//! Does not know what an answer means for a batch (that is [`super::settle`]) nor how batches are ordered.
+//! No connection has more Produce requests in flight than configured, and each batch of a request gets exactly one
+//! result. [`super::producer`] orders the batches, and [`super::settle`] classifies the results.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::api::{CallId, Config, Effect, Failure, Record, Trouble};
-use super::connections::{Ask, Channel, Connections, Lost, Node, Outgoing};
+use super::api::{CallId, Config, Effect, Failure, Record, RetriableError};
+use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
-use super::metadata::{Metadata, Turn};
-use super::producer::{Completion, Hold, Identity, Place, Producer, Ready};
+use super::metadata::{BrokerRotation, Metadata};
+use super::producer::{Completion, Hold, Identity, Producer, Ready, TopicPartition};
 use super::settle::Reply;
 use tidelog_protocol::id::ProducerId;
 use tidelog_protocol::kafka::messages::{
@@ -22,9 +22,9 @@ use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Timestamp};
 
 #[derive(Debug)]
-struct Flight {
+struct InFlightRequest {
     node: Node,
-    batches: Vec<(Place, u64)>,
+    batches: Vec<(TopicPartition, u64)>,
 }
 
 #[derive(Debug)]
@@ -33,35 +33,35 @@ pub(super) struct Delivery {
     acks: i16,
     timeout_ms: i32,
     retry_backoff: Duration,
-    flights: BTreeMap<u64, Flight>,
-    last_flight: u64,
+    requests: BTreeMap<u64, InFlightRequest>,
+    last_request: u64,
     /// Produce requests in flight by broker.
     load: BTreeMap<Node, usize>,
     identity: Option<Identity>,
-    identity_asked: bool,
+    identity_requested: bool,
     identity_not_before: Instant,
-    /// A partition waits for an id of this generation.
+    /// The lowest producer id generation that satisfies every waiting partition.
     identity_wanted: Option<u64>,
-    turn: Turn,
+    rotation: BrokerRotation,
 }
 
 impl Delivery {
     pub(super) fn new(config: &Config) -> Self {
-        // The broker gives up a little earlier than we do, so that its reason arrives.
-        let patience = config.request_timeout.as_millis() / 5 * 4;
+        // Let the broker time out first, so that its error reaches the client.
+        let timeout_ms = config.request_timeout.as_millis() / 5 * 4;
         Self {
             producer: Producer::new(config),
             acks: config.acks,
-            timeout_ms: i32::try_from(patience).unwrap_or(i32::MAX).max(1),
+            timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX).max(1),
             retry_backoff: config.retry_backoff,
-            flights: BTreeMap::new(),
-            last_flight: 0,
+            requests: BTreeMap::new(),
+            last_request: 0,
             load: BTreeMap::new(),
             identity: None,
-            identity_asked: false,
+            identity_requested: false,
             identity_not_before: Instant(0),
             identity_wanted: None,
-            turn: Turn::new(&mut Rng::stream(config.seed, &[super::STREAM_PRODUCER])),
+            rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_PRODUCER])),
         }
     }
 
@@ -87,40 +87,40 @@ impl Delivery {
         for topic in self.producer.unassigned() {
             if let Some(count) = metadata.partition_count(now, &topic) {
                 self.producer.assign_partitions(&topic, count);
-            } else if is_hopeless(metadata.topic_error(&topic)) {
-                self.producer.refuse_topic(&topic, metadata.topic_error(&topic), done);
+            } else if is_permanent(metadata.topic_error(&topic)) {
+                self.producer.fail_topic(&topic, metadata.topic_error(&topic), done);
             }
         }
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
-        let mut by_leader: BTreeMap<Node, Vec<Place>> = BTreeMap::new();
-        for place in self.producer.due(now) {
-            if let Some((leader, _)) = metadata.leader(now, &place.0, place.1) {
-                by_leader.entry(leader).or_default().push(place.clone());
+        let mut by_leader: BTreeMap<Node, Vec<TopicPartition>> = BTreeMap::new();
+        for tp in self.producer.due(now) {
+            if let Some((leader, _)) = metadata.leader(now, &tp.0, tp.1) {
+                by_leader.entry(leader).or_default().push(tp.clone());
             }
         }
         self.identity_wanted = None;
-        for (leader, places) in by_leader {
+        for (leader, tps) in by_leader {
             while self.load.get(&leader).copied().unwrap_or(0) < self.producer.in_flight_max()
                 && metadata.reach(now, net, leader, Channel::Main, out)
             {
-                let batches = self.gather(now, leader, &places);
+                let batches = self.gather(now, leader, &tps);
                 if batches.is_empty() {
                     break;
                 }
                 self.send(now, leader, batches, net, done, out);
             }
         }
-        self.ask_identity(now, net, out);
+        self.request_producer_id(now, net, out);
     }
 
-    /// The next batch of each partition, as many as fit into one request.
-    fn gather(&mut self, now: Instant, leader: Node, places: &[Place]) -> Vec<Ready> {
+    /// Takes the next batch of each partition, up to the size limit of one request.
+    fn gather(&mut self, now: Instant, leader: Node, tps: &[TopicPartition]) -> Vec<Ready> {
         let mut batches = Vec::new();
-        let mut room = usize::MAX;
-        for place in places {
-            match self.producer.next(now, place, leader, self.identity, room) {
+        let mut budget = usize::MAX;
+        for tp in tps {
+            match self.producer.next(now, tp, leader, self.identity, budget) {
                 Ok(ready) => {
-                    room = room.min(limits::PRODUCE_BYTES_MAX).saturating_sub(ready.bytes.len());
+                    budget = budget.min(limits::PRODUCE_BYTES_MAX).saturating_sub(ready.bytes.len());
                     batches.push(ready);
                 }
                 Err(Hold::Identity(generation)) => self.identity_wanted = self.identity_wanted.max(Some(generation)),
@@ -140,12 +140,12 @@ impl Delivery {
         out: &mut Vec<Effect>,
     ) {
         let mut topics: BTreeMap<String, Vec<PartitionProduceData>> = BTreeMap::new();
-        let mut flight = Flight { node: leader, batches: Vec::new() };
-        for Ready { place, batch, bytes } in batches {
+        let mut pending = InFlightRequest { node: leader, batches: Vec::new() };
+        for Ready { tp, batch, bytes } in batches {
             let records: Option<Records> = Some(Bytes::into(bytes));
-            let data = PartitionProduceData { index: place.1, records };
-            topics.entry(place.0.clone()).or_default().push(data);
-            flight.batches.push((place, batch));
+            let data = PartitionProduceData { index: tp.1, records };
+            topics.entry(tp.0.clone()).or_default().push(data);
+            pending.batches.push((tp, batch));
         }
         let topics = topics.into_iter().map(|(name, partition_data)| TopicProduceData {
             name,
@@ -158,73 +158,75 @@ impl Delivery {
             timeout_ms: self.timeout_ms,
             topic_data: topics.collect(),
         };
-        self.last_flight += 1;
-        let request = Outgoing { answered: self.acks != 0, version_max: BY_NAME, ..Outgoing::new(body) };
-        let sent = net.send(now, (leader, Channel::Main), Ask::Produce(self.last_flight), request, out);
+        self.last_request += 1;
+        let request =
+            Outgoing { expects_response: self.acks != 0, version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
+        let sent = net.send(now, (leader, Channel::Main), RequestTag::Produce(self.last_request), request, out);
         if sent && self.acks == 0 {
-            for (place, batch) in flight.batches {
-                self.producer.settle(now, &place, batch, Reply::Sent, done);
+            for (tp, batch) in pending.batches {
+                self.producer.settle(now, &tp, batch, Reply::Sent, done);
             }
         } else {
             *self.load.entry(leader).or_default() += 1;
-            self.flights.insert(self.last_flight, flight);
+            self.requests.insert(self.last_request, pending);
         }
     }
 
-    /// Settles the batches of a request.
-    pub(super) fn answered(
+    /// Handles the result of a Produce request.
+    pub(super) fn on_result(
         &mut self,
         now: Instant,
-        flight: u64,
+        number: u64,
         result: Result<ResponseBody, Lost>,
         metadata: &mut Metadata,
         done: &mut Vec<Completion>,
     ) {
-        let Some(flight) = self.flights.remove(&flight) else {
+        let Some(pending) = self.requests.remove(&number) else {
             return;
         };
-        if let Some(load) = self.load.get_mut(&flight.node) {
+        if let Some(load) = self.load.get_mut(&pending.node) {
             *load -= 1;
         }
-        let silence = match &result {
+        let fallback = match &result {
             Ok(_) => Reply::Lost("the broker's answer does not mention it".to_owned()),
             Err(Lost::Unsupported(_)) => Reply::Unsupported("the broker is too old".to_owned()),
             Err(lost @ Lost::Connection(_)) => Reply::Lost(lost.to_string()),
         };
-        let mut said: BTreeMap<(&str, i32), &PartitionProduceResponse> = BTreeMap::new();
+        let mut by_partition: BTreeMap<(&str, i32), &PartitionProduceResponse> = BTreeMap::new();
         if let Ok(ResponseBody::Produce(response)) = &result {
             for topic in &response.responses {
-                said.extend(topic.partition_responses.iter().map(|part| ((topic.name.as_str(), part.index), part)));
+                by_partition
+                    .extend(topic.partition_responses.iter().map(|part| ((topic.name.as_str(), part.index), part)));
             }
         }
-        for (place, batch) in flight.batches {
-            let reply = match said.get(&(place.0.as_str(), place.1)) {
-                None => silence.clone(),
+        for (tp, batch) in pending.batches {
+            let reply = match by_partition.get(&(tp.0.as_str(), tp.1)) {
+                None => fallback.clone(),
                 Some(part) => {
-                    metadata.hint(&place.0, place.1, &part.current_leader);
-                    Reply::Said {
+                    metadata.hint(&tp.0, tp.1, &part.current_leader);
+                    Reply::Response {
                         error: part.error_code,
-                        message: sentence(part),
+                        message: error_message(part),
                         base: part.base_offset,
                         stamp: part.log_append_time_ms,
                     }
                 }
             };
-            if self.producer.settle(now, &place, batch, reply, done) {
-                metadata.is_stale();
+            if self.producer.settle(now, &tp, batch, reply, done) {
+                metadata.mark_stale();
             }
         }
     }
 
-    fn ask_identity(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
+    fn request_producer_id(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
         let known = self.identity.map(|identity| identity.generation);
         if self.identity_wanted.is_none_or(|wanted| known >= Some(wanted))
-            || self.identity_asked
+            || self.identity_requested
             || now < self.identity_not_before
         {
             return;
         }
-        let Some(node) = self.turn.pick(now, net, out) else {
+        let Some(node) = self.rotation.pick(now, net, out) else {
             return;
         };
         let body = InitProducerIdRequest {
@@ -233,13 +235,18 @@ impl Delivery {
             producer_id: -1,
             producer_epoch: -1,
         };
-        self.identity_asked = true;
-        net.send(now, (node, Channel::Main), Ask::ProducerId, Outgoing::new(body), out);
+        self.identity_requested = true;
+        net.send(now, (node, Channel::Main), RequestTag::ProducerId, Outgoing::new(body), out);
     }
 
-    /// Takes a producer id, or does without.
-    pub(super) fn identified(&mut self, now: Instant, result: Result<ResponseBody, Lost>, done: &mut Vec<Completion>) {
-        self.identity_asked = false;
+    /// Handles the result of an InitProducerId request.
+    pub(super) fn on_producer_id(
+        &mut self,
+        now: Instant,
+        result: Result<ResponseBody, Lost>,
+        done: &mut Vec<Completion>,
+    ) {
+        self.identity_requested = false;
         let code = match result {
             Ok(ResponseBody::InitProducerId(response)) if response.error_code == 0 && response.producer_id >= 0 => {
                 let generation = self.identity.map_or(1, |identity| identity.generation + 1);
@@ -253,34 +260,34 @@ impl Delivery {
         };
         self.identity_not_before = now + self.retry_backoff;
         let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-        // Nothing is lost by asking again for what is no one's fault.
-        if is_hopeless(error) {
-            self.producer.refuse_identity(error, done);
+        // Any other error is retried after the backoff.
+        if is_permanent(error) {
+            self.producer.fail_without_producer_id(error, done);
         }
     }
 
-    /// Batches that were not taken, and why.
-    pub(super) fn troubles(&self) -> impl Iterator<Item = Trouble> {
-        self.producer.troubles()
+    /// Returns the last error of each partition whose oldest batch is being retried.
+    pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
+        self.producer.retriable_errors()
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let waits = self.identity_wanted.is_some() && !self.identity_asked;
+        let waits = self.identity_wanted.is_some() && !self.identity_requested;
         let identity = Some(self.identity_not_before).filter(|at| waits && *at > now);
         identity.into_iter().chain(self.producer.deadline(now)).min()
     }
 }
 
-/// The last version of Produce that names topics: in later ones they go by their ids.
-const BY_NAME: i16 = 12;
+/// The last Produce version that identifies topics by name. Later versions use topic ids.
+const VERSION_WITH_NAMES: i16 = 12;
 
-/// Whether asking again cannot help.
-fn is_hopeless(error: ErrorCode) -> bool {
+/// Whether a retry cannot succeed.
+fn is_permanent(error: ErrorCode) -> bool {
     !error.is_retriable() && !matches!(error, ErrorCode::None | ErrorCode::UnknownServerError)
 }
 
-/// What a broker says of a batch that it refused, with the first record it names.
-fn sentence(part: &PartitionProduceResponse) -> Option<String> {
+/// Combines a rejected batch's error message with that of its first invalid record.
+fn error_message(part: &PartitionProduceResponse) -> Option<String> {
     let record = part.record_errors.iter().find_map(|record| record.batch_index_error_message.as_deref());
     match (part.error_message.as_deref(), record) {
         (Some(batch), Some(record)) => Some(format!("{batch}: {record}")),

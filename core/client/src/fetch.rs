@@ -1,12 +1,12 @@
-//! Carries the consumer's fetches to the leaders, and the answers back.
+//! Sends the consumer's Fetch requests to the partition leaders and dispatches the responses.
 //!
-//! Promises one fetch at a time to each broker, on a connection of its own. Does not know positions.
+//! At most one fetch is in flight per broker, on a dedicated connection.
 
 use std::collections::BTreeMap;
 
 use super::api::{Config, Effect};
-use super::connections::{Ask, Channel, Connections, Lost, Node, Outgoing};
-use super::consumer::{Consumer, Wanted};
+use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
+use super::consumer::{Consumer, FetchTarget};
 use super::limits;
 use super::metadata::Metadata;
 use tidelog_protocol::id::TopicId;
@@ -14,13 +14,13 @@ use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use tidelog_protocol::time::{Duration, Instant};
 
-/// The newest version that names topics; later ones send their ids (KIP-516).
+/// The last Fetch version that identifies topics by name. Later versions use topic ids (KIP-516).
 const VERSION_WITH_NAMES: i16 = 12;
 
 #[derive(Debug)]
-struct Flight {
+struct InFlightRequest {
     node: Node,
-    wanted: Vec<Wanted>,
+    wanted: Vec<FetchTarget>,
 }
 
 #[derive(Debug)]
@@ -29,8 +29,8 @@ pub(super) struct Fetcher {
     min_bytes: i32,
     max_bytes: i32,
     partition_max_bytes: i32,
-    flights: BTreeMap<u64, Flight>,
-    last_flight: u64,
+    requests: BTreeMap<u64, InFlightRequest>,
+    last_request: u64,
 }
 
 impl Fetcher {
@@ -40,8 +40,8 @@ impl Fetcher {
             min_bytes: config.fetch_min_bytes,
             max_bytes: config.fetch_max_bytes,
             partition_max_bytes: config.fetch_partition_max_bytes,
-            flights: BTreeMap::new(),
-            last_flight: 0,
+            requests: BTreeMap::new(),
+            last_request: 0,
         }
     }
 
@@ -53,22 +53,22 @@ impl Fetcher {
         net: &mut Connections,
         out: &mut Vec<Effect>,
     ) {
-        let mut by_leader: BTreeMap<Node, Vec<(Wanted, i32)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<Node, Vec<(FetchTarget, i32)>> = BTreeMap::new();
         for wanted in consumer.wanted(now) {
-            if let Some((leader, epoch)) = metadata.leader(now, &wanted.place.0, wanted.place.1) {
+            if let Some((leader, epoch)) = metadata.leader(now, &wanted.tp.0, wanted.tp.1) {
                 by_leader.entry(leader).or_default().push((wanted, epoch));
             }
         }
         for (leader, wanted) in by_leader {
-            let busy = self.flights.values().any(|flight| flight.node == leader);
+            let busy = self.requests.values().any(|pending| pending.node == leader);
             if busy || !metadata.reach(now, net, leader, Channel::Fetch, out) {
                 continue;
             }
-            let wait = self.max_wait.min(consumer.patience(now));
+            let wait = self.max_wait.min(consumer.remaining_wait(now));
             let mut topics: Vec<FetchTopic> = Vec::new();
             let mut version_max = i16::MAX;
             for (wanted, epoch) in &wanted {
-                let (topic, partition) = &wanted.place;
+                let (topic, partition) = &wanted.tp;
                 let part = FetchPartition {
                     partition: *partition,
                     current_leader_epoch: *epoch,
@@ -94,29 +94,29 @@ impl Fetcher {
                 topics,
                 ..FetchRequest::default()
             };
-            let request = Outgoing { patience: wait, version_max, ..Outgoing::new(body) };
-            self.last_flight += 1;
-            let wanted: Vec<Wanted> = wanted.into_iter().map(|(wanted, _)| wanted).collect();
+            let request = Outgoing { extra_timeout: wait, version_max, ..Outgoing::new(body) };
+            self.last_request += 1;
+            let wanted: Vec<FetchTarget> = wanted.into_iter().map(|(wanted, _)| wanted).collect();
             for wanted in &wanted {
                 consumer.sent(wanted);
             }
-            self.flights.insert(self.last_flight, Flight { node: leader, wanted });
-            net.send(now, (leader, Channel::Fetch), Ask::Fetch(self.last_flight), request, out);
+            self.requests.insert(self.last_request, InFlightRequest { node: leader, wanted });
+            net.send(now, (leader, Channel::Fetch), RequestTag::Fetch(self.last_request), request, out);
         }
     }
 
-    pub(super) fn answered(
+    pub(super) fn on_result(
         &mut self,
         now: Instant,
-        flight: u64,
+        number: u64,
         result: &Result<ResponseBody, Lost>,
         consumer: &mut Consumer,
         metadata: &mut Metadata,
     ) {
-        let Some(flight) = self.flights.remove(&flight) else {
+        let Some(pending) = self.requests.remove(&number) else {
             return;
         };
-        let mut brought: BTreeMap<(&str, i32), (TopicId, &PartitionData)> = BTreeMap::new();
+        let mut by_partition: BTreeMap<(&str, i32), (TopicId, &PartitionData)> = BTreeMap::new();
         if let Ok(ResponseBody::Fetch(response)) = result
             && response.error_code == 0
         {
@@ -126,22 +126,22 @@ impl Fetcher {
                     continue;
                 };
                 let id = topic.topic_id;
-                brought.extend(topic.partitions.iter().map(|part| ((name, part.partition_index), (id, part))));
+                by_partition.extend(topic.partitions.iter().map(|part| ((name, part.partition_index), (id, part))));
             }
         }
-        let mut room = limits::FETCHED_BYTES_MAX;
+        let mut budget = limits::FETCHED_BYTES_MAX;
         let mut stale = false;
         let mut hints = Vec::new();
-        for wanted in &flight.wanted {
-            let data = brought.get(&(wanted.place.0.as_str(), wanted.place.1)).copied();
-            stale |= consumer.fetched(now, flight.node, wanted, data, &mut room);
-            hints.extend(data.map(|(_, data)| (&wanted.place, data.current_leader.clone())));
+        for wanted in &pending.wanted {
+            let data = by_partition.get(&(wanted.tp.0.as_str(), wanted.tp.1)).copied();
+            stale |= consumer.fetched(now, pending.node, wanted, data, &mut budget);
+            hints.extend(data.map(|(_, data)| (&wanted.tp, data.current_leader.clone())));
         }
-        for (place, hint) in hints {
-            metadata.hint(&place.0, place.1, &hint);
+        for (tp, hint) in hints {
+            metadata.hint(&tp.0, tp.1, &hint);
         }
         if stale {
-            metadata.is_stale();
+            metadata.mark_stale();
         }
     }
 }

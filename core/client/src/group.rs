@@ -1,23 +1,25 @@
-//! A consumer in a group: it reads the partitions that the leader of its group gives it, from where the group stands.
+//! The consumer side of group membership: rebalances, assignments and offset commits.
 //!
-//! Promises that what it gave to its caller is committed before others get the partition, if it commits by itself and is heard in time; and
-//! that it joins another generation only while a poll waits: then its caller is done with everything it was given. Does not know how a member
-//! finds its coordinator ([`super::member`]).
+//! The consumer reads its assigned partitions from the group's committed offsets. It rejoins only while a poll is
+//! pending, because the caller has then processed all earlier records. With automatic commits it commits their offsets
+//! before it releases a partition, provided that the coordinator is reachable in time. The membership protocol itself
+//! is in [`super::member`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::api::{
-    Assignment, Assignor, CallId, Config, Done, Effect, Failure, GroupConfig, Outcome, Position, Progress, Trouble,
+    Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, OffsetSpec, OffsetToCommit, Outcome, Progress,
+    RetriableError,
 };
-use super::assignors::{Shapes, Subscription, assign, decode_assignment, decode_shapes, encode_assignment};
-use super::connections::{Channel, Connections, Lost, Outgoing, Question};
+use super::assignors::{Subscription, TopicLayouts, assign, decode_assignment, decode_layouts, encode_assignment};
+use super::connections::{Channel, Connections, GroupApi, Lost, Outgoing};
 use super::consumer::{Consumer, UNKNOWN};
 use super::groups::VERSION_WITH_NAMES;
-use super::member::{Event, Member, error_of, moves};
+use super::member::{Event, Member, error_of, is_coordinator_error};
 use super::metadata::Metadata;
-use super::producer::{Completion, Place};
+use super::producer::{Completion, TopicPartition};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -28,41 +30,40 @@ use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::time::{Duration, Instant};
 
-/// So long Subscribed waits for offsets at most: a partition may have no leader.
-const SEEK_MAX: Duration = Duration::from_secs(1);
-/// What kind of group it is.
-const CONSUMER: &str = "consumer";
+/// How long `Subscribe` waits for start offsets. The wait is bounded because a partition may have no leader.
+const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(1);
+const PROTOCOL_TYPE: &str = "consumer";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Stage {
-    /// It reads what it has, which may be nothing.
-    Reads,
-    /// It commits what it gave, and then joins the next generation.
-    EndsGeneration,
-    /// It asks where the group stands in partitions that are new to it.
-    AsksPositions(BTreeSet<Place>),
-    Leaves,
+    /// Consuming the current assignment, which may be empty.
+    Consuming,
+    /// Committing the current positions before rejoining.
+    Revoking,
+    /// Fetching the committed offsets of newly assigned partitions.
+    FetchingOffsets(BTreeSet<TopicPartition>),
+    Leaving,
 }
 
-/// What the leader has to share out, and the topics as they were when it last did.
+/// The group leader's state: the subscriptions that await assignment, and the topic layouts behind the last assignment.
 #[derive(Debug, Default)]
-struct Leading {
-    open: Option<(Assignor, BTreeMap<String, Subscription>)>,
-    topics: Shapes,
-    /// It led before it was away: what it is told says what it went by.
-    returns: bool,
+struct LeaderState {
+    unassigned: Option<(Assignor, BTreeMap<String, Subscription>)>,
+    topics: TopicLayouts,
+    /// Whether this static member resumed leadership without a rebalance. It then reads the layouts from its own
+    /// assignment.
+    resumed: bool,
 }
 
-/// A commit that the caller asked for.
+/// A pending `Commit` call.
 #[derive(Debug)]
 struct Commit {
     call: CallId,
     until: Instant,
-    /// Where; none is what was given.
-    at: Option<Vec<Done>>,
+    /// The offsets to commit. `None` means the current positions.
+    at: Option<Vec<OffsetToCommit>>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct GroupConsumer {
     config: GroupConfig,
@@ -71,55 +72,61 @@ pub(super) struct GroupConsumer {
     timeout: Duration,
     member: Member,
     stage: Stage,
-    /// It is to join again as soon as it can, and whether its caller, who commits, was told.
-    joins: bool,
-    told: bool,
-    /// What it reads, and the life of each topic.
-    owned: BTreeMap<Place, TopicId>,
-    /// Of those, where the group's position is not there any more: it begins where it would without one.
-    astray: BTreeSet<Place>,
-    leading: Leading,
-    /// The caller's Subscribe or Unsubscribe, until when it waits.
+    /// Whether to rejoin at the next opportunity. A caller that commits manually first gets [`Outcome::Rebalances`],
+    /// which `rebalance_reported` records.
+    needs_rejoin: bool,
+    rebalance_reported: bool,
+    /// The assigned partitions, each with its topic id.
+    owned: BTreeMap<TopicPartition, TopicId>,
+    /// Assigned partitions whose position is out of range. They restart from `config.reset`.
+    out_of_range: BTreeSet<TopicPartition>,
+    leader_state: LeaderState,
+    /// The pending `Subscribe` or `Unsubscribe` call and its deadline.
     call: Option<(CallId, Instant)>,
-    /// It has a share, and tells so then at the latest.
-    tells_at: Option<Instant>,
-    /// The caller's Commit.
+    /// When `Subscribe` completes even if start offsets are unresolved. Set once an assignment has arrived.
+    subscribe_deadline: Option<Instant>,
     commit: Option<Commit>,
-    /// The positions that a commit under way is about.
+    /// The offsets of the commit in progress.
     committing: Vec<Progress>,
-    /// Why it ended, until the next poll tells.
+    /// The fatal error that ended the membership, until a poll reports it.
     failed: Option<Failure>,
 }
 
 impl GroupConsumer {
     pub(super) fn new(now: Instant, call: CallId, config: GroupConfig, topics: Vec<String>, client: &Config) -> Self {
         Self {
-            member: Member::new(config.clone(), CONSUMER, client),
+            member: Member::new(config.clone(), PROTOCOL_TYPE, client),
             config,
             mutants: client.mutants,
             topics,
             timeout: client.delivery_timeout,
-            stage: Stage::Reads,
-            joins: true,
-            told: false,
+            stage: Stage::Consuming,
+            needs_rejoin: true,
+            rebalance_reported: false,
             owned: BTreeMap::new(),
-            astray: BTreeSet::new(),
-            leading: Leading::default(),
+            out_of_range: BTreeSet::new(),
+            leader_state: LeaderState::default(),
             call: Some((call, now + client.delivery_timeout)),
-            tells_at: None,
+            subscribe_deadline: None,
             commit: None,
             committing: Vec::new(),
             failed: None,
         }
     }
 
-    /// Whether polls are given records: not while it joins, which ends what was given before.
-    pub(super) fn reads(&self) -> bool {
-        self.stage == Stage::Reads && !self.joins
+    /// Whether polls may return records. They may not once a rejoin is due, as the partitions are about to be revoked.
+    pub(super) fn is_consuming(&self) -> bool {
+        self.stage == Stage::Consuming && !self.needs_rejoin
     }
 
-    /// Commits these positions, or what was given.
-    pub(super) fn commit(&mut self, now: Instant, call: CallId, at: Option<Vec<Done>>, done: &mut Vec<Completion>) {
+    /// Starts a commit of `at`, or of the current positions if it is `None`.
+    pub(super) fn commit(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        at: Option<Vec<OffsetToCommit>>,
+        done: &mut Vec<Completion>,
+    ) {
         match self.commit {
             Some(_) => {
                 let failure =
@@ -130,7 +137,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Leaves the group, and reads nothing any more.
+    /// Starts leaving the group, and fails any pending calls.
     pub(super) fn leave(&mut self, now: Instant, call: CallId, for_good: bool, done: &mut Vec<Completion>) {
         if let Some((before, _)) = self.call.replace((call, now + self.timeout)) {
             done.push((before, Err(Failure::definite(ErrorCode::InvalidRequest, "the group was left"))));
@@ -140,23 +147,23 @@ impl GroupConsumer {
         self.end(for_good);
     }
 
-    /// From now on it only leaves: it shares out nothing any more, nor takes a share.
+    /// Stops assigning and accepting partitions, and leaves the group.
     fn end(&mut self, for_good: bool) {
-        (self.stage, self.leading, self.tells_at) = (Stage::Leaves, Leading::default(), None);
+        (self.stage, self.leader_state, self.subscribe_deadline) = (Stage::Leaving, LeaderState::default(), None);
         self.member.leave(for_good);
     }
 
-    /// Whether another group may take its place.
+    /// Whether a new `Subscribe` may replace this consumer.
     pub(super) fn is_leaving(&self) -> bool {
-        self.stage == Stage::Leaves && self.call.is_none()
+        self.stage == Stage::Leaving && self.call.is_none()
     }
 
-    /// Whether it left, or failed for good, and nobody waits for it.
+    /// Whether the membership has ended and every result has been reported.
     pub(super) fn is_over(&self) -> bool {
         self.member.is_gone() && self.call.is_none() && self.commit.is_none() && self.failed.is_none()
     }
 
-    /// Where it is in what it owns, as far as that is known.
+    /// Returns the positions in the assigned partitions, except those still being looked up.
     fn positions(&self, consumer: &Consumer) -> Vec<Progress> {
         consumer
             .progress()
@@ -165,18 +172,18 @@ impl GroupConsumer {
             .collect()
     }
 
-    /// What is to be committed of this: nothing if others have the partition by now, who commit it, or if its topic was made again.
-    fn own(&self, done: Done) -> Option<Progress> {
-        let Done { topic, topic_id, partition, next: position } = done;
-        let place = (topic, partition);
-        let id = self.owned.get(&place)?;
-        // Old brokers know no ids.
+    /// Returns the offset to commit, or `None` if the partition was reassigned or its topic was recreated.
+    fn committable(&self, offset: OffsetToCommit) -> Option<Progress> {
+        let OffsetToCommit { topic, topic_id, partition, next: position } = offset;
+        let tp = (topic, partition);
+        let id = self.owned.get(&tp)?;
+        // Old brokers do not report topic ids.
         let is_same = *id == topic_id || [*id, topic_id].contains(&TopicId::ZERO);
         let is_same = is_same || self.mutants.planted(Mutant::TopicByName);
-        is_same.then_some(Progress { topic: place.0, partition, position, high_watermark: None })
+        is_same.then_some(Progress { topic: tp.0, partition, position, high_watermark: None })
     }
 
-    /// Does what can be done now.
+    /// Advances the state machine and sends the requests that are due.
     pub(super) fn drive(
         &mut self,
         now: Instant,
@@ -185,28 +192,32 @@ impl GroupConsumer {
         done: &mut Vec<Completion>,
         out: &mut Vec<Effect>,
     ) {
-        self.give_up_late(now, done);
+        self.expire_calls(now, done);
         if consumer.is_polled()
             && let Some(failure) = self.failed.take()
         {
             consumer.fail(now, failure, done);
             return;
         }
-        if self.tells_at.take_if(|at| *at <= now || !consumer.seeks()).is_some() {
+        if self.subscribe_deadline.take_if(|at| *at <= now || !consumer.has_lookups()).is_some() {
             let call = self.call.take().map(|(call, _)| call);
             done.extend(call.map(|call| (call, Ok(Outcome::Subscribed))));
         }
         self.topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if self.stage == Stage::Reads {
+        if self.stage == Stage::Consuming {
             self.follow_topics(now, consumer, metadata);
         }
-        let done_with_all = consumer.is_polled() || self.owned.is_empty();
-        let may_join = self.joins && self.stage == Stage::Reads && self.commit.is_none() && done_with_all;
-        if may_join && !self.config.commits && !self.owned.is_empty() && !std::mem::replace(&mut self.told, true) {
+        let all_processed = consumer.is_polled() || self.owned.is_empty();
+        let may_join = self.needs_rejoin && self.stage == Stage::Consuming && self.commit.is_none() && all_processed;
+        if may_join
+            && !self.config.commits
+            && !self.owned.is_empty()
+            && !std::mem::replace(&mut self.rebalance_reported, true)
+        {
             consumer.interrupt(Ok(Outcome::Rebalances), done);
         } else if may_join {
-            (self.joins, self.told) = (false, false);
-            self.stage = Stage::EndsGeneration;
+            (self.needs_rejoin, self.rebalance_reported) = (false, false);
+            self.stage = Stage::Revoking;
             self.committing = if self.config.commits && self.member.generation() >= 0 {
                 self.positions(consumer)
             } else {
@@ -214,17 +225,17 @@ impl GroupConsumer {
             };
         }
         match &self.stage {
-            Stage::EndsGeneration if self.committing.is_empty() => self.join(now, consumer, done),
-            Stage::EndsGeneration => self.send_commit(now, (metadata, net), out),
-            Stage::AsksPositions(new) => {
+            Stage::Revoking if self.committing.is_empty() => self.join(now, consumer, done),
+            Stage::Revoking => self.send_commit(now, (metadata, net), out),
+            Stage::FetchingOffsets(new) => {
                 let new = new.clone();
-                self.ask_positions(now, &new, (metadata, net), out);
+                self.fetch_offsets(now, &new, (metadata, net), out);
             }
-            Stage::Reads if self.commit.is_some() => {
+            Stage::Consuming if self.commit.is_some() => {
                 if self.committing.is_empty() {
                     let at = self.commit.as_ref().and_then(|commit| commit.at.clone());
                     self.committing = match at {
-                        Some(at) => at.into_iter().filter_map(|done| self.own(done)).collect(),
+                        Some(at) => at.into_iter().filter_map(|offset| self.committable(offset)).collect(),
                         None => self.positions(consumer),
                     };
                 }
@@ -235,109 +246,110 @@ impl GroupConsumer {
                     self.send_commit(now, (metadata, net), out);
                 }
             }
-            Stage::Reads | Stage::Leaves => {}
+            Stage::Consuming | Stage::Leaving => {}
         }
-        self.share_out(now, metadata);
+        self.assign_partitions(now, metadata);
         self.member.drive(now, metadata, net, out);
-        if self.member.is_gone() && self.stage == Stage::Leaves {
+        if self.member.is_gone() && self.stage == Stage::Leaving {
             let call = self.call.take().map(|(call, _)| call);
             done.extend(call.map(|call| (call, Ok(Outcome::Unsubscribed))));
         }
     }
 
-    fn give_up_late(&mut self, now: Instant, done: &mut Vec<Completion>) {
-        if self.stage == Stage::Leaves && self.call.is_some_and(|(_, until)| until <= now) {
-            // Its session ends by itself.
+    fn expire_calls(&mut self, now: Instant, done: &mut Vec<Completion>) {
+        if self.stage == Stage::Leaving && self.call.is_some_and(|(_, until)| until <= now) {
+            // Give up on LeaveGroup. The session will time out instead.
             self.member.end();
         }
-        let why = self.member.trouble().unwrap_or(ErrorCode::RequestTimedOut);
+        let why = self.member.last_error().unwrap_or(ErrorCode::RequestTimedOut);
         let message =
             format!("group {}: no coordinator served in time, the last error was {}", self.config.group, why.name());
         let message = match &self.member.find_error {
             Some(detail) => format!("{message}: {detail}"),
             None => message,
         };
-        if self.stage != Stage::Leaves
+        if self.stage != Stage::Leaving
             && let Some((call, _)) = self.call.take_if(|(_, until)| *until <= now)
         {
             done.push((call, Err(Failure::definite(why, message.clone()))));
-            // Its caller believes that it is in no group.
+            // The caller was told that `Subscribe` failed, so the consumer must not stay in the group.
             self.end(false);
         }
         let late = self.commit.take_if(|commit| commit.until <= now);
-        if late.is_some() && self.stage == Stage::Reads {
-            // What is said to this one is no answer to the next.
+        if late.is_some() && self.stage == Stage::Consuming {
+            // A late response must not be mistaken for the response to the next commit.
             self.committing.clear();
-            self.member.ignore(Question::Commit);
+            self.member.ignore(GroupApi::Commit);
         }
         done.extend(late.map(|commit| (commit.call, Err(Failure::unknown(message)))));
     }
 
-    /// Whether all ways to assign let members keep what they have while they join.
-    fn cooperates(&self) -> bool {
+    /// Whether all configured assignors let members keep their partitions during a rebalance.
+    fn is_cooperative(&self) -> bool {
         self.config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
     }
 
-    /// Joins the next generation. Unless members cooperate, nobody reads meanwhile.
+    /// Rejoins the group. With an eager assignor, revokes all partitions first.
     fn join(&mut self, now: Instant, consumer: &mut Consumer, done: &mut Vec<Completion>) {
-        self.leading = Leading::default();
-        if !self.cooperates() && !self.owned.is_empty() {
+        self.leader_state = LeaderState::default();
+        if !self.is_cooperative() && !self.owned.is_empty() {
             self.owned.clear();
-            consumer.share(now, Vec::new(), done);
+            consumer.assign_for_group(now, Vec::new(), done);
         }
         let owned = self.owned.keys().cloned().collect();
-        let says = Subscription { topics: self.topics.clone(), owned, generation: self.member.generation() }.encode();
-        let protocols = self.config.assignors.iter().map(|assignor| (assignor.name().to_owned(), says.clone()));
+        let subscription =
+            Subscription { topics: self.topics.clone(), owned, generation: self.member.generation() }.encode();
+        let protocols = self.config.assignors.iter().map(|assignor| (assignor.name().to_owned(), subscription.clone()));
         self.member.join(protocols.collect());
-        self.stage = Stage::Reads;
+        self.stage = Stage::Consuming;
     }
 
-    /// As a leader, shares out the partitions once it knows them.
-    fn share_out(&mut self, now: Instant, metadata: &mut Metadata) {
-        let Some((assignor, members)) = &self.leading.open else { return };
+    /// As the group leader, computes the assignment once the topic metadata is current.
+    fn assign_partitions(&mut self, now: Instant, metadata: &mut Metadata) {
+        let Some((assignor, members)) = &self.leader_state.unassigned else { return };
         let topics: BTreeSet<&String> = members.values().flat_map(|member| &member.topics).collect();
         topics.iter().for_each(|topic| metadata.watch(now, topic));
-        if metadata.is_unsure() {
+        if metadata.is_refresh_pending() {
             return;
         }
-        let known = topics.into_iter().map(|topic| (topic.clone(), metadata.shape(topic)));
-        self.leading.topics = known.collect();
-        let counts = self.leading.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect();
-        let shares = assign(*assignor, members, &counts, self.mutants);
-        self.leading.open = None;
-        let shapes = &self.leading.topics;
-        let shares = shares.into_iter().map(|(id, share)| {
-            let bytes = encode_assignment(&share, Some(shapes).filter(|_| id == self.member.id()));
+        let known = topics.into_iter().map(|topic| (topic.clone(), metadata.layout(topic)));
+        self.leader_state.topics = known.collect();
+        let counts = self.leader_state.topics.iter().map(|(topic, (_, count))| (topic.clone(), *count)).collect();
+        let assignments = assign(*assignor, members, &counts, self.mutants);
+        self.leader_state.unassigned = None;
+        let layouts = &self.leader_state.topics;
+        let assignments = assignments.into_iter().map(|(id, assignment)| {
+            let bytes = encode_assignment(&assignment, Some(layouts).filter(|_| id == self.member.id()));
             (id, bytes)
         });
-        let shares = shares.collect();
-        self.member.assign(shares);
+        let assignments = assignments.collect();
+        self.member.assign(assignments);
     }
 
-    /// Notices topics that were made, grew or were made again.
+    /// Reacts to topics that were created, expanded or recreated, and to positions that are out of range.
     fn follow_topics(&mut self, now: Instant, consumer: &mut Consumer, metadata: &mut Metadata) {
-        for (topic, shape) in &self.leading.topics {
+        for (topic, layout) in &self.leader_state.topics {
             metadata.watch(now, topic);
-            self.joins |= metadata.shape(topic) != *shape && !metadata.is_unsure();
+            self.needs_rejoin |= metadata.layout(topic) != *layout && !metadata.is_refresh_pending();
         }
-        let again = self.owned.iter().filter(|(place, id)| metadata.topic_id(&place.0).is_some_and(|now| now != **id));
-        let mut again: BTreeSet<Place> = again.map(|(place, _)| place.clone()).collect();
-        let astray = consumer.take_out_of_range().into_iter().filter(|place| self.owned.contains_key(place));
-        self.astray.extend(astray.filter(|place| !again.contains(place)));
-        again.extend(self.astray.iter().cloned());
+        let again = self.owned.iter().filter(|(tp, id)| metadata.topic_id(&tp.0).is_some_and(|now| now != **id));
+        let mut again: BTreeSet<TopicPartition> = again.map(|(tp, _)| tp.clone()).collect();
+        let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.owned.contains_key(tp));
+        self.out_of_range.extend(out_of_range.filter(|tp| !again.contains(tp)));
+        again.extend(self.out_of_range.iter().cloned());
         if !again.is_empty() {
-            self.stage = Stage::AsksPositions(again);
+            self.stage = Stage::FetchingOffsets(again);
         }
     }
 
-    fn ask_positions(
+    fn fetch_offsets(
         &mut self,
         now: Instant,
-        new: &BTreeSet<Place>,
+        new: &BTreeSet<TopicPartition>,
         (metadata, net): (&mut Metadata, &mut Connections),
         out: &mut Vec<Effect>,
     ) {
-        let Some(node) = self.member.reach(now, Question::Positions, (metadata, net), out) else { return };
+        let Some(node) = self.member.reach(now, GroupApi::OffsetFetch, (metadata, net), out) else { return };
         let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
         new.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
         let named = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
@@ -358,11 +370,11 @@ impl GroupConsumer {
         let body =
             OffsetFetchRequest { group_id, topics: Some(topics.collect()), groups: vec![group], require_stable: false };
         let request = Outgoing { version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
-        self.member.ask(now, (node, Channel::Group), Question::Positions, request, net, out);
+        self.member.send(now, (node, Channel::Group), GroupApi::OffsetFetch, request, net, out);
     }
 
     fn send_commit(&mut self, now: Instant, (metadata, net): (&mut Metadata, &mut Connections), out: &mut Vec<Effect>) {
-        let Some(node) = self.member.reach(now, Question::Commit, (metadata, net), out) else { return };
+        let Some(node) = self.member.reach(now, GroupApi::Commit, (metadata, net), out) else { return };
         let mut topics: BTreeMap<&String, OffsetCommitRequestTopic> = BTreeMap::new();
         let mut version_max = i16::MAX;
         for at in &self.committing {
@@ -392,132 +404,132 @@ impl GroupConsumer {
             ..OffsetCommitRequest::default()
         };
         let request = Outgoing { version_max, ..Outgoing::new(body) };
-        self.member.ask(now, (node, Channel::Group), Question::Commit, request, net, out);
+        self.member.send(now, (node, Channel::Group), GroupApi::Commit, request, net, out);
     }
 
-    /// Takes the answer to a question about the group.
-    pub(super) fn answered(
+    /// Handles the result of a group request.
+    pub(super) fn on_result(
         &mut self,
         now: Instant,
-        (question, number): (Question, u64),
+        (api, number): (GroupApi, u64),
         result: Result<ResponseBody, Lost>,
         (consumer, metadata): (&mut Consumer, &mut Metadata),
         done: &mut Vec<Completion>,
     ) {
-        if !self.member.expects(question, number) {
+        if !self.member.expects(api, number) {
             return;
         }
-        let event = match (question, result) {
-            (Question::Positions, Ok(ResponseBody::OffsetFetch(told))) => {
-                self.stands(now, &told, consumer, metadata, done);
+        let event = match (api, result) {
+            (GroupApi::OffsetFetch, Ok(ResponseBody::OffsetFetch(response))) => {
+                self.on_offsets(now, &response, consumer, metadata, done);
                 return;
             }
-            (Question::Commit, result) => {
+            (GroupApi::Commit, result) => {
                 self.committed(now, result, done);
                 return;
             }
-            (_, result) => self.member.answered(now, result),
+            (_, result) => self.member.on_result(now, result),
         };
         match event {
-            Some(Event::Leads { protocol, members }) => {
-                let members = members.into_iter().map(|(id, says)| (id, Subscription::decode(&says))).collect();
+            Some(Event::ElectedLeader { protocol, members }) => {
+                let members =
+                    members.into_iter().map(|(id, subscription)| (id, Subscription::decode(&subscription))).collect();
                 let assignor = Assignor::ALL.into_iter().find(|assignor| assignor.name() == protocol);
-                self.leading.open = Some((assignor.unwrap_or(Assignor::Range), members));
-                metadata.renew(now);
+                self.leader_state.unassigned = Some((assignor.unwrap_or(Assignor::Range), members));
+                metadata.refresh(now);
             }
-            Some(Event::LeadsOn) => self.leading = Leading { returns: true, ..Leading::default() },
-            Some(Event::Assigned(bytes)) => self.takes(now, &bytes, consumer, done),
-            Some(Event::Rebalance) => self.joins = true,
+            Some(Event::ResumedAsLeader) => self.leader_state = LeaderState { resumed: true, ..LeaderState::default() },
+            Some(Event::Assigned(bytes)) => self.on_assignment(now, &bytes, consumer, done),
+            Some(Event::Rebalance) => self.needs_rejoin = true,
             Some(Event::Lost) => {
-                (self.joins, self.committing) = (true, Vec::new());
-                self.leading = Leading::default();
+                (self.needs_rejoin, self.committing) = (true, Vec::new());
+                self.leader_state = LeaderState::default();
                 self.owned.clear();
-                if self.stage != Stage::Leaves {
-                    self.stage = Stage::Reads;
+                if self.stage != Stage::Leaving {
+                    self.stage = Stage::Consuming;
                 }
-                consumer.share(now, Vec::new(), done);
+                consumer.assign_for_group(now, Vec::new(), done);
             }
             Some(Event::Failed(failure)) => {
-                let told = self.call.is_some();
+                let reported = self.call.is_some();
                 let calls = self.call.take().map(|(call, _)| call).into_iter();
                 let calls = calls.chain(self.commit.take().map(|commit| commit.call));
                 done.extend(calls.map(|call| (call, Err(failure.clone()))));
-                // Who subscribed has heard it; otherwise the next poll tells.
-                (self.failed, self.joins) = ((!told).then_some(failure), false);
-                // Nor does it join again because a topic grew.
-                self.leading = Leading::default();
+                // A pending `Subscribe` or `Unsubscribe` has just received the failure. Otherwise the next poll reports
+                // it.
+                (self.failed, self.needs_rejoin) = ((!reported).then_some(failure), false);
+                // Drop the layouts too, so that a topic change cannot trigger a rejoin.
+                self.leader_state = LeaderState::default();
                 self.owned.clear();
-                consumer.share(now, Vec::new(), done);
+                consumer.assign_for_group(now, Vec::new(), done);
             }
             None => {}
         }
     }
 
-    /// It has another share.
-    fn takes(&mut self, now: Instant, bytes: &Bytes, consumer: &mut Consumer, done: &mut Vec<Completion>) {
-        if std::mem::take(&mut self.leading.returns) {
-            // Who knows nothing of it shares anew.
+    /// Applies an assignment received in SyncGroup.
+    fn on_assignment(&mut self, now: Instant, bytes: &Bytes, consumer: &mut Consumer, done: &mut Vec<Completion>) {
+        if std::mem::take(&mut self.leader_state.resumed) {
+            // Without stored layouts, use values that match no topic, which forces a rebalance.
             let unknown = || self.topics.iter().map(|topic| (topic.clone(), (TopicId::ZERO, -1))).collect();
-            self.leading.topics = decode_shapes(bytes).unwrap_or_else(unknown);
-            // Nor does anybody else know that it wants to read others by now.
-            self.joins |= self.topics.iter().any(|topic| !self.leading.topics.contains_key(topic));
+            self.leader_state.topics = decode_layouts(bytes).unwrap_or_else(unknown);
+            // A subscription that gained topics across the restart also needs a rebalance.
+            self.needs_rejoin |= self.topics.iter().any(|topic| !self.leader_state.topics.contains_key(topic));
         }
-        // Who comes back under its name has what it had, also of topics that it does not want any more.
-        let mut share = decode_assignment(bytes);
-        share.retain(|(topic, _)| self.topics.contains(topic));
+        // A returning static member gets its old assignment, which may include topics that it no longer subscribes to.
+        let mut assignment = decode_assignment(bytes);
+        assignment.retain(|(topic, _)| self.topics.contains(topic));
         let before = self.owned.len();
-        self.owned.retain(|place, _| share.contains(place));
-        // What it lets go another waits for.
-        self.joins |= self.cooperates() && self.owned.len() < before;
-        let new: BTreeSet<Place> = share.into_iter().filter(|place| !self.owned.contains_key(place)).collect();
+        self.owned.retain(|tp, _| assignment.contains(tp));
+        // Revoked partitions reach their new owner only in another rebalance (KIP-429).
+        self.needs_rejoin |= self.is_cooperative() && self.owned.len() < before;
+        let new: BTreeSet<TopicPartition> = assignment.into_iter().filter(|tp| !self.owned.contains_key(tp)).collect();
         if new.is_empty() {
             self.read(now, Vec::new(), consumer, done);
         } else {
-            self.stage = Stage::AsksPositions(new);
-            self.member.ignore(Question::Positions);
+            self.stage = Stage::FetchingOffsets(new);
+            self.member.ignore(GroupApi::OffsetFetch);
         }
     }
 
-    /// It was told where the group stands.
-    fn stands(
+    /// Handles an OffsetFetch response and starts consuming the new partitions.
+    fn on_offsets(
         &mut self,
         now: Instant,
-        told: &OffsetFetchResponse,
+        response: &OffsetFetchResponse,
         consumer: &mut Consumer,
         metadata: &mut Metadata,
         done: &mut Vec<Completion>,
     ) {
-        let Stage::AsksPositions(new) = &self.stage else { return };
-        let of_group = told.groups.first();
-        let error = of_group.map_or(told.error_code, |group| group.error_code);
+        let Stage::FetchingOffsets(new) = &self.stage else { return };
+        let of_group = response.groups.first();
+        let error = of_group.map_or(response.error_code, |group| group.error_code);
         if error != 0 {
-            self.member.again(now, error_of(error));
+            self.member.retry_later(now, error_of(error));
             return;
         }
         let several = of_group.into_iter().flat_map(|group| &group.topics).flat_map(|topic| {
             topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
         });
-        let one = told.topics.iter().flat_map(|topic| {
+        let one = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|one| ((topic.name.clone(), one.partition_index), one.committed_offset))
         });
-        let known: BTreeMap<Place, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
-        let astray = std::mem::take(&mut self.astray);
-        let from = |place: &Place| match known.get(place).filter(|_| !astray.contains(place)) {
-            Some(offset) => Position::Offset(Offset(*offset)),
+        let known: BTreeMap<TopicPartition, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
+        let out_of_range = std::mem::take(&mut self.out_of_range);
+        let from = |tp: &TopicPartition| match known.get(tp).filter(|_| !out_of_range.contains(tp)) {
+            Some(offset) => OffsetSpec::Offset(Offset(*offset)),
             None => self.config.reset,
         };
-        let added: Vec<Assignment> = new
-            .iter()
-            .map(|place| Assignment { topic: place.0.clone(), partition: place.1, from: from(place) })
-            .collect();
-        for place in new.clone() {
-            let id = metadata.topic_id(&place.0).unwrap_or_default();
-            self.owned.insert(place, id);
+        let added: Vec<Assignment> =
+            new.iter().map(|tp| Assignment { topic: tp.0.clone(), partition: tp.1, from: from(tp) }).collect();
+        for tp in new.clone() {
+            let id = metadata.topic_id(&tp.0).unwrap_or_default();
+            self.owned.insert(tp, id);
         }
         self.read(now, added, consumer, done);
     }
 
-    /// Reads these as well as what it had, and goes on there where it was.
+    /// Adds `partitions` to the consumer's assignment. Partitions that are still owned keep their positions.
     fn read(
         &mut self,
         now: Instant,
@@ -525,38 +537,38 @@ impl GroupConsumer {
         consumer: &mut Consumer,
         done: &mut Vec<Completion>,
     ) {
-        let added: BTreeSet<Place> = partitions.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+        let added: BTreeSet<TopicPartition> = partitions.iter().map(|one| (one.topic.clone(), one.partition)).collect();
         let mut kept = consumer.assignments();
         kept.retain(|one| {
-            let place = (one.topic.clone(), one.partition);
-            self.owned.contains_key(&place) && !added.contains(&place)
+            let tp = (one.topic.clone(), one.partition);
+            self.owned.contains_key(&tp) && !added.contains(&tp)
         });
         partitions.extend(kept);
-        self.stage = Stage::Reads;
-        self.tells_at = self.call.map(|_| now + SEEK_MAX);
-        consumer.share(now, partitions, done);
+        self.stage = Stage::Consuming;
+        self.subscribe_deadline = self.call.map(|_| now + LOOKUP_WAIT_MAX);
+        consumer.assign_for_group(now, partitions, done);
     }
 
-    /// What came of a commit.
+    /// Handles the result of an OffsetCommit request.
     fn committed(&mut self, now: Instant, result: Result<ResponseBody, Lost>, done: &mut Vec<Completion>) {
         let sent = std::mem::take(&mut self.committing);
-        let again = if self.stage == Stage::EndsGeneration { sent.clone() } else { Vec::new() };
+        let again = if self.stage == Stage::Revoking { sent.clone() } else { Vec::new() };
         let result = match result {
-            Ok(ResponseBody::OffsetCommit(told)) => accepted(&told, sent, &self.owned),
+            Ok(ResponseBody::OffsetCommit(response)) => accepted(&response, sent, &self.owned),
             Ok(_) => Err(ErrorCode::UnknownServerError),
             Err(_) => Err(ErrorCode::NetworkException),
         };
-        // What else is wrong the next heartbeat tells.
+        // Membership errors are handled when the next heartbeat reports them.
         if let Err(error) = &result
             && error.is_retriable()
         {
-            self.member.again(now, *error);
-            // Others would have again what was given here.
-            if moves(*error) || *error == ErrorCode::NetworkException {
+            self.member.retry_later(now, *error);
+            // Retry the commit before a rebalance, or the next owner would read these records again.
+            if is_coordinator_error(*error) || *error == ErrorCode::NetworkException {
                 self.committing = again;
             }
         }
-        let Some(Commit { call, .. }) = self.commit.take_if(|_| self.stage == Stage::Reads) else { return };
+        let Some(Commit { call, .. }) = self.commit.take_if(|_| self.stage == Stage::Consuming) else { return };
         done.push((
             call,
             match result {
@@ -572,26 +584,26 @@ impl GroupConsumer {
         ));
     }
 
-    pub(super) fn troubles(&self) -> impl Iterator<Item = Trouble> {
-        let error = self.member.trouble().filter(|_| self.call.is_some() || self.commit.is_some());
-        error.map(|error| Trouble { place: None, broker: None, error }).into_iter()
+    pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
+        let error = self.member.last_error().filter(|_| self.call.is_some() || self.commit.is_some());
+        error.map(|error| RetriableError { place: None, broker: None, error }).into_iter()
     }
 
-    /// The next moment at which something here changes by itself, after `now`.
+    /// Returns the earliest timeout, heartbeat or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let commit = self.commit.as_ref().map(|commit| commit.until);
-        let calls = self.call.map(|(_, until)| until).into_iter().chain(commit).chain(self.tells_at);
+        let calls = self.call.map(|(_, until)| until).into_iter().chain(commit).chain(self.subscribe_deadline);
         calls.chain(self.member.deadline(now)).filter(|at| *at > now).min()
     }
 }
 
-/// The positions that a broker took; or the error, if it took none. Those of topics that are gone do not matter.
+/// Returns the offsets that the broker committed, or the first error. Errors for deleted topics are ignored.
 fn accepted(
-    told: &OffsetCommitResponse,
+    response: &OffsetCommitResponse,
     sent: Vec<Progress>,
-    ids: &BTreeMap<Place, TopicId>,
+    ids: &BTreeMap<TopicPartition, TopicId>,
 ) -> Result<Vec<Progress>, ErrorCode> {
-    let partitions = || told.topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
     let gone = |error: ErrorCode| matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
     let errors = partitions().map(|one| error_of(one.error_code)).filter(|error| *error != ErrorCode::None);
     if let Some(error) = errors.clone().find(|error| !gone(*error)) {
@@ -602,7 +614,7 @@ fn accepted(
     }
     let taken = |at: &Progress| {
         let id = ids.get(&(at.topic.clone(), at.partition)).filter(|id| **id != TopicId::ZERO);
-        let mut topics = told.topics.iter().filter(|topic| topic.name == at.topic || Some(&topic.topic_id) == id);
+        let mut topics = response.topics.iter().filter(|topic| topic.name == at.topic || Some(&topic.topic_id) == id);
         topics
             .any(|topic| topic.partitions.iter().any(|one| one.partition_index == at.partition && one.error_code == 0))
     };
@@ -615,19 +627,19 @@ mod tests {
     use tidelog_protocol::kafka::messages::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 
     #[test]
-    fn a_topic_that_is_gone_takes_no_other_with_it() {
+    fn deleted_topic_does_not_fail_the_whole_commit() {
         let id = |name: &str| TopicId([name.as_bytes()[0]; 16]);
         let at =
             |name: &str| Progress { topic: name.to_owned(), partition: 0, position: Offset(7), high_watermark: None };
-        // From version 10 on answers name topics by their ids alone.
-        let answer = |name, error: ErrorCode| OffsetCommitResponseTopic {
+        // From version 10, responses identify topics by id only.
+        let topic_response = |name, error: ErrorCode| OffsetCommitResponseTopic {
             topic_id: id(name),
             partitions: vec![OffsetCommitResponsePartition { partition_index: 0, error_code: error.code() }],
             ..OffsetCommitResponseTopic::default()
         };
-        let topics = vec![answer("gone", ErrorCode::UnknownTopicId), answer("there", ErrorCode::None)];
-        let told = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
+        let topics = vec![topic_response("gone", ErrorCode::UnknownTopicId), topic_response("there", ErrorCode::None)];
+        let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         let ids = ["gone", "there"].map(|name| ((name.to_owned(), 0), id(name))).into();
-        assert_eq!(accepted(&told, vec![at("gone"), at("there")], &ids), Ok(vec![at("there")]));
+        assert_eq!(accepted(&response, vec![at("gone"), at("there")], &ids), Ok(vec![at("there")]));
     }
 }

@@ -1,11 +1,26 @@
-//! A Kafka client that does no IO: the command line, the simulator's workloads and the tests all drive this one.
+//! A Kafka client as a state machine without I/O. The command line, Connect, the simulator and the tests all use it.
 //!
-//! One entry point, as the broker has: [`Client::step`] takes the time and an [`Input`] and appends [`Effect`]s. One value is one
-//! producer, one consumer of assigned partitions or member of a group, and any number of administrative calls.
+//! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
+//! [`Client`] is a producer, a consumer and an admin client. Transactions and authentication are not supported.
 //!
-//! Promises: every call is completed exactly once, and no sooner than its outcome is certain or its time is over; a failure
-//! that may have had an effect says so; no bytes from a broker make it panic; equal inputs give equal effects.
-//! It does not know sockets, threads or clocks, nor (yet) transactions and authentication.
+//! - Every call completes exactly once, when its outcome is known or it times out.
+//! - A failed operation that may have taken effect is reported as [`Failure::Unknown`].
+//! - No bytes from a broker cause a panic.
+//! - The same inputs always produce the same effects.
+//!
+//! ```
+//! use tidelog_client::{CallId, Client, Config, Effect, Input, Operation};
+//! use tidelog_protocol::time::Now;
+//!
+//! let mut client = Client::new(Config::new(vec![("localhost".to_owned(), 9092)]));
+//! let mut effects = Vec::new();
+//! let operation = Operation::Describe { topics: None };
+//! client.step(Now::default(), Input::Call { call: CallId(1), operation }, &mut effects);
+//!
+//! // The call stays pending while the host connects to the bootstrap server.
+//! assert!(matches!(effects[0], Effect::Connect { port: 9092, .. }));
+//! assert_eq!(client.open_calls(), 1);
+//! ```
 
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
@@ -33,16 +48,18 @@ mod topics;
 use std::collections::BTreeSet;
 
 pub use api::{
-    Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Done, Effect, Failure, GroupConfig,
-    GroupMember, Input, Operation, Outcome, Partition, PartitionSize, Position, Progress, QuorumMember, Record,
-    Resource, Topic, Trouble,
+    Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig, GroupMember,
+    Input, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition, PartitionSize, Progress, QuorumMember, Record,
+    Resource, RetriableError, Topic,
 };
 
+#[doc(hidden)]
+pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use assignors::{Subscription, decode_assignment};
 
 use admin::AdminRequest;
 use calls::{Calls, Owner};
-use connections::{Answer, Ask, Connections};
+use connections::{Connections, RequestResult, RequestTag};
 use consumer::Consumer;
 use deliver::Delivery;
 use fetch::Fetcher;
@@ -54,7 +71,7 @@ pub use producer::SEQUENCE_BROKEN;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Instant, Now};
 
-// The isolated streams of the client's seed.
+// Labels of the independent random streams derived from the client's seed.
 const STREAM_BACKOFF: u64 = 1;
 const STREAM_METADATA: u64 = 2;
 const STREAM_PARTITIONS: u64 = 3;
@@ -62,7 +79,7 @@ const STREAM_PRODUCER: u64 = 4;
 const STREAM_CALLS: u64 = 5;
 const STREAM_GROUP: u64 = 6;
 
-/// The client. See the module.
+/// A producer, consumer and admin client. See the [crate documentation](crate) for its guarantees.
 #[derive(Debug)]
 pub struct Client {
     net: Connections,
@@ -71,18 +88,17 @@ pub struct Client {
     consumer: Consumer,
     fetcher: Fetcher,
     calls: Calls,
-    /// The consumer's group, while it is in one.
     group: Option<GroupConsumer>,
     config: Config,
     open: BTreeSet<CallId>,
     may_create: bool,
-    wake_asked: Option<Instant>,
+    wake_at: Option<Instant>,
 }
 
 impl Client {
-    /// A client that has done nothing yet. Its first step may be any input.
+    /// Creates a client. It connects when the first operation needs a broker.
     pub fn new(mut config: Config) -> Self {
-        // A quorum's word is what makes a sequence worth anything (KIP-98).
+        // Idempotence requires acks=-1 (KIP-98).
         config.idempotent &= config.acks == -1;
         Self {
             net: Connections::new(&config),
@@ -94,32 +110,49 @@ impl Client {
             group: None,
             open: BTreeSet::new(),
             may_create: config.allow_auto_topic_creation,
-            wake_asked: None,
+            wake_at: None,
             config,
         }
     }
 
-    /// How many calls are not completed.
+    /// Returns the number of pending calls.
     pub fn open_calls(&self) -> usize {
         self.open.len()
     }
 
-    /// Why calls are not completed yet: the last retriable error of each partition and call that had one since it last made
-    /// progress. Meant to be shown while the caller waits; using it is optional.
-    pub fn troubles(&self) -> Vec<Trouble> {
-        let of_group = self.group.iter().flat_map(GroupConsumer::troubles);
-        let told = self.consumer.troubles().chain(self.delivery.troubles()).chain(self.calls.troubles());
-        told.chain(of_group).chain(self.metadata.trouble()).collect()
+    /// Returns the latest retriable error of each partition and call that has made no progress since. A caller can show
+    /// these to explain a delay.
+    pub fn retriable_errors(&self) -> Vec<RetriableError> {
+        let of_group = self.group.iter().flat_map(GroupConsumer::retriable_errors);
+        let errors = self
+            .consumer
+            .retriable_errors()
+            .chain(self.delivery.retriable_errors())
+            .chain(self.calls.retriable_errors());
+        errors.chain(of_group).chain(self.metadata.last_error()).collect()
     }
 
-    /// The first of these, unless some partition is read all the same.
-    pub fn standstill(&self) -> Option<Trouble> {
-        if self.consumer.is_fed() { None } else { self.troubles().into_iter().next() }
+    /// Returns the first of [`Self::retriable_errors`], unless some partition is still being consumed.
+    pub fn blocking_error(&self) -> Option<RetriableError> {
+        if self.consumer.is_making_progress() { None } else { self.retriable_errors().into_iter().next() }
     }
 
-    /// Takes one input and appends what is to be done about it, in order.
+    #[doc(hidden)]
+    #[deprecated(note = "use `retriable_errors`")]
+    pub fn troubles(&self) -> Vec<RetriableError> {
+        self.retriable_errors()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `blocking_error`")]
+    pub fn standstill(&self) -> Option<RetriableError> {
+        self.blocking_error()
+    }
+
+    /// Processes one input and appends the resulting effects to `out`.
     ///
-    /// Panics if a call's number is one of an open call.
+    /// # Panics
+    /// If a new call has the id of a pending call.
     pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Effect>) {
         let mut done = Vec::new();
         match input {
@@ -134,8 +167,8 @@ impl Client {
         }
         self.net.expire(now.mono, out);
         loop {
-            while let Some(answer) = self.net.next_answer() {
-                self.answered(now.mono, answer, &mut done, out);
+            while let Some(finished) = self.net.next_result() {
+                self.on_result(now.mono, finished, &mut done, out);
             }
             if !self.drive(now.mono, &mut done, out) {
                 break;
@@ -145,12 +178,12 @@ impl Client {
             assert!(self.open.remove(&call), "{call:?} completed twice");
             out.push(Effect::Completed { call, result });
         }
-        self.ask_wake(now.mono, out);
+        self.schedule_wake(now.mono, out);
     }
 
     fn call(&mut self, now: Now, call: CallId, operation: Operation, done: &mut Vec<Completion>) {
         assert!(self.open.insert(call), "{call:?} is still open");
-        if let Some(failure) = refusal(&operation) {
+        if let Some(failure) = validate(&operation) {
             done.push((call, Err(failure)));
             return;
         }
@@ -167,7 +200,7 @@ impl Client {
                 done.push((call, Err(Failure::definite(ErrorCode::InvalidRequest, message))));
             }
             Operation::Subscribe { topics, group } => {
-                self.consumer.share(mono, Vec::new(), done);
+                self.consumer.assign_for_group(mono, Vec::new(), done);
                 self.group = Some(GroupConsumer::new(mono, call, group, topics, &self.config));
             }
             Operation::Commit { at } => match &mut self.group {
@@ -177,7 +210,7 @@ impl Client {
             Operation::Unsubscribe { for_good } => match &mut self.group {
                 Some(group) => {
                     group.leave(mono, call, for_good, done);
-                    self.consumer.share(mono, Vec::new(), done);
+                    self.consumer.assign_for_group(mono, Vec::new(), done);
                 }
                 None => done.push((call, Err(no_group()))),
             },
@@ -185,74 +218,74 @@ impl Client {
             Operation::Seek { to } => self.consumer.seek(mono, call, to, done),
             Operation::Poll { max_records, max_wait } => self.consumer.poll(mono, call, max_records, max_wait, done),
             operation => {
-                let what = AdminRequest::of(operation, self.may_create);
-                self.calls.begin(mono, Owner::Caller(call), what);
+                let request = AdminRequest::of(operation, self.may_create);
+                self.calls.begin(mono, Owner::Caller(call), request);
             }
         }
     }
 
-    fn answered(&mut self, now: Instant, answer: Answer, done: &mut Vec<Completion>, out: &mut Vec<Effect>) {
-        let Answer { ask, result } = answer;
+    fn on_result(&mut self, now: Instant, finished: RequestResult, done: &mut Vec<Completion>, out: &mut Vec<Effect>) {
+        let RequestResult { tag, result } = finished;
         if result.is_err() {
-            // A broker that does not answer may no longer lead.
-            self.metadata.is_stale();
+            // A broker that does not respond may have lost its leaderships.
+            self.metadata.mark_stale();
         }
-        match ask {
-            Ask::Versions => {}
-            Ask::Metadata => self.metadata.answered(now, result, &mut self.net, out),
-            Ask::ProducerId => self.delivery.identified(now, result, done),
-            Ask::Produce(flight) => self.delivery.answered(now, flight, result, &mut self.metadata, done),
-            Ask::Fetch(flight) => {
-                self.fetcher.answered(now, flight, &result, &mut self.consumer, &mut self.metadata);
+        match tag {
+            RequestTag::Versions => {}
+            RequestTag::Metadata => self.metadata.on_result(now, result, &mut self.net, out),
+            RequestTag::ProducerId => self.delivery.on_producer_id(now, result, done),
+            RequestTag::Produce(number) => self.delivery.on_result(now, number, result, &mut self.metadata, done),
+            RequestTag::Fetch(number) => {
+                self.fetcher.on_result(now, number, &result, &mut self.consumer, &mut self.metadata);
             }
-            Ask::Group(question, number) => {
+            RequestTag::Group(api, number) => {
                 let Some(group) = &mut self.group else { return };
                 let consumer = (&mut self.consumer, &mut self.metadata);
-                group.answered(now, (question, number), result, consumer, done);
+                group.on_result(now, (api, number), result, consumer, done);
             }
-            Ask::Call(number) => {
-                let mut answers = Vec::new();
-                let knowledge = (&mut self.metadata, &mut self.net);
-                self.calls.answered(now, number, result, knowledge, &mut answers, out);
-                self.hand_out(now, answers, done);
+            RequestTag::Call(number) => {
+                let mut results = Vec::new();
+                let cluster = (&mut self.metadata, &mut self.net);
+                self.calls.on_result(now, number, result, cluster, &mut results, out);
+                self.dispatch(now, results, done);
             }
         }
     }
 
-    /// Lets every part do what can be done now. Says whether that gave answers, or anything else to look at again.
+    /// Advances every component. Returns whether that produced more work for this step.
     fn drive(&mut self, now: Instant, done: &mut Vec<Completion>, out: &mut Vec<Effect>) -> bool {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         self.metadata.begin_step();
-        self.calls.forget(|question| self.consumer.awaits(question));
-        self.calls.drive(now, &mut self.metadata, &mut self.net, &mut answers, out);
-        self.hand_out(now, answers, done);
-        let mut gives = true;
+        self.calls.cancel_lookups(|lookup_id| self.consumer.awaits(lookup_id));
+        self.calls.drive(now, &mut self.metadata, &mut self.net, &mut results, out);
+        self.dispatch(now, results, done);
+        let mut may_deliver = true;
         if let Some(group) = &mut self.group {
             group.drive(now, &mut self.consumer, (&mut self.metadata, &mut self.net), done, out);
-            gives = group.reads();
+            may_deliver = group.is_consuming();
             self.group.take_if(|group| group.is_over());
         }
-        let questions = self.consumer.questions(now);
-        let again = !questions.is_empty();
-        questions.into_iter().for_each(|(owner, what)| self.calls.begin(now, owner, what));
-        self.consumer.serve(now, gives, done);
+        let lookups = self.consumer.due_lookups(now);
+        let again = !lookups.is_empty();
+        lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, owner, request));
+        self.consumer.complete_poll(now, may_deliver, done);
         self.fetcher.drive(now, &mut self.consumer, &mut self.metadata, &mut self.net, out);
         self.delivery.drive(now, &mut self.metadata, &mut self.net, done, out);
         self.metadata.drive(now, &mut self.net, out);
-        again || self.net.has_answers()
+        again || self.net.has_results()
     }
 
-    /// Gives the answers of calls to the caller or to the consumer.
-    fn hand_out(&mut self, now: Instant, answers: Vec<(Owner, Result<Outcome, Failure>)>, done: &mut Vec<Completion>) {
-        for (owner, result) in answers {
+    /// Routes the results of admin calls to the caller or the consumer.
+    fn dispatch(&mut self, now: Instant, results: Vec<(Owner, Result<Outcome, Failure>)>, done: &mut Vec<Completion>) {
+        for (owner, result) in results {
             match owner {
                 Owner::Caller(call) => done.push((call, result)),
-                Owner::Consumer(question) => self.consumer.found(now, question, result, done),
+                Owner::Consumer(lookup_id) => self.consumer.on_lookup_result(now, lookup_id, result, done),
             }
         }
     }
 
-    fn ask_wake(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    fn schedule_wake(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let parts = [
             self.net.deadline(now),
             self.metadata.deadline(),
@@ -261,12 +294,12 @@ impl Client {
             self.calls.deadline(now),
             self.group.as_ref().and_then(|group| group.deadline(now)),
         ];
-        // What is due already waits for something else: a connection, an answer.
+        // Work that is already due is waiting for a connection or a response, so it needs no timer.
         let next = parts.into_iter().flatten().filter(|at| *at > now).min();
         if let Some(at) = next
-            && self.wake_asked.is_none_or(|asked| asked != at || asked <= now)
+            && self.wake_at.is_none_or(|scheduled| scheduled != at || scheduled <= now)
         {
-            self.wake_asked = Some(at);
+            self.wake_at = Some(at);
             out.push(Effect::WakeAt(at));
         }
     }
@@ -276,33 +309,33 @@ fn no_group() -> Failure {
     Failure::definite(ErrorCode::InvalidRequest, "the consumer is in no group: subscribe first")
 }
 
-/// Why an operation cannot even be asked.
-fn refusal(operation: &Operation) -> Option<Failure> {
-    let named = |name: &str| {
+/// Returns a failure if the operation is invalid and must not be sent.
+fn validate(operation: &Operation) -> Option<Failure> {
+    let check_name = |name: &str| {
         let fits = !name.is_empty() && name.len() <= tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
         let message =
             format!("{name:?} is no name for a topic: 1 to {} bytes", tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX);
         (!fits).then(|| Failure::definite(ErrorCode::InvalidTopicException, message))
     };
     match operation {
-        Operation::Produce { topic, .. } | Operation::ListOffsets { topic, .. } => named(topic),
-        Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => named(name),
-        Operation::DeleteRecords { topic, .. } => named(topic),
-        Operation::CreateTopic { name, configs, .. } => named(name).or_else(|| {
+        Operation::Produce { topic, .. } | Operation::ListOffsets { topic, .. } => check_name(topic),
+        Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
+        Operation::DeleteRecords { topic, .. } => check_name(topic),
+        Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
             let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
             let message = format!("the configuration of {} is too long", long.0.chars().take(80).collect::<String>());
             Some(Failure::definite(ErrorCode::InvalidConfig, message))
         }),
-        Operation::DeleteTopic { name } => named(name),
-        Operation::Assign { partitions } => partitions.iter().find_map(|it| named(&it.topic)).or_else(|| {
-            let places: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
+        Operation::DeleteTopic { name } => check_name(name),
+        Operation::Assign { partitions } => partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
+            let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
             let message = "a partition is assigned twice";
-            (places.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
+            (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
         }),
-        Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| named(topic)),
-        Operation::Seek { to } => named(&to.topic),
-        Operation::Describe { topics } => topics.iter().flatten().find_map(|topic| named(topic)),
-        Operation::DescribeConfigs { resource: Resource::Topic(topic) } => named(topic),
+        Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
+        Operation::Seek { to } => check_name(&to.topic),
+        Operation::Describe { topics } => topics.iter().flatten().find_map(|topic| check_name(topic)),
+        Operation::DescribeConfigs { resource: Resource::Topic(topic) } => check_name(topic),
         Operation::DescribeConfigs { resource: Resource::Broker(_) }
         | Operation::DeleteTopicById { .. }
         | Operation::DescribeSizes { .. }

@@ -1,23 +1,24 @@
-//! The bounds of a client, beside those that its configuration sets.
+//! Client limits that are not configurable.
 
 use tidelog_protocol::limits::{DECOMPRESSED_BYTES_MAX, REQUEST_BYTES_MAX};
 use tidelog_protocol::time::Duration;
 
-/// The longest pause before a failing broker is tried again, unless the configured backoff is longer.
+/// The maximum reconnect backoff, unless `retry_backoff` is longer.
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The most batches of one partition that an idempotent producer has in flight (KIP-98: brokers remember as many).
+/// The maximum number of batches in flight per partition for an idempotent producer. Brokers deduplicate only this many
+/// (KIP-98).
 pub(super) const BATCHES_IN_FLIGHT_MAX: usize = tidelog_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
-/// The most bytes of batches in one Produce request; one larger batch travels alone.
+/// The maximum size of the batches in one Produce request. A larger batch is sent alone.
 pub(super) const PRODUCE_BYTES_MAX: usize = 1024 * 1024;
-/// The most records in one batch.
+/// The maximum number of records in a batch.
 pub(super) const BATCH_RECORDS_MAX: usize = 100_000;
-/// The largest record: a little less than the largest request.
+/// The maximum record size, which leaves 1 MiB of the largest request for overhead.
 pub(super) const RECORD_BYTES_MAX: usize = REQUEST_BYTES_MAX as usize - 1024 * 1024;
-/// The most bytes one answer to a fetch may have after decompression before the rest is fetched again.
+/// The maximum number of bytes decoded from one Fetch response. The rest is fetched again.
 pub(super) const FETCHED_BYTES_MAX: usize = DECOMPRESSED_BYTES_MAX;
-/// How many brokers are connected to at once when none answers.
+/// The maximum number of brokers to connect to at once when no connection is ready.
 pub(super) const CANDIDATES_MAX: usize = 3;
-/// A topic that is missing is looked for at least so often.
-pub(super) const MISSED_MAX: Duration = Duration::from_secs(5);
-/// The longest string in a request: what the old protocol versions can carry.
+/// The maximum interval between metadata refreshes while a topic is missing.
+pub(super) const MISSING_TOPIC_REFRESH_MAX: Duration = Duration::from_secs(5);
+/// The maximum length of a string in a request, as limited by non-flexible protocol versions.
 pub(super) const STRING_BYTES_MAX: usize = i16::MAX as usize;

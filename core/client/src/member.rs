@@ -1,16 +1,15 @@
-//! A member of a group: it finds the coordinator, joins, is told what to do, and says that it lives (JoinGroup, SyncGroup, Heartbeat,
-//! LeaveGroup).
+//! The classic group membership protocol: FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 //!
-//! What members say to each other are bytes that it does not look into: consumers stand above it, and other kinds of groups can. Promises that
-//! it joins only when it is told to, so that whoever stands above can end what it does first.
+//! Subscriptions and assignments are opaque bytes here, so any protocol type can build on this module. A member rejoins
+//! only when [`Member::join`] is called, which lets its owner finish its work first.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::api::{Config, Effect, Failure, GroupConfig};
-use super::connections::{Ask, Channel, Connections, Lost, Node, Outgoing, Question};
-use super::metadata::{Metadata, Turn};
+use super::connections::{Channel, Connections, GroupApi, Lost, Node, Outgoing, RequestTag};
+use super::metadata::{BrokerRotation, Metadata};
 use tidelog_protocol::kafka::messages::{
     FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest,
     MemberIdentity, SyncGroupRequest, SyncGroupRequestAssignment,
@@ -19,37 +18,36 @@ use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
 
-/// What has become of a member.
+/// A change of membership that the owner must handle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Event {
-    /// It leads: [`Member::assign`] is to be called, with something for each of these.
-    Leads {
+    /// This member is the group leader. Call [`Member::assign`] with an assignment for each of `members`.
+    ElectedLeader {
         protocol: String,
         members: Vec<(String, Bytes)>,
     },
-    /// It leads as before it was away, and its shares stand.
-    LeadsOn,
-    /// This is for it to do.
+    /// This static member is still the leader after a restart, and the existing assignment stays valid (KIP-814).
+    ResumedAsLeader,
+    /// This member's assignment has arrived.
     Assigned(Bytes),
-    /// Another generation begins: [`Member::join`] is to be called once it has ended what it does.
+    /// The group is rebalancing. Finish the current work, then call [`Member::join`].
     Rebalance,
-    /// It is no member any more: others may do already what it did.
+    /// The member was removed from the group, and its work may already have been reassigned.
     Lost,
     Failed(Failure),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Step {
-    /// It waits for [`Member::join`], or [`Member::assign`].
-    Waits,
-    Joins,
-    Syncs(Vec<(String, Bytes)>),
-    Takes,
-    Leaves,
-    Gone,
+enum State {
+    /// Waiting for a call to [`Member::join`] or [`Member::assign`].
+    Idle,
+    Joining,
+    Syncing(Vec<(String, Bytes)>),
+    Stable,
+    Leaving,
+    Left,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Member {
     config: GroupConfig,
@@ -59,23 +57,21 @@ pub(super) struct Member {
     coordinator: Option<Node>,
     id: String,
     generation: i32,
-    /// The way to assign that was chosen for it.
+    /// The protocol that the coordinator selected.
     protocol: String,
-    step: Step,
-    /// What is under way, and its number: an answer to an earlier one says nothing.
-    open: BTreeMap<Question, u64>,
+    state: State,
+    /// The number of the latest request in flight for each API. Responses to earlier requests are ignored.
+    in_flight: BTreeMap<GroupApi, u64>,
     last: u64,
     next_heartbeat: Instant,
     not_before: Instant,
-    turn: Turn,
-    /// What went wrong last.
-    trouble: Option<ErrorCode>,
+    rotation: BrokerRotation,
+    last_error: Option<ErrorCode>,
     /// The error message of the last FindCoordinator response, if that request failed.
     pub(super) find_error: Option<String>,
 }
 
 impl Member {
-    /// One that has not joined.
     pub(super) fn new(config: GroupConfig, protocol_type: &'static str, client: &Config) -> Self {
         Self {
             config,
@@ -86,127 +82,127 @@ impl Member {
             id: String::new(),
             generation: -1,
             protocol: String::new(),
-            step: Step::Waits,
-            open: BTreeMap::new(),
+            state: State::Idle,
+            in_flight: BTreeMap::new(),
             last: 0,
             next_heartbeat: Instant(0),
             not_before: Instant(0),
-            turn: Turn::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),
-            trouble: None,
+            rotation: BrokerRotation::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),
+            last_error: None,
             find_error: None,
         }
     }
 
-    /// Joins the next generation, and says this in each way to assign that it knows.
+    /// Joins or rejoins the group. `protocols` holds the name and metadata of each supported protocol.
     pub(super) fn join(&mut self, protocols: Vec<(String, Bytes)>) {
         self.protocols = protocols;
-        self.step = Step::Joins;
-        self.forget();
+        self.state = State::Joining;
+        self.cancel_generation_requests();
     }
 
-    /// Answers that are under way would be those of a generation that is over.
-    fn forget(&mut self) {
-        for question in [Question::Join, Question::Sync, Question::Heartbeat] {
-            self.open.remove(&question);
+    /// Ignores the responses to requests of the generation that is ending.
+    fn cancel_generation_requests(&mut self) {
+        for api in [GroupApi::Join, GroupApi::Sync, GroupApi::Heartbeat] {
+            self.in_flight.remove(&api);
         }
     }
 
-    /// What is said to the last question of this kind is of no use any more.
-    pub(super) fn ignore(&mut self, question: Question) {
-        self.open.remove(&question);
+    /// Ignores the response to the request in flight for this API.
+    pub(super) fn ignore(&mut self, api: GroupApi) {
+        self.in_flight.remove(&api);
     }
 
-    /// What each member is to do.
+    /// Submits the leader's assignments, keyed by member id.
     pub(super) fn assign(&mut self, assignments: Vec<(String, Bytes)>) {
-        self.step = Step::Syncs(assignments);
+        self.state = State::Syncing(assignments);
     }
 
-    /// Leaves the group. A member with a name of its own is expected back (KIP-345), unless this is for good.
+    /// Leaves the group. A static member sends LeaveGroup only if `for_good` is set (KIP-345).
     pub(super) fn leave(&mut self, for_good: bool) {
-        // Before it is told its id, its coordinator may know it by its name.
+        // The coordinator may know a static member by its instance id before the JoinGroup response arrives.
         let joined = match self.config.instance {
             None => !self.id.is_empty(),
-            Some(_) => for_good && (!self.id.is_empty() || self.open.contains_key(&Question::Join)),
+            Some(_) => for_good && (!self.id.is_empty() || self.in_flight.contains_key(&GroupApi::Join)),
         };
-        self.forget();
-        self.step = if joined { Step::Leaves } else { Step::Gone };
+        self.cancel_generation_requests();
+        self.state = if joined { State::Leaving } else { State::Left };
     }
 
-    /// Whether it left, as far as it could.
+    /// Whether the member has left, failed, or given up on leaving.
     pub(super) fn is_gone(&self) -> bool {
-        self.step == Step::Gone
+        self.state == State::Left
     }
 
-    /// The generation that it knows.
+    /// The current generation, or -1.
     pub(super) fn generation(&self) -> i32 {
         self.generation
     }
 
-    /// Its id, and its generation, for what is committed.
+    /// The member id and generation for an OffsetCommit request.
     pub(super) fn identity(&self) -> (String, i32) {
         (self.id.clone(), self.generation)
     }
 
-    pub(super) fn trouble(&self) -> Option<ErrorCode> {
-        self.trouble
+    pub(super) fn last_error(&self) -> Option<ErrorCode> {
+        self.last_error
     }
 
-    /// The coordinator, if it can be asked this now; sees to it that it soon can.
+    /// Returns the coordinator if this request can be sent now. Otherwise starts finding it or connecting to it.
     pub(super) fn reach(
         &mut self,
         now: Instant,
-        question: Question,
+        api: GroupApi,
         (metadata, net): (&mut Metadata, &mut Connections),
         out: &mut Vec<Effect>,
     ) -> Option<Node> {
-        if now < self.not_before || self.open.contains_key(&question) {
+        if now < self.not_before || self.in_flight.contains_key(&api) {
             return None;
         }
         let Some(node) = self.coordinator else {
-            self.find(now, net, out);
+            self.find_coordinator(now, net, out);
             return None;
         };
         if !metadata.knows_broker(node) {
-            metadata.is_stale();
-        } else if metadata.reach(now, net, node, channel(question), out) {
+            metadata.mark_stale();
+        } else if metadata.reach(now, net, node, channel(api), out) {
             return Some(node);
         }
-        if net.is_failing(node, channel(question)) {
-            // Perhaps another broker coordinates by now.
+        if net.is_failing(node, channel(api)) {
+            // The coordinator may have moved.
             self.coordinator = None;
         }
         None
     }
 
-    fn find(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
-        if self.open.contains_key(&Question::Find) {
+    fn find_coordinator(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
+        if self.in_flight.contains_key(&GroupApi::FindCoordinator) {
             return;
         }
-        let Some(node) = self.turn.pick(now, net, out) else {
-            self.trouble.get_or_insert(ErrorCode::CoordinatorNotAvailable);
+        let Some(node) = self.rotation.pick(now, net, out) else {
+            self.last_error.get_or_insert(ErrorCode::CoordinatorNotAvailable);
             return;
         };
         let key = self.config.group.clone();
         let body = FindCoordinatorRequest { key: key.clone(), key_type: 0, coordinator_keys: vec![key] };
-        self.ask(now, (node, Channel::Main), Question::Find, Outgoing::new(body), net, out);
+        self.send(now, (node, Channel::Main), GroupApi::FindCoordinator, Outgoing::new(body), net, out);
     }
 
-    /// Sends a question about the group.
-    pub(super) fn ask(
+    /// Sends a group request and records it as in flight.
+    pub(super) fn send(
         &mut self,
         now: Instant,
         to: (Node, Channel),
-        question: Question,
+        api: GroupApi,
         request: Outgoing,
         net: &mut Connections,
         out: &mut Vec<Effect>,
     ) {
         self.last += 1;
-        self.open.insert(question, self.last);
-        net.send(now, to, Ask::Group(question, self.last), request, out);
+        self.in_flight.insert(api, self.last);
+        net.send(now, to, RequestTag::Group(api, self.last), request, out);
     }
 
-    /// Asks what is to be asked now.
+    /// Sends the next membership request or heartbeat, if one is due.
     pub(super) fn drive(
         &mut self,
         now: Instant,
@@ -217,8 +213,8 @@ impl Member {
         let (group_id, member_id, generation_id) = (self.config.group.clone(), self.id.clone(), self.generation);
         let group_instance_id = self.config.instance.clone();
         let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
-        let (question, body, patience): (_, RequestBody, _) = match &self.step {
-            Step::Joins => {
+        let (api, body, extra_timeout): (_, RequestBody, _) = match &self.state {
+            State::Joining => {
                 let protocols = self.protocols.iter();
                 let request = JoinGroupRequest {
                     group_id,
@@ -235,9 +231,9 @@ impl Member {
                         .collect(),
                     reason: None,
                 };
-                (Question::Join, request.into(), self.config.rebalance)
+                (GroupApi::Join, request.into(), self.config.rebalance)
             }
-            Step::Syncs(assignments) => {
+            State::Syncing(assignments) => {
                 let assignments = assignments.iter().map(|(member_id, assignment)| SyncGroupRequestAssignment {
                     member_id: member_id.clone(),
                     assignment: assignment.clone(),
@@ -251,117 +247,118 @@ impl Member {
                     protocol_name: Some(self.protocol.clone()),
                     assignments: assignments.collect(),
                 };
-                (Question::Sync, request.into(), self.config.rebalance)
+                (GroupApi::Sync, request.into(), self.config.rebalance)
             }
-            Step::Leaves => {
+            State::Leaving => {
                 let members = vec![MemberIdentity { member_id: member_id.clone(), group_instance_id, reason: None }];
-                (Question::Leave, LeaveGroupRequest { group_id, member_id, members }.into(), Duration::ZERO)
+                (GroupApi::Leave, LeaveGroupRequest { group_id, member_id, members }.into(), Duration::ZERO)
             }
-            Step::Waits | Step::Takes if generation_id >= 0 && now >= self.next_heartbeat => {
+            State::Idle | State::Stable if generation_id >= 0 && now >= self.next_heartbeat => {
                 let request = HeartbeatRequest { group_id, generation_id, member_id, group_instance_id };
-                (Question::Heartbeat, request.into(), Duration::ZERO)
+                (GroupApi::Heartbeat, request.into(), Duration::ZERO)
             }
-            Step::Waits | Step::Takes | Step::Gone => return,
+            State::Idle | State::Stable | State::Left => return,
         };
-        if let Some(node) = self.reach(now, question, (metadata, net), out) {
+        if let Some(node) = self.reach(now, api, (metadata, net), out) {
             self.next_heartbeat = now + self.config.heartbeat;
-            let request = Outgoing { patience, ..Outgoing::new(body) };
-            self.ask(now, (node, channel(question)), question, request, net, out);
+            let request = Outgoing { extra_timeout, ..Outgoing::new(body) };
+            self.send(now, (node, channel(api)), api, request, net, out);
         }
     }
 
-    /// Whether this is the answer to the last question of its kind, and not to an earlier one.
-    pub(super) fn expects(&mut self, question: Question, number: u64) -> bool {
-        let expected = self.open.get(&question) == Some(&number);
+    /// Returns whether `number` is the latest request for this API, and if so marks it as completed.
+    pub(super) fn expects(&mut self, api: GroupApi, number: u64) -> bool {
+        let expected = self.in_flight.get(&api) == Some(&number);
         if expected {
-            self.open.remove(&question);
+            self.in_flight.remove(&api);
         }
         expected
     }
 
-    /// Takes an answer that was [expected](Member::expects).
-    pub(super) fn answered(&mut self, now: Instant, result: Result<ResponseBody, Lost>) -> Option<Event> {
+    /// Handles a result that [`Member::expects`] has accepted.
+    pub(super) fn on_result(&mut self, now: Instant, result: Result<ResponseBody, Lost>) -> Option<Event> {
         let body = match result {
             Ok(body) => body,
             Err(lost @ Lost::Unsupported(_)) => {
                 return Some(Event::Failed(Failure::definite(ErrorCode::UnsupportedVersion, lost.to_string())));
             }
             Err(Lost::Connection(_)) => {
-                self.refused(now, ErrorCode::NetworkException);
+                self.on_error(now, ErrorCode::NetworkException);
                 return None;
             }
         };
         match body {
-            ResponseBody::FindCoordinator(mut told) => {
-                let one = told.coordinators.pop().map(|one| (one.error_code, one.node_id, one.error_message));
-                let (code, node, message) = one.unwrap_or((told.error_code, told.node_id, told.error_message));
+            ResponseBody::FindCoordinator(mut response) => {
+                let one = response.coordinators.pop().map(|one| (one.error_code, one.node_id, one.error_message));
+                let (code, node, message) =
+                    one.unwrap_or((response.error_code, response.node_id, response.error_message));
                 self.find_error = message.filter(|_| code != 0);
                 match (code, node) {
-                    (0, node) => (self.coordinator, self.trouble) = (Some(node), None),
-                    (code, _) => return self.refused(now, error_of(code)),
+                    (0, node) => (self.coordinator, self.last_error) = (Some(node), None),
+                    (code, _) => return self.on_error(now, error_of(code)),
                 }
             }
-            ResponseBody::JoinGroup(told) if told.error_code == ErrorCode::MemberIdRequired.code() => {
-                self.id = told.member_id;
+            ResponseBody::JoinGroup(response) if response.error_code == ErrorCode::MemberIdRequired.code() => {
+                self.id = response.member_id;
             }
-            ResponseBody::JoinGroup(told) if told.error_code == 0 => {
-                (self.id, self.generation, self.trouble) = (told.member_id, told.generation_id, None);
-                self.protocol = told.protocol_name.unwrap_or_default();
-                if told.leader != self.id {
-                    self.step = Step::Syncs(Vec::new());
-                } else if told.skip_assignment {
-                    self.step = Step::Syncs(Vec::new());
-                    return Some(Event::LeadsOn);
+            ResponseBody::JoinGroup(response) if response.error_code == 0 => {
+                (self.id, self.generation, self.last_error) = (response.member_id, response.generation_id, None);
+                self.protocol = response.protocol_name.unwrap_or_default();
+                if response.leader != self.id {
+                    self.state = State::Syncing(Vec::new());
+                } else if response.skip_assignment {
+                    self.state = State::Syncing(Vec::new());
+                    return Some(Event::ResumedAsLeader);
                 } else {
-                    self.step = Step::Waits;
-                    let members = told.members.into_iter().map(|member| (member.member_id, member.metadata)).collect();
-                    return Some(Event::Leads { protocol: self.protocol.clone(), members });
+                    self.state = State::Idle;
+                    let members =
+                        response.members.into_iter().map(|member| (member.member_id, member.metadata)).collect();
+                    return Some(Event::ElectedLeader { protocol: self.protocol.clone(), members });
                 }
             }
-            ResponseBody::JoinGroup(told) => return self.refused(now, error_of(told.error_code)),
-            ResponseBody::SyncGroup(told) if told.error_code == 0 => {
-                self.step = Step::Takes;
-                return Some(Event::Assigned(told.assignment));
+            ResponseBody::JoinGroup(response) => return self.on_error(now, error_of(response.error_code)),
+            ResponseBody::SyncGroup(response) if response.error_code == 0 => {
+                self.state = State::Stable;
+                return Some(Event::Assigned(response.assignment));
             }
-            ResponseBody::SyncGroup(told) => return self.refused(now, error_of(told.error_code)),
-            ResponseBody::Heartbeat(told) if told.error_code == 0 => self.trouble = None,
-            ResponseBody::Heartbeat(told) => return self.refused(now, error_of(told.error_code)),
-            // Whatever it was told: its session ends by itself.
-            ResponseBody::LeaveGroup(_) => self.step = Step::Gone,
+            ResponseBody::SyncGroup(response) => return self.on_error(now, error_of(response.error_code)),
+            ResponseBody::Heartbeat(response) if response.error_code == 0 => self.last_error = None,
+            ResponseBody::Heartbeat(response) => return self.on_error(now, error_of(response.error_code)),
+            // Errors do not matter here, because the session times out anyway.
+            ResponseBody::LeaveGroup(_) => self.state = State::Left,
             _ => {}
         }
         None
     }
 
-    /// The coordinator did not do what it was asked, for this reason: it is asked again, or another that takes its place.
-    pub(super) fn again(&mut self, now: Instant, error: ErrorCode) {
-        self.trouble = Some(error);
+    /// Backs off after a retriable error. Looks up the coordinator again unless it is only loading.
+    pub(super) fn retry_later(&mut self, now: Instant, error: ErrorCode) {
+        self.last_error = Some(error);
         self.not_before = now + self.retry_backoff;
         if error != ErrorCode::CoordinatorLoadInProgress {
             self.coordinator = None;
         }
     }
 
-    /// Its id; empty before it was given one.
+    /// The member id, or empty if none has been assigned.
     pub(super) fn id(&self) -> &str {
         &self.id
     }
 
-    /// It can not be asked any more.
+    /// Ends the membership without notifying the coordinator.
     pub(super) fn end(&mut self) {
-        self.step = Step::Gone;
+        self.state = State::Left;
     }
 
-    /// What an error means for a member.
-    fn refused(&mut self, now: Instant, error: ErrorCode) -> Option<Event> {
-        self.trouble = Some(error);
+    fn on_error(&mut self, now: Instant, error: ErrorCode) -> Option<Event> {
+        self.last_error = Some(error);
         self.not_before = now + self.retry_backoff;
-        if self.step == Step::Leaves && moves(error) {
-            self.again(now, error);
+        if self.state == State::Leaving && is_coordinator_error(error) {
+            self.retry_later(now, error);
             return None;
         }
-        if self.step == Step::Leaves {
-            self.step = Step::Gone;
+        if self.state == State::Leaving {
+            self.state = State::Left;
             return None;
         }
         match error {
@@ -369,12 +366,12 @@ impl Member {
             ErrorCode::UnknownMemberId => self.id.clear(),
             ErrorCode::IllegalGeneration => {}
             error if error.is_retriable() || error == ErrorCode::UnknownServerError => {
-                self.again(now, error);
+                self.retry_later(now, error);
                 return None;
             }
             error => {
                 let message = format!("group {}: the broker answered {}", self.config.group, error.name());
-                self.step = Step::Gone;
+                self.state = State::Left;
                 return Some(Event::Failed(Failure::definite(error, message)));
             }
         }
@@ -383,24 +380,24 @@ impl Member {
     }
 
     fn wait_with(&mut self, event: Event) -> Event {
-        self.step = Step::Waits;
+        self.state = State::Idle;
         event
     }
 
-    /// The next moment at which something here changes by itself, after `now`.
+    /// Returns the earliest heartbeat or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let beats = (self.generation >= 0 && self.step != Step::Gone).then_some(self.next_heartbeat);
-        beats.into_iter().chain([self.not_before]).filter(|at| *at > now).min()
+        let heartbeat = (self.generation >= 0 && self.state != State::Left).then_some(self.next_heartbeat);
+        heartbeat.into_iter().chain([self.not_before]).filter(|at| *at > now).min()
     }
 }
 
-/// Brokers serve nothing behind a request to join, which may wait long for others.
-fn channel(question: Question) -> Channel {
-    if question == Question::Leave { Channel::Main } else { Channel::Group }
+/// LeaveGroup uses the main connection, because a pending JoinGroup can block the group connection for a long time.
+fn channel(api: GroupApi) -> Channel {
+    if api == GroupApi::Leave { Channel::Main } else { Channel::Group }
 }
 
-/// Whether the coordinator is elsewhere, or will be there soon.
-pub(super) fn moves(error: ErrorCode) -> bool {
+/// Whether the error means that the coordinator has moved or is not ready yet.
+pub(super) fn is_coordinator_error(error: ErrorCode) -> bool {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     matches!(error, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
 }

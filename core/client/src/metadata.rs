@@ -1,13 +1,13 @@
-//! The client's metadata of the cluster: brokers, topics, leaders. Requested when something is missing, or when it is old.
+//! The client's metadata cache: brokers, topics and partition leaders. It is refreshed when an entry is missing, stale
+//! or too old.
 //!
-//! Promises that the leader epoch of a partition never goes back within one life of its topic, whichever broker is asked; that
-//! brokers are asked in turn, so that one that is cut off from the rest is not believed for ever. Does not know what the metadata
-//! is used for.
+//! A partition's leader epoch never decreases while its topic id stays the same, whichever broker responds. Requests
+//! rotate among the brokers, so a broker that is cut off from the cluster cannot keep the cache stale.
 
 use std::collections::BTreeMap;
 
-use super::api::{Config, Effect, Trouble};
-use super::connections::{Ask, Channel, Connections, Lost, Node, Outgoing};
+use super::api::{Config, Effect, RetriableError};
+use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
 use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::messages::{LeaderIdAndEpoch, MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -26,7 +26,7 @@ struct Topic {
     id: TopicId,
     error: ErrorCode,
     partitions: BTreeMap<i32, Leader>,
-    /// When the topic was first and last asked for. An unknown topic is forgotten if it is not asked for any more.
+    /// When the topic was first and last used. A topic that does not exist is evicted once it is no longer used.
     wanted_since: Instant,
     wanted_at: Instant,
 }
@@ -41,29 +41,31 @@ pub(super) struct Metadata {
     topics: BTreeMap<String, Topic>,
     names: BTreeMap<TopicId, String>,
     needed: bool,
-    /// Somebody waits for a leader, which may be away for long: what is known may be all that there is.
+    /// Whether a request is waiting for a leader. Like `needed` this triggers a refresh, but the cache may well be
+    /// current, because a partition can be leaderless for a long time.
     wanted: bool,
-    /// The first that was not there when somebody wanted it in this step.
-    lack: Option<Trouble>,
+    /// The first missing or unreachable leader in this step.
+    first_miss: Option<RetriableError>,
     in_flight: bool,
     not_before: Instant,
     fetched_at: Option<Instant>,
-    turn: Turn,
+    rotation: BrokerRotation,
 }
 
-/// Which broker to ask next, when any broker will do.
+/// Rotates among the brokers for requests that any broker can serve.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct BrokerRotation {
     at: u64,
     last: Option<Node>,
 }
 
-impl Turn {
+impl BrokerRotation {
     pub(super) fn new(rng: &mut Rng) -> Self {
         Self { at: rng.next_u64() >> 1, last: None }
     }
 
-    /// A broker that is connected, another one than last time if possible. Connects to brokers if there is none.
+    /// Returns a connected broker, preferably not the previous one. Starts connecting to others if none of them is
+    /// ready.
     pub(super) fn pick(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) -> Option<Node> {
         let mut nodes = net.candidates();
         if nodes.is_empty() {
@@ -74,12 +76,13 @@ impl Turn {
         let other = nodes.iter().copied().filter(|node| Some(*node) != self.last);
         let found = other.into_iter().find(|node| net.is_ready(*node, Channel::Main));
         if found.is_none() {
-            let mut begun = 0;
+            let mut connecting = 0;
             for node in &nodes {
-                if Some(*node) != self.last && begun < limits::CANDIDATES_MAX {
+                if Some(*node) != self.last && connecting < limits::CANDIDATES_MAX {
                     net.ready(now, *node, Channel::Main, out);
-                    // A failing broker has a backoff of its own, and must not keep the others from being tried.
-                    begun += usize::from(!net.is_failing(*node, Channel::Main));
+                    // Failing brokers have their own backoff and do not count, so that they cannot crowd out the
+                    // others.
+                    connecting += usize::from(!net.is_failing(*node, Channel::Main));
                 }
             }
         }
@@ -104,51 +107,51 @@ impl Metadata {
             names: BTreeMap::new(),
             needed: false,
             wanted: false,
-            lack: None,
+            first_miss: None,
             in_flight: false,
             not_before: Instant(0),
             fetched_at: None,
-            turn: Turn::new(&mut Rng::stream(config.seed, &[super::STREAM_METADATA])),
+            rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_METADATA])),
         }
     }
 
-    /// Another step begins: what was not there may be by now.
+    /// Clears the previous step's miss, which may have been resolved.
     pub(super) fn begin_step(&mut self) {
-        self.lack = None;
+        self.first_miss = None;
     }
 
-    /// What somebody waits for, though nobody could be asked for it.
-    pub(super) fn trouble(&self) -> Option<Trouble> {
-        let nobody = (self.brokers.is_empty() && (self.needed || self.wanted)).then_some(Trouble {
+    /// Returns the reason why a request cannot be routed, if there is one.
+    pub(super) fn last_error(&self) -> Option<RetriableError> {
+        let no_brokers = (self.brokers.is_empty() && (self.needed || self.wanted)).then_some(RetriableError {
             place: None,
             broker: None,
             error: ErrorCode::NetworkException,
         });
-        self.lack.clone().or(nobody)
+        self.first_miss.clone().or(no_brokers)
     }
 
     /// The leader of the partition and its epoch. If it is unknown, metadata is requested.
     pub(super) fn leader(&mut self, now: Instant, topic: &str, partition: i32) -> Option<(Node, i32)> {
-        let leader = self.want(now, topic).partitions.get(&partition).copied();
+        let leader = self.track(now, topic).partitions.get(&partition).copied();
         let found = leader.and_then(|leader| Some((leader.node?, leader.epoch)));
         let found = found.filter(|(node, _)| self.brokers.contains_key(node));
         if found.is_none() {
             self.wanted = true;
-            let place = || Some((topic.to_owned(), partition));
+            let tp = || Some((topic.to_owned(), partition));
             let error = ErrorCode::LeaderNotAvailable;
-            self.lack.get_or_insert_with(|| Trouble { place: place(), broker: None, error });
+            self.first_miss.get_or_insert_with(|| RetriableError { place: tp(), broker: None, error });
         }
         found
     }
 
     /// How many partitions the topic has. If that is unknown, metadata is requested.
     pub(super) fn partition_count(&mut self, now: Instant, topic: &str) -> Option<i32> {
-        let count = self.want(now, topic).partitions.len();
+        let count = self.track(now, topic).partitions.len();
         self.wanted |= count == 0;
         i32::try_from(count).ok().filter(|count| *count > 0)
     }
 
-    fn want(&mut self, now: Instant, topic: &str) -> &Topic {
+    fn track(&mut self, now: Instant, topic: &str) -> &Topic {
         if !self.topics.contains_key(topic) {
             let unknown = Topic {
                 id: TopicId::ZERO,
@@ -165,7 +168,7 @@ impl Metadata {
         topic
     }
 
-    /// What the cluster last said about the topic as a whole.
+    /// Returns the topic's error code from the latest Metadata response.
     pub(super) fn topic_error(&self, topic: &str) -> ErrorCode {
         self.topics.get(topic).map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error)
     }
@@ -174,19 +177,19 @@ impl Metadata {
         self.topics.get(topic).map(|topic| topic.id).filter(|id| *id != TopicId::ZERO)
     }
 
-    /// The topic is asked for from now on, whether or not it is there.
+    /// Includes the topic in future Metadata requests, whether or not it exists.
     pub(super) fn watch(&mut self, now: Instant, topic: &str) {
-        self.want(now, topic);
+        self.track(now, topic);
     }
 
-    /// The life of a topic and how many partitions it has; none if there is no such topic.
-    pub(super) fn shape(&self, topic: &str) -> (TopicId, i32) {
+    /// Returns the topic's id and partition count. The count is 0 if the topic is unknown.
+    pub(super) fn layout(&self, topic: &str) -> (TopicId, i32) {
         let known = self.topics.get(topic).map(|topic| (topic.id, topic.partitions.len()));
         known.map_or((TopicId::ZERO, 0), |(id, count)| (id, i32::try_from(count).unwrap_or(i32::MAX)))
     }
 
-    /// Whether something is to be asked, or was and is not answered.
-    pub(super) fn is_unsure(&self) -> bool {
+    /// Whether a required refresh is due or any refresh is in flight.
+    pub(super) fn is_refresh_pending(&self) -> bool {
         self.needed || self.in_flight
     }
 
@@ -194,7 +197,7 @@ impl Metadata {
         self.names.get(&id).map(String::as_str)
     }
 
-    /// The controller, if it can be reached at all.
+    /// Returns the controller, if its address is known.
     pub(super) fn controller(&self) -> Option<Node> {
         self.controller.filter(|node| self.brokers.contains_key(node))
     }
@@ -203,17 +206,18 @@ impl Metadata {
         self.brokers.contains_key(&node)
     }
 
-    /// What is known proved wrong.
-    pub(super) fn is_stale(&mut self) {
+    /// Requests a refresh.
+    pub(super) fn mark_stale(&mut self) {
         self.needed = true;
     }
 
-    /// Asks anew, unless what is known is so new that nobody would ask again yet.
-    pub(super) fn renew(&mut self, now: Instant) {
+    /// Requests a refresh, unless the last one completed within the retry backoff.
+    pub(super) fn refresh(&mut self, now: Instant) {
         self.needed |= now >= self.not_before;
     }
 
-    /// Whether a leader can be asked. An unreachable one may no longer lead: then metadata is requested from the others.
+    /// Returns whether the connection to `leader` is ready. If it is failing, requests a refresh, because leadership
+    /// may have moved.
     pub(super) fn reach(
         &mut self,
         now: Instant,
@@ -225,12 +229,16 @@ impl Metadata {
         let ready = net.ready(now, leader, channel, out);
         if !ready && net.is_failing(leader, channel) {
             self.wanted = true;
-            self.lack.get_or_insert(Trouble { place: None, broker: Some(leader), error: ErrorCode::NetworkException });
+            self.first_miss.get_or_insert(RetriableError {
+                place: None,
+                broker: Some(leader),
+                error: ErrorCode::NetworkException,
+            });
         }
         ready
     }
 
-    /// A broker that refused named the leader (KIP-951).
+    /// Applies the leader hint from an error response (KIP-951).
     pub(super) fn hint(&mut self, topic: &str, partition: i32, hint: &LeaderIdAndEpoch) {
         let known = self.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(&partition));
         if let Some(leader) = known
@@ -243,15 +251,15 @@ impl Metadata {
     }
 
     pub(super) fn drive(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
-        self.needed |= self.old_at().is_some_and(|at| at <= now);
+        self.needed |= self.expires_at().is_some_and(|at| at <= now);
         if !(self.needed || self.wanted) || self.in_flight || now < self.not_before {
             return;
         }
-        let Some(node) = self.turn.pick(now, net, out) else {
+        let Some(node) = self.rotation.pick(now, net, out) else {
             return;
         };
         let age_max = self.age_max;
-        // A topic that exists is never forgotten, nor the epochs of its leaders.
+        // Existing topics are never evicted, so that their leader epochs cannot go backwards.
         self.topics.retain(|_, topic| topic.id != TopicId::ZERO || now < topic.wanted_at + age_max);
         let topics = self
             .topics
@@ -263,30 +271,30 @@ impl Metadata {
             ..MetadataRequest::default()
         };
         (self.needed, self.wanted, self.in_flight) = (false, false, true);
-        net.send(now, (node, Channel::Main), Ask::Metadata, Outgoing::new(body), out);
+        net.send(now, (node, Channel::Main), RequestTag::Metadata, Outgoing::new(body), out);
     }
 
-    /// When to ask again.
+    /// Returns the time of the next refresh.
     pub(super) fn deadline(&self) -> Option<Instant> {
         if self.in_flight {
             return None;
         }
-        if self.needed || self.wanted { Some(self.not_before) } else { self.old_at() }
+        if self.needed || self.wanted { Some(self.not_before) } else { self.expires_at() }
     }
 
-    /// When what is known is too old. A topic that is missing is looked for again after as long as it has been missed, or a few seconds:
-    /// somebody may be about to make it.
-    fn old_at(&self) -> Option<Instant> {
+    /// Returns when the cache expires. A missing topic may be about to be created, so it shortens the interval to the
+    /// time for which it has been missing, up to a few seconds.
+    fn expires_at(&self) -> Option<Instant> {
         let fetched_at = self.fetched_at.filter(|_| !self.topics.is_empty())?;
         let missing = self.topics.values().filter(|topic| topic.partitions.is_empty());
         let missed = missing.map(|topic| fetched_at.since(topic.wanted_since)).min();
         let age = missed.map_or(self.age_max, |missed| {
-            missed.clamp(self.retry_backoff, limits::MISSED_MAX.max(self.retry_backoff))
+            missed.clamp(self.retry_backoff, limits::MISSING_TOPIC_REFRESH_MAX.max(self.retry_backoff))
         });
         Some(fetched_at + age.min(self.age_max))
     }
 
-    pub(super) fn answered(
+    pub(super) fn on_result(
         &mut self,
         now: Instant,
         result: Result<ResponseBody, Lost>,
@@ -298,14 +306,14 @@ impl Metadata {
         match result {
             Ok(ResponseBody::Metadata(response)) if response.error_code == 0 => {
                 self.fetched_at = Some(now);
-                self.learn(now, &response, net, out);
+                self.update(now, &response, net, out);
             }
             _ => self.needed = true,
         }
     }
 
-    /// Takes in a broker's answer, whichever part of the client asked for it.
-    pub(super) fn learn(
+    /// Merges a Metadata response into the cache. Admin calls pass their responses here too.
+    pub(super) fn update(
         &mut self,
         now: Instant,
         response: &MetadataResponse,
@@ -317,32 +325,32 @@ impl Metadata {
             .filter_map(|broker| Some((broker.node_id, (broker.host.clone(), u16::try_from(broker.port).ok()?))))
             .collect();
         if brokers.is_empty() {
-            // A broker that knows no broker, not even itself, knows nothing yet.
+            // A response without brokers comes from a broker that has no metadata yet.
             self.needed = true;
             return;
         }
         net.set_brokers(now, &brokers, out);
         self.brokers = brokers;
         self.controller = Some(response.controller_id).filter(|id| *id >= 0);
-        for theirs in &response.topics {
-            let Some(topic) = theirs.name.as_ref().and_then(|name| self.topics.get_mut(name)) else {
+        for entry in &response.topics {
+            let Some(topic) = entry.name.as_ref().and_then(|name| self.topics.get_mut(name)) else {
                 continue;
             };
-            topic.error = ErrorCode::from_code(theirs.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            if topic.error != ErrorCode::None && theirs.partitions.is_empty() {
-                // Gone or not there yet: what was known of its leaders is void only if the topic is.
+            topic.error = ErrorCode::from_code(entry.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            if topic.error != ErrorCode::None && entry.partitions.is_empty() {
+                // Keep the cached leaders unless the topic does not exist.
                 if topic.error == ErrorCode::UnknownTopicOrPartition {
                     topic.partitions.clear();
                 }
                 continue;
             }
-            let same_life = topic.id == theirs.topic_id;
-            topic.id = theirs.topic_id;
+            let same_topic = topic.id == entry.topic_id;
+            topic.id = entry.topic_id;
             let known = std::mem::take(&mut topic.partitions);
-            for partition in &theirs.partitions {
+            for partition in &entry.partitions {
                 let node = Some(partition.leader_id).filter(|id| *id >= 0);
                 let new = Leader { node, epoch: partition.leader_epoch };
-                let old = known.get(&partition.partition_index).filter(|old| same_life && old.epoch > new.epoch);
+                let old = known.get(&partition.partition_index).filter(|old| same_topic && old.epoch > new.epoch);
                 topic.partitions.insert(partition.partition_index, old.copied().unwrap_or(new));
             }
         }
@@ -357,11 +365,11 @@ mod tests {
     use tidelog_protocol::kafka::messages::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 
     #[test]
-    fn a_partition_without_a_leader_leaves_no_doubt_about_its_topic() {
+    fn leaderless_partition_does_not_make_topic_metadata_pending() {
         let config = Config::new(vec![("b".to_owned(), 9092)]);
         let (mut metadata, mut net, mut out) = (Metadata::new(&config), Connections::new(&config), Vec::new());
         metadata.watch(Instant(0), "t");
-        assert!(metadata.is_unsure());
+        assert!(metadata.is_refresh_pending());
         let partition = MetadataResponsePartition { leader_id: -1, ..MetadataResponsePartition::default() };
         let topic = MetadataResponseTopic {
             name: Some("t".to_owned()),
@@ -370,11 +378,11 @@ mod tests {
             ..MetadataResponseTopic::default()
         };
         let broker = MetadataResponseBroker { host: "b".to_owned(), port: 9092, ..MetadataResponseBroker::default() };
-        let told = MetadataResponse { brokers: vec![broker], topics: vec![topic], ..MetadataResponse::default() };
+        let response = MetadataResponse { brokers: vec![broker], topics: vec![topic], ..MetadataResponse::default() };
         metadata.needed = false;
-        metadata.answered(Instant(0), Ok(ResponseBody::Metadata(told)), &mut net, &mut out);
+        metadata.on_result(Instant(0), Ok(ResponseBody::Metadata(response)), &mut net, &mut out);
         assert_eq!(metadata.leader(Instant(0), "t", 0), None);
-        assert!(!metadata.is_unsure());
+        assert!(!metadata.is_refresh_pending());
         assert_eq!(metadata.deadline(), Some(Instant(0) + config.retry_backoff), "it is looked for all the same");
     }
 }

@@ -1,7 +1,6 @@
-//! Which partition a record goes to: the choice of Kafka's Java client.
+//! Chooses a record's partition in the same way as Kafka's Java client.
 //!
-//! Promises that a key always goes to the same partition while their number stands, and to the one the Java client would
-//! choose. Does not know which partitions have leaders.
+//! A key maps to the same partition as long as the partition count is unchanged. Leader availability is not considered.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ const SEED: u32 = 0x9747_b28c;
 const M: u32 = 0x5bd1_e995;
 const R: u32 = 24;
 
-/// Murmur2 (Austin Appleby), 32 bits, under Kafka's seed. As signed as Java's.
+/// The 32-bit Murmur2 hash (Austin Appleby) with Kafka's seed, signed as in Java.
 pub(super) fn murmur2(data: &[u8]) -> i32 {
     let mut h = SEED ^ data.len() as u32;
     let mut words = data.chunks_exact(4);
@@ -32,7 +31,7 @@ pub(super) fn murmur2(data: &[u8]) -> i32 {
     (h ^ (h >> 15)) as i32
 }
 
-/// Chooses partitions; remembers where the records without a key go for now (KIP-480).
+/// Partitions by key. Records without a key use a sticky partition per topic (KIP-480).
 #[derive(Debug)]
 pub(super) struct Partitioner {
     rng: Rng,
@@ -44,7 +43,7 @@ impl Partitioner {
         Self { rng: Rng::stream(config.seed, &[super::STREAM_PARTITIONS]), sticky: BTreeMap::new() }
     }
 
-    /// The partition of a record among `count`, which is above zero.
+    /// Returns the partition for a record. `count` must be positive.
     pub(super) fn choose(&mut self, topic: &str, key: Option<&[u8]>, count: i32) -> i32 {
         match key {
             Some(key) => (murmur2(key) & i32::MAX) % count,
@@ -59,7 +58,7 @@ impl Partitioner {
         }
     }
 
-    /// A batch of this partition is full: the next record without a key goes elsewhere.
+    /// Moves the sticky partition when one of its batches is full.
     pub(super) fn batch_closed(&mut self, topic: &str, partition: i32, count: i32) {
         if let Some(sticky) = self.sticky.get_mut(topic)
             && *sticky == partition

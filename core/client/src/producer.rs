@@ -1,37 +1,39 @@
-//! Batches on their way to the leaders of their partitions.
+//! The producer's per-partition batch queues, with retries and sequence numbers.
 //!
-//! Promises that the batches of a partition are appended in the order of their records, each once, as long as the producer is
-//! idempotent: a batch is sent again byte for byte, and no later one overtakes it. When that cannot be kept up (a batch was
-//! given up that may be in the log, or the log lost track of the sequence) the partition goes on under the next epoch of its
-//! producer id (KIP-360), and what may have been appended under the old one is reported as unknown: it is in the log before
-//! everything of the new epoch, or never. Does not know connections, nor how leaders are found.
+//! An idempotent producer appends each partition's batches once and in order: a retry resends the same bytes, and no
+//! later batch overtakes it.
 //!
-//! Sequences and epochs are kept per partition, by brokers too, so every partition changes its epoch on its own.
+//! The sequence breaks if the producer abandons a batch that was already sent, or if the broker loses the producer's
+//! state. The partition then continues under the next producer epoch (KIP-360). Batches that may have been appended
+//! under the old epoch fail as [`Failure::Unknown`]. Each of them either precedes all batches of the new epoch in the
+//! log, or is never appended.
+//!
+//! Brokers track sequences and epochs per partition, so each partition bumps its epoch independently.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::api::{CallId, Config, Failure, Outcome, Record, Trouble};
+use super::api::{CallId, Config, Failure, Outcome, Record, RetriableError};
 use super::limits;
 use super::partitioner::Partitioner;
-use super::settle::{Reply, Verdict, judge};
+use super::settle::{Disposition, Reply, classify};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Builder;
 use tidelog_protocol::time::{Instant, Timestamp};
 
-/// A partition by name.
-pub(super) type Place = (String, i32);
-/// What was found out about a call.
+/// A topic name and partition index.
+pub(super) type TopicPartition = (String, i32);
+/// The result of a call.
 pub(super) type Completion = (CallId, Result<Outcome, Failure>);
 
-/// A producer id and the life of it that a broker gave.
+/// A producer id and epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Identity {
     pub(super) id: ProducerId,
     pub(super) epoch: i16,
-    /// Ascending with every id this client was given.
+    /// Increases with each producer id that this client obtains.
     pub(super) generation: u64,
 }
 
@@ -51,8 +53,10 @@ impl Entry {
     }
 }
 
-/// - `sealed` holds the bytes of the last attempt; they change only if no attempt can have been appended.
-/// - `doubtful` says that an attempt may have been appended without our having been told.
+/// A batch that has not completed yet.
+///
+/// - `sealed` holds the bytes of the last attempt. They change only if no attempt can have been appended.
+/// - `maybe_appended` is set if an attempt may have been appended without an acknowledgement.
 #[derive(Debug)]
 struct Batch {
     id: u64,
@@ -63,7 +67,7 @@ struct Batch {
     sealed: Option<Sealed>,
     in_flight: bool,
     attempts: u32,
-    doubtful: bool,
+    maybe_appended: bool,
     last_error: Option<(ErrorCode, String)>,
 }
 
@@ -75,10 +79,11 @@ struct Sealed {
 
 /// One partition's batches, oldest first.
 ///
-/// - Batches in flight are a prefix of the queue, and all on one connection, except while a failed one waits for the later
-///   ones to come back.
-/// - `draining`: nothing is sent until nothing is in flight; then the epoch is changed.
-/// - `proven`: a batch was acknowledged under this epoch, so that the broker knows it and refuses gaps.
+/// - The batches in flight are a prefix of the queue and share one connection, except while a failed batch waits for
+///   the results of later ones.
+/// - While `draining` is set, nothing is sent. The epoch is bumped once no batch is in flight.
+/// - `epoch_acked` is set once a batch of this epoch is acknowledged. From then on the broker rejects sequence gaps, so
+///   pipelining is safe.
 #[derive(Debug, Default)]
 struct Queue {
     batches: VecDeque<Batch>,
@@ -86,15 +91,15 @@ struct Queue {
     identity: Option<Identity>,
     generation_min: u64,
     next_sequence: i32,
-    proven: bool,
+    epoch_acked: bool,
     draining: bool,
     retry_at: Instant,
 }
 
-/// Something to send: a batch of a partition, as the wire has it.
+/// An encoded batch that is ready to send.
 #[derive(Clone, Debug)]
 pub(super) struct Ready {
-    pub(super) place: Place,
+    pub(super) tp: TopicPartition,
     pub(super) batch: u64,
     pub(super) bytes: Bytes,
 }
@@ -102,19 +107,18 @@ pub(super) struct Ready {
 /// Why a batch cannot be sent yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Hold {
-    /// Nothing to do until time passes or an answer comes.
+    /// It must wait for a timer or a response.
     Wait,
     /// It needs a producer id of at least this generation.
     Identity(u64),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Producer {
     config: Config,
     in_flight_max: usize,
-    queues: BTreeMap<Place, Queue>,
-    /// Records of topics whose partitions are not known, with the moment of their calls.
+    queues: BTreeMap<TopicPartition, Queue>,
+    /// Records waiting for their topic's partition count, each with the time of its call.
     unassigned: BTreeMap<String, VecDeque<(Instant, Entry)>>,
     partitioner: Partitioner,
     last_batch: u64,
@@ -135,12 +139,12 @@ impl Producer {
         }
     }
 
-    /// How many produce requests one connection may carry unanswered.
+    /// The maximum number of Produce requests in flight per connection.
     pub(super) fn in_flight_max(&self) -> usize {
         self.in_flight_max
     }
 
-    /// Takes a record. Its partition is chosen once the topic's partitions are known.
+    /// Accepts a record. If it has no partition, one is chosen once the topic's partition count is known.
     pub(super) fn take(
         &mut self,
         now: Instant,
@@ -172,12 +176,12 @@ impl Producer {
         Ok(())
     }
 
-    /// The topics whose partitions must be known before their records can go anywhere.
+    /// Returns the topics with records that are waiting for a partition count.
     pub(super) fn unassigned(&self) -> Vec<String> {
         self.unassigned.keys().cloned().collect()
     }
 
-    /// Tells how many partitions a topic has.
+    /// Partitions a topic's waiting records, now that its partition count is known.
     pub(super) fn assign_partitions(&mut self, topic: &str, count: i32) {
         for (created, entry) in self.unassigned.remove(topic).into_iter().flatten() {
             let partition = self.partitioner.choose(topic, entry.record.key.as_deref(), count);
@@ -187,8 +191,8 @@ impl Producer {
         }
     }
 
-    /// Fails the records of a topic that cannot exist.
-    pub(super) fn refuse_topic(&mut self, topic: &str, error: ErrorCode, done: &mut Vec<Completion>) {
+    /// Fails a topic's waiting records after a permanent metadata error.
+    pub(super) fn fail_topic(&mut self, topic: &str, error: ErrorCode, done: &mut Vec<Completion>) {
         for (_, entry) in self.unassigned.remove(topic).into_iter().flatten() {
             self.buffered -= entry.bytes();
             let message = format!("the cluster refuses topic {topic}: {}", error.name());
@@ -196,9 +200,9 @@ impl Producer {
         }
     }
 
-    /// Puts a record into the youngest batch of its partition, or a new one. Says whether an older one was closed for it.
-    fn append(&mut self, now: Instant, place: Place, entry: Entry) -> bool {
-        let queue = self.queues.entry(place).or_default();
+    /// Adds a record to the partition's open batch, or starts a new one. Returns whether that closed a full batch.
+    fn append(&mut self, now: Instant, tp: TopicPartition, entry: Entry) -> bool {
+        let queue = self.queues.entry(tp).or_default();
         let bytes = entry.bytes();
         let open = queue.batches.back_mut().filter(|batch| !batch.closed && batch.sealed.is_none());
         let had_open = open.is_some();
@@ -220,13 +224,13 @@ impl Producer {
             sealed: None,
             in_flight: false,
             attempts: 0,
-            doubtful: false,
+            maybe_appended: false,
             last_error: None,
         });
         had_open
     }
 
-    /// Gives up what is too old, and settles partitions that have drained.
+    /// Fails the records that exceeded the delivery timeout, and bumps the epoch of drained partitions.
     pub(super) fn expire(&mut self, now: Instant, topic_error: impl Fn(&str) -> ErrorCode, done: &mut Vec<Completion>) {
         let timeout = self.config.delivery_timeout;
         let mut freed = 0;
@@ -240,51 +244,51 @@ impl Producer {
             }
         }
         self.unassigned.retain(|_, entries| !entries.is_empty());
-        for (place, queue) in &mut self.queues {
+        for (tp, queue) in &mut self.queues {
             for batch in &mut queue.batches {
                 if now < batch.created + timeout {
                     break;
                 }
                 freed += batch.bytes;
                 batch.bytes = 0;
-                let failure = batch.failure(place, "it was not acknowledged in time");
+                let failure = batch.failure(tp, "it was not acknowledged in time");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
-                // A batch that was sent in sequence leaves a gap, or records in the log that no call waits for.
+                // Abandoning a sequenced batch may leave a sequence gap, so the epoch must be bumped.
                 queue.draining |= batch.sealed.as_ref().is_some_and(|sealed| sealed.sequenced);
             }
             queue.batches.retain(|batch| batch.in_flight || !batch.entries.is_empty());
-            freed += queue.settle(place, done);
+            freed += queue.settle(tp, done);
         }
-        // A queue that had a producer id is kept for ever: it must not begin the same sequence twice.
+        // Keep every queue that has had a producer id. A new queue would reuse its sequence numbers.
         self.queues
             .retain(|_, queue| !queue.batches.is_empty() || queue.identity.is_some() || queue.generation_min > 0);
         self.buffered -= freed;
     }
 
-    /// Partitions whose oldest batch was not taken, and why.
-    pub(super) fn troubles(&self) -> impl Iterator<Item = Trouble> {
-        self.queues.iter().filter_map(|(place, queue)| {
+    /// Returns the last error of each partition whose oldest batch is being retried.
+    pub(super) fn retriable_errors(&self) -> impl Iterator<Item = RetriableError> {
+        self.queues.iter().filter_map(|(tp, queue)| {
             let (error, _) = queue.batches.front()?.last_error.as_ref()?;
-            Some(Trouble { place: Some(place.clone()), broker: queue.node, error: *error })
+            Some(RetriableError { place: Some(tp.clone()), broker: queue.node, error: *error })
         })
     }
 
-    /// The partitions that wait for nothing but their leader and, maybe, a producer id.
-    pub(super) fn due(&self, now: Instant) -> impl Iterator<Item = &Place> {
+    /// Returns the partitions that have a batch to send, given a leader and a producer id.
+    pub(super) fn due(&self, now: Instant) -> impl Iterator<Item = &TopicPartition> {
         let due = move |queue: &Queue| queue.due(now, &self.config, self.in_flight_max).is_some();
-        self.queues.iter().filter(move |(_, queue)| due(queue)).map(|(place, _)| place)
+        self.queues.iter().filter(move |(_, queue)| due(queue)).map(|(tp, _)| tp)
     }
 
-    /// The next batch of the partition for its leader, which from here on is in flight.
+    /// Returns the partition's next batch for `leader`, and marks it as in flight.
     pub(super) fn next(
         &mut self,
         now: Instant,
-        place: &Place,
+        tp: &TopicPartition,
         leader: i32,
         identity: Option<Identity>,
-        room: usize,
+        budget: usize,
     ) -> Result<Ready, Hold> {
-        let queue = self.queues.get_mut(place).ok_or(Hold::Wait)?;
+        let queue = self.queues.get_mut(tp).ok_or(Hold::Wait)?;
         let at = queue.due(now, &self.config, self.in_flight_max).ok_or(Hold::Wait)?;
         if at > 0 && queue.node != Some(leader) {
             return Err(Hold::Wait);
@@ -293,7 +297,7 @@ impl Producer {
             let usable = identity.filter(|identity| identity.generation >= queue.generation_min);
             queue.identity = Some(usable.ok_or(Hold::Identity(queue.generation_min))?);
             queue.next_sequence = 0;
-            queue.proven = false;
+            queue.epoch_acked = false;
         }
         let batch = queue.batches.get_mut(at).ok_or(Hold::Wait)?;
         let sealed = match &batch.sealed {
@@ -303,10 +307,10 @@ impl Producer {
                 if sequence.is_some() {
                     queue.next_sequence = sequence_after(queue.next_sequence, batch.entries.len());
                 }
-                batch.sealed.insert(batch_sealed(&batch.entries, sequence))
+                batch.sealed.insert(seal_batch(&batch.entries, sequence))
             }
         };
-        if sealed.bytes.len() > room {
+        if sealed.bytes.len() > budget {
             return Err(Hold::Wait);
         }
         let bytes = sealed.bytes.clone();
@@ -314,19 +318,19 @@ impl Producer {
         batch.in_flight = true;
         batch.attempts = batch.attempts.saturating_add(1);
         queue.node = Some(leader);
-        Ok(Ready { place: place.clone(), batch: batch.id, bytes })
+        Ok(Ready { tp: tp.clone(), batch: batch.id, bytes })
     }
 
-    /// Settles one attempt of a batch. Says whether metadata proved stale.
+    /// Handles the result of one attempt to send a batch. Returns whether the metadata is stale.
     pub(super) fn settle(
         &mut self,
         now: Instant,
-        place: &Place,
+        tp: &TopicPartition,
         id: u64,
         reply: Reply,
         done: &mut Vec<Completion>,
     ) -> bool {
-        let Some(queue) = self.queues.get_mut(place) else {
+        let Some(queue) = self.queues.get_mut(tp) else {
             return false;
         };
         let Some(at) = queue.batches.iter().position(|batch| batch.id == id) else {
@@ -336,30 +340,30 @@ impl Producer {
         let batch = &mut queue.batches[at];
         batch.in_flight = false;
         let sequenced = batch.sealed.as_ref().is_some_and(|sealed| sealed.sequenced);
-        // Behind a batch that was given up a gap is expected, and the sequence ends anyway.
-        let verdict = judge(&reply, sequenced, at > 0 || queue.draining);
-        let finished = match verdict {
-            Verdict::Appended { base, stamp } => {
-                let partition = place.1;
+        // A sequence gap is expected after an unfinished or abandoned batch.
+        let disposition = classify(&reply, sequenced, at > 0 || queue.draining);
+        let finished = match disposition {
+            Disposition::Appended { base, stamp } => {
+                let partition = tp.1;
                 done.extend(batch.entries.drain(..).zip(0..).map(|(entry, delta)| {
                     let offset = base.and_then(|base| base.0.checked_add(delta)).map(Offset);
                     let timestamp = stamp.unwrap_or(entry.timestamp);
                     (entry.call, Ok(Outcome::Produced { partition, offset, timestamp }))
                 }));
-                queue.proven = true;
+                queue.epoch_acked = true;
                 true
             }
-            Verdict::Again { doubtful, broken, error, message } => {
+            Disposition::Retry { maybe_appended, broken, error, message } => {
                 stale = true;
-                batch.doubtful |= doubtful;
-                let said = if broken { format!("{SEQUENCE_BROKEN} ({message})") } else { message };
-                batch.last_error = Some((error, said));
+                batch.maybe_appended |= maybe_appended;
+                let detail = if broken { format!("{SEQUENCE_BROKEN} ({message})") } else { message };
+                batch.last_error = Some((error, detail));
                 queue.draining |= broken;
                 queue.retry_at = now + self.config.retry_backoff;
                 batch.entries.is_empty() || batch.attempts > self.config.retries
             }
-            Verdict::Refused { error, message, doubtful } => {
-                batch.doubtful |= doubtful;
+            Disposition::Rejected { error, message, maybe_appended } => {
+                batch.maybe_appended |= maybe_appended;
                 batch.last_error = Some((error, message));
                 true
             }
@@ -367,29 +371,29 @@ impl Producer {
         let mut freed = 0;
         if finished && let Some(mut batch) = queue.batches.remove(at) {
             freed += batch.bytes;
-            let failure = batch.failure(place, "the broker refused it");
-            // If records are left, they failed; later batches follow a gap, or a batch whose outcome is unknown.
+            let failure = batch.failure(tp, "the broker refused it");
+            // Any remaining records have failed, so later batches may follow a sequence gap.
             queue.draining |= sequenced && !batch.entries.is_empty();
             done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
         }
-        freed += queue.settle(place, done);
+        freed += queue.settle(tp, done);
         self.buffered -= freed;
         stale
     }
 
-    /// Fails all records that were never sent and need a producer id: the cluster refuses to give one.
-    pub(super) fn refuse_identity(&mut self, error: ErrorCode, done: &mut Vec<Completion>) {
-        for (place, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.identity.is_none()) {
+    /// Fails all unsent records that need a producer id, after InitProducerId failed permanently.
+    pub(super) fn fail_without_producer_id(&mut self, error: ErrorCode, done: &mut Vec<Completion>) {
+        for (tp, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.identity.is_none()) {
             for mut batch in queue.batches.drain(..) {
                 self.buffered -= batch.bytes;
                 batch.last_error = Some((error, "the cluster gives this client no producer id".to_owned()));
-                let failure = batch.failure(place, "the cluster gives this client no producer id");
+                let failure = batch.failure(tp, "the cluster gives this client no producer id");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
             }
         }
     }
 
-    /// The next moment at which something here changes by itself, after `now`.
+    /// Returns the earliest delivery timeout, end of linger or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let unassigned = self.unassigned.values().filter_map(|entries| entries.front());
         let unassigned = unassigned.map(|(created, _)| *created + self.config.delivery_timeout);
@@ -405,16 +409,16 @@ impl Producer {
 }
 
 impl Queue {
-    /// Which batch is next, if one may be sent now.
+    /// Returns the index of the next batch, if it may be sent now.
     fn due(&self, now: Instant, config: &Config, in_flight_max: usize) -> Option<usize> {
         let at = self.batches.iter().position(|batch| !batch.in_flight)?;
         let batch = self.batches.get(at)?;
-        // A batch that failed is sent again when the later ones are back, and then they follow one by one.
+        // A failed batch is retried only when no later batch is in flight. Retried batches are then sent one at a time.
         let all_in_flight_before = !self.batches.iter().skip(at).any(|batch| batch.in_flight);
         let window = match at.checked_sub(1).and_then(|before| self.batches.get(before)) {
             None => true,
             Some(before) => {
-                let settled = !config.idempotent || self.proven;
+                let settled = !config.idempotent || self.epoch_acked;
                 at < in_flight_max && settled && batch.attempts == 0 && before.attempts == 1
             }
         };
@@ -423,18 +427,19 @@ impl Queue {
         (!self.draining && now >= self.retry_at && all_in_flight_before && window && gathered).then_some(at)
     }
 
-    /// Once nothing is in flight, ends the sequence that broke: what may be in the log is unknown, the rest starts anew.
-    fn settle(&mut self, place: &Place, done: &mut Vec<Completion>) -> usize {
+    /// Ends a broken sequence once no batch is in flight. Batches that may have been appended fail as unknown, and the
+    /// others are re-encoded under the next epoch. Returns the number of buffer bytes freed.
+    fn settle(&mut self, tp: &TopicPartition, done: &mut Vec<Completion>) -> usize {
         if !self.draining || self.batches.iter().any(|batch| batch.in_flight) {
             return 0;
         }
         self.draining = false;
-        self.start_over();
+        self.bump_epoch();
         let mut freed = 0;
         for batch in &mut self.batches {
-            if batch.doubtful {
+            if batch.maybe_appended {
                 freed += batch.bytes;
-                let failure = batch.failure(place, "its producer had to start over");
+                let failure = batch.failure(tp, "its producer had to start over");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
             }
             batch.sealed = None;
@@ -443,11 +448,13 @@ impl Queue {
         freed
     }
 
-    /// Begins a new sequence under the next epoch of the producer id, or another id after the last epoch. The epoch is what keeps
-    /// order: once a batch of it is in the log, one of the old epoch that is still under way is refused.
-    fn start_over(&mut self) {
+    /// Restarts the sequence under the next epoch, or under a new producer id if the epochs are exhausted.
+    ///
+    /// The epoch preserves ordering: once the broker has appended a batch of the new epoch, it rejects delayed batches
+    /// of the old one.
+    fn bump_epoch(&mut self) {
         self.next_sequence = 0;
-        self.proven = false;
+        self.epoch_acked = false;
         self.identity = match self.identity.take() {
             Some(Identity { epoch: i16::MAX, generation, .. }) => {
                 self.generation_min = generation + 1;
@@ -460,30 +467,32 @@ impl Queue {
 }
 
 impl Batch {
-    /// What its records' calls are told if it is given up now.
-    fn failure(&self, (topic, partition): &Place, why: &str) -> Failure {
+    /// Returns the failure to report for the batch's records if it is abandoned now.
+    fn failure(&self, (topic, partition): &TopicPartition, reason: &str) -> Failure {
         let (error, last) = match &self.last_error {
             Some((error, last)) => (*error, format!(": {last}")),
             None => (ErrorCode::RequestTimedOut, String::new()),
         };
-        if self.doubtful || self.in_flight {
-            Failure::unknown(format!("a record was sent to {topic}/{partition}, but {why}{last}"))
+        if self.maybe_appended || self.in_flight {
+            Failure::unknown(format!("a record was sent to {topic}/{partition}, but {reason}{last}"))
         } else {
-            Failure::definite(error, format!("a record was not appended to {topic}/{partition}: {why}{last}"))
+            Failure::definite(error, format!("a record was not appended to {topic}/{partition}: {reason}{last}"))
         }
     }
 }
 
-/// Stands in the reason of a failed send whose batch a broker refused for its sequence, although it was next in line: nothing
-/// a correct broker does to a correct producer, unless the topic was deleted.
+/// Appears in the failure message when a broker rejects the sequence number of a batch that was next in order.
+///
+/// A correct broker does that only if the topic was deleted. History checkers search recorded failures for this text,
+/// so it must not change.
 pub const SEQUENCE_BROKEN: &str = "the broker does not go on with the sequence of its producer";
 
-/// The sequence number after `count` records: it follows 2^31-1 with 0.
+/// Returns the sequence number `count` records later. Sequence numbers wrap from 2^31-1 to 0.
 fn sequence_after(sequence: i32, count: usize) -> i32 {
     ((i64::from(sequence) + count as i64) & i64::from(i32::MAX)) as i32
 }
 
-fn batch_sealed(entries: &[Entry], sequence: Option<(Identity, i32)>) -> Sealed {
+fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>) -> Sealed {
     let mut builder = Builder::new();
     if let Some((identity, base)) = sequence {
         builder = builder.producer(identity.id, identity.epoch, base);

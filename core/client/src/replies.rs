@@ -1,45 +1,50 @@
-//! What an answer means for the call that asked: done, refused for good, or to be asked again.
+//! Classifies the response to an admin request as a success, a final rejection or a reason to retry.
 
 use super::api::Outcome;
 use tidelog_protocol::kafka::ErrorCode;
 
-/// What an answer means for a call.
 #[derive(Debug)]
 pub(super) enum AdminReply {
     Done(Outcome),
-    /// The broker refuses for good.
-    Refused(ErrorCode, String),
-    /// To be asked again; the order may have been carried out if `doubtful`.
-    Again {
+    /// The broker rejected the request, and a retry would not help.
+    Rejected(ErrorCode, String),
+    /// The request should be retried. If `maybe_applied` is set, this attempt may have taken effect.
+    Retry {
         error: ErrorCode,
         message: String,
-        doubtful: bool,
+        maybe_applied: bool,
     },
 }
 
-pub(super) fn silent() -> AdminReply {
+pub(super) fn incomplete_response() -> AdminReply {
     let message = "the broker's answer does not mention what was asked".to_owned();
-    AdminReply::Again { error: ErrorCode::UnknownServerError, message, doubtful: true }
+    AdminReply::Retry { error: ErrorCode::UnknownServerError, message, maybe_applied: true }
 }
 
-/// What an error code means; `None` if there is no error. `missing_is_final`: a topic that is not there will not be.
-pub(super) fn verdict(code: i16, message: Option<&String>, about: &str, missing_is_final: bool) -> Option<AdminReply> {
+/// Classifies an error code, or returns `None` if there is no error. With `missing_is_final`, an unknown topic is not
+/// retried.
+pub(super) fn classify_error(
+    code: i16,
+    message: Option<&String>,
+    subject: &str,
+    missing_is_final: bool,
+) -> Option<AdminReply> {
     let known = ErrorCode::from_code(code);
     let error = known.unwrap_or(ErrorCode::UnknownServerError);
     let name = known.map_or_else(|| format!("error {code}"), |error| error.name().to_owned());
     let message = match message {
-        Some(message) => format!("{about}: {message}"),
-        None => format!("{about}: the broker answered {name}"),
+        Some(message) => format!("{subject}: {message}"),
+        None => format!("{subject}: the broker answered {name}"),
     };
     let missing = matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
     match error {
         ErrorCode::None => None,
-        _ if missing && missing_is_final => Some(AdminReply::Refused(error, message)),
-        // A broker that is not the controller has not begun the order.
-        ErrorCode::NotController => Some(AdminReply::Again { error, message, doubtful: false }),
-        _ if error.is_retriable() => Some(AdminReply::Again { error, message, doubtful: true }),
-        // A broker that fails in an order it began may have carried it out.
-        ErrorCode::UnknownServerError => Some(AdminReply::Again { error, message, doubtful: true }),
-        _ => Some(AdminReply::Refused(error, message)),
+        _ if missing && missing_is_final => Some(AdminReply::Rejected(error, message)),
+        // A broker that is not the controller rejects the request before applying it.
+        ErrorCode::NotController => Some(AdminReply::Retry { error, message, maybe_applied: false }),
+        _ if error.is_retriable() => Some(AdminReply::Retry { error, message, maybe_applied: true }),
+        // The broker may have failed after applying the request.
+        ErrorCode::UnknownServerError => Some(AdminReply::Retry { error, message, maybe_applied: true }),
+        _ => Some(AdminReply::Rejected(error, message)),
     }
 }

@@ -1,97 +1,97 @@
-//! What an answer to a batch means: the table from which outcomes are concluded.
+//! Classifies the result of sending a batch.
 //!
-//! Promises that a batch is called refused only where a broker refuses before it appends; whatever leaves room for doubt is
-//! doubtful. Does not know queues.
+//! A batch counts as definitely not appended only for errors that a broker returns before appending. For every other
+//! error it may be in the log.
 
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Timestamp;
 
-/// What a broker said about one batch.
+/// The result of one attempt to send a batch.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
-    /// No answer was asked for.
+    /// The batch was sent with `acks` 0, so there is no response.
     Sent,
-    /// The connection was lost, or the answer does not mention the batch.
+    /// The connection was lost, or the response omits the partition.
     Lost(String),
-    /// Nothing was sent: the broker is too old.
+    /// The batch was not sent, because the broker supports no usable Produce version.
     Unsupported(String),
-    /// An answer.
-    Said {
-        /// As on the wire.
+    /// The broker responded.
+    Response {
+        /// The raw error code.
         error: i16,
-        /// The broker's sentence, if it gave one.
+        /// The broker's error message, if any.
         message: Option<String>,
         /// The offset of the first record.
         base: i64,
-        /// The broker's timestamp, or -1.
+        /// The log append time, or -1.
         stamp: i64,
     },
 }
 
 /// What to do with a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// It is in the log as was asked.
+pub(super) enum Disposition {
+    /// The batch was acknowledged as `acks` requires.
     Appended { base: Option<Offset>, stamp: Option<Timestamp> },
-    /// It is to be sent again; this attempt may have been appended if `doubtful`. If `broken`, the broker does not go on with
-    /// this sequence of batches: another producer id is needed first.
-    Again { doubtful: bool, broken: bool, error: ErrorCode, message: String },
-    /// It will not be sent again; this attempt may have been appended all the same if `doubtful`.
-    Refused { error: ErrorCode, message: String, doubtful: bool },
+    /// Retry the batch. If `maybe_appended` is set, this attempt may be in the log. If `broken` is set, the broker no
+    /// longer accepts this sequence, and the producer must bump its epoch first.
+    Retry { maybe_appended: bool, broken: bool, error: ErrorCode, message: String },
+    /// Fail the batch. If `maybe_appended` is set, this attempt may still be in the log.
+    Rejected { error: ErrorCode, message: String, maybe_appended: bool },
 }
 
-/// What can be done where a topic does not allow the time of a record.
-const TIME_CURE: &str = "give records a time that the topic allows, set the clock right that is wrong, this machine's or the broker's, or \
+/// Appended to INVALID_TIMESTAMP errors.
+const TIMESTAMP_HINT: &str = "give records a time that the topic allows, set the clock right that is wrong, this machine's or the broker's, or \
     raise message.timestamp.after.max.ms or message.timestamp.before.max.ms of the topic";
 
-/// Judges the answer to a batch; `preceded` says that an earlier batch of the partition is not settled yet, or was given up.
-pub(super) fn judge(reply: &Reply, sequenced: bool, preceded: bool) -> Verdict {
+/// Classifies a reply. `preceded` means that an earlier batch of the partition is unfinished or was abandoned.
+pub(super) fn classify(reply: &Reply, sequenced: bool, preceded: bool) -> Disposition {
     let (code, message, base, stamp) = match reply {
         Reply::Sent => {
-            return Verdict::Appended { base: None, stamp: None };
+            return Disposition::Appended { base: None, stamp: None };
         }
         Reply::Lost(why) => {
             let (error, message) = (ErrorCode::NetworkException, why.clone());
-            return Verdict::Again { doubtful: true, broken: false, error, message };
+            return Disposition::Retry { maybe_appended: true, broken: false, error, message };
         }
         Reply::Unsupported(why) => {
             let (error, message) = (ErrorCode::UnsupportedVersion, why.clone());
-            return Verdict::Refused { error, message, doubtful: false };
+            return Disposition::Rejected { error, message, maybe_appended: false };
         }
-        Reply::Said { error, message, base, stamp } => (*error, message, *base, *stamp),
+        Reply::Response { error, message, base, stamp } => (*error, message, *base, *stamp),
     };
     let known = ErrorCode::from_code(code);
     let error = known.unwrap_or(ErrorCode::UnknownServerError);
     let name = known.map_or_else(|| format!("error {code}"), |error| error.name().to_owned());
     let message = message.as_ref().map_or(name.clone(), |message| format!("{name}, {message}"));
     match error {
-        ErrorCode::None => Verdict::Appended {
+        ErrorCode::None => Disposition::Appended {
             base: (base >= 0).then_some(Offset(base)),
             stamp: (stamp >= 0).then_some(Timestamp(stamp)),
         },
-        // The broker has it, but no longer knows where.
-        ErrorCode::DuplicateSequenceNumber => Verdict::Appended { base: None, stamp: None },
-        // A gap after a batch that will be sent again is no break.
+        // The batch is in the log, but the broker no longer has its offset.
+        ErrorCode::DuplicateSequenceNumber => Disposition::Appended { base: None, stamp: None },
+        // A gap after a batch that will be retried does not break the sequence.
         ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
             if sequenced =>
         {
             let gap = preceded && error == ErrorCode::OutOfOrderSequenceNumber;
-            Verdict::Again { doubtful: false, broken: !gap, error, message }
+            Disposition::Retry { maybe_appended: false, broken: !gap, error, message }
         }
         error if error.is_retriable() => {
-            Verdict::Again { doubtful: !is_certain_refusal(error), broken: false, error, message }
+            Disposition::Retry { maybe_appended: !is_rejected_before_append(error), broken: false, error, message }
         }
         ErrorCode::InvalidTimestamp => {
-            Verdict::Refused { error, message: format!("{message} ({TIME_CURE})"), doubtful: false }
+            Disposition::Rejected { error, message: format!("{message} ({TIMESTAMP_HINT})"), maybe_appended: false }
         }
-        error => Verdict::Refused { error, message, doubtful: error == ErrorCode::UnknownServerError },
+        error => Disposition::Rejected { error, message, maybe_appended: error == ErrorCode::UnknownServerError },
     }
 }
 
-/// Whether a broker that answers this retriable error has certainly not appended the batch. A deposed leader answers
-/// `NOT_LEADER_OR_FOLLOWER` for batches that its successor may commit, so that is not one of them.
-fn is_certain_refusal(error: ErrorCode) -> bool {
+/// Whether this retriable error guarantees that the batch was not appended. `NOT_LEADER_OR_FOLLOWER` does not, because
+/// a deposed leader returns it for batches that its successor may commit.
+fn is_rejected_before_append(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::CorruptMessage
@@ -105,38 +105,38 @@ fn is_certain_refusal(error: ErrorCode) -> bool {
 mod tests {
     use super::*;
 
-    fn said(error: ErrorCode) -> Reply {
-        Reply::Said { error: error.code(), message: None, base: -1, stamp: -1 }
+    fn response(error: ErrorCode) -> Reply {
+        Reply::Response { error: error.code(), message: None, base: -1, stamp: -1 }
     }
 
     #[test]
-    fn a_deposed_leader_leaves_doubt() {
-        let verdict = judge(&said(ErrorCode::NotLeaderOrFollower), true, false);
-        assert!(matches!(verdict, Verdict::Again { doubtful: true, broken: false, .. }));
+    fn not_leader_error_may_have_appended() {
+        let disposition = classify(&response(ErrorCode::NotLeaderOrFollower), true, false);
+        assert!(matches!(disposition, Disposition::Retry { maybe_appended: true, broken: false, .. }));
     }
 
     #[test]
-    fn a_refusal_before_the_append_is_certain() {
-        let verdict = judge(&said(ErrorCode::MessageTooLarge), true, false);
-        assert!(matches!(verdict, Verdict::Refused { doubtful: false, .. }));
-        let verdict = judge(&said(ErrorCode::NotEnoughReplicas), true, false);
-        assert!(matches!(verdict, Verdict::Again { doubtful: false, .. }));
+    fn rejection_before_append_is_definite() {
+        let disposition = classify(&response(ErrorCode::MessageTooLarge), true, false);
+        assert!(matches!(disposition, Disposition::Rejected { maybe_appended: false, .. }));
+        let disposition = classify(&response(ErrorCode::NotEnoughReplicas), true, false);
+        assert!(matches!(disposition, Disposition::Retry { maybe_appended: false, .. }));
     }
 
     #[test]
-    fn a_gap_is_a_break_only_at_the_head() {
-        let error = said(ErrorCode::OutOfOrderSequenceNumber);
-        assert!(matches!(judge(&error, true, true), Verdict::Again { broken: false, .. }));
-        assert!(matches!(judge(&error, true, false), Verdict::Again { broken: true, .. }));
+    fn gap_breaks_the_sequence_only_for_the_oldest_batch() {
+        let error = response(ErrorCode::OutOfOrderSequenceNumber);
+        assert!(matches!(classify(&error, true, true), Disposition::Retry { broken: false, .. }));
+        assert!(matches!(classify(&error, true, false), Disposition::Retry { broken: true, .. }));
     }
 
     #[test]
-    fn a_time_that_can_not_be_is_told_with_its_cure() {
+    fn invalid_timestamp_error_includes_a_hint() {
         let why = "One or more records have been rejected due to invalid timestamp: Timestamp 9 of message with offset 0 is out of range.";
         let error = ErrorCode::InvalidTimestamp.code();
-        let reply = Reply::Said { error, message: Some(why.to_owned()), base: -1, stamp: -1 };
-        let Verdict::Refused { error: ErrorCode::InvalidTimestamp, message, doubtful: false } =
-            judge(&reply, true, false)
+        let reply = Reply::Response { error, message: Some(why.to_owned()), base: -1, stamp: -1 };
+        let Disposition::Rejected { error: ErrorCode::InvalidTimestamp, message, maybe_appended: false } =
+            classify(&reply, true, false)
         else {
             panic!("it is refused for good")
         };
@@ -150,8 +150,8 @@ mod tests {
     }
 
     #[test]
-    fn an_error_nobody_knows_leaves_doubt() {
-        let reply = Reply::Said { error: 12_345, message: None, base: 0, stamp: -1 };
-        assert!(matches!(judge(&reply, false, false), Verdict::Refused { doubtful: true, .. }));
+    fn unknown_error_code_may_have_appended() {
+        let reply = Reply::Response { error: 12_345, message: None, base: 0, stamp: -1 };
+        assert!(matches!(classify(&reply, false, false), Disposition::Rejected { maybe_appended: true, .. }));
     }
 }

@@ -1,7 +1,7 @@
-//! The requests of calls that change a topic that is there, or look at its files, and what their answers mean. Pure, as [`admin`](super::admin).
+//! Builds the admin requests that alter an existing topic or report its size, and interprets their responses.
 
 use super::api::{Outcome, PartitionSize};
-use super::replies::{AdminReply, silent, verdict};
+use super::replies::{AdminReply, classify_error, incomplete_response};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -14,10 +14,10 @@ use tidelog_protocol::level::{FeatureLevel, UPGRADE_HINT};
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// Stands for the end of a partition.
+/// The DeleteRecords offset that means the high watermark.
 const END: i64 = -1;
 
-/// A call about a topic that is there.
+/// An admin operation on existing topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum TopicRequest {
     Alter { name: String, configs: Vec<(String, Option<String>)> },
@@ -27,13 +27,13 @@ pub(super) enum TopicRequest {
 }
 
 impl TopicRequest {
-    pub(super) fn is_order(&self) -> bool {
+    pub(super) fn is_mutation(&self) -> bool {
         !matches!(self, Self::Sizes { .. })
     }
 }
 
-pub(super) fn request(what: &TopicRequest, timeout_ms: i32) -> RequestBody {
-    match what {
+pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
+    match request {
         TopicRequest::Alter { name, configs } => {
             let configs = configs.iter().map(|(name, value)| IncrementalAlterableConfig {
                 name: name.clone(),
@@ -61,28 +61,28 @@ pub(super) fn request(what: &TopicRequest, timeout_ms: i32) -> RequestBody {
     }
 }
 
-/// What the answer means.
-pub(super) fn said(what: &TopicRequest, body: &ResponseBody) -> AdminReply {
-    match (what, body) {
+/// Converts a response into an outcome, a rejection or a retry.
+pub(super) fn interpret(request: &TopicRequest, body: &ResponseBody) -> AdminReply {
+    match (request, body) {
         (TopicRequest::Alter { name, .. }, ResponseBody::IncrementalAlterConfigs(response)) => {
-            let Some(result) = response.responses.first() else { return silent() };
-            verdict(result.error_code, result.error_message.as_ref(), name, true)
+            let Some(result) = response.responses.first() else { return incomplete_response() };
+            classify_error(result.error_code, result.error_message.as_ref(), name, true)
                 .unwrap_or(AdminReply::Done(Outcome::Altered))
         }
         (TopicRequest::Grow { name, .. }, ResponseBody::CreatePartitions(response)) => {
-            let Some(result) = response.results.first() else { return silent() };
-            verdict(result.error_code, result.error_message.as_ref(), name, true)
+            let Some(result) = response.results.first() else { return incomplete_response() };
+            classify_error(result.error_code, result.error_message.as_ref(), name, true)
                 .unwrap_or(AdminReply::Done(Outcome::Altered))
         }
         (TopicRequest::DeleteRecords { topic, partition, .. }, ResponseBody::DeleteRecords(response)) => {
             let mut found = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let Some(found) = found.next() else { return silent() };
-            let starts = Outcome::RecordsDeleted { log_start: Offset(found.low_watermark) };
+            let Some(found) = found.next() else { return incomplete_response() };
+            let outcome = Outcome::RecordsDeleted { log_start: Offset(found.low_watermark) };
             // The response has no message field. A broker sends this code only if the feature level is too low.
             let message = (found.error_code == ErrorCode::UnsupportedVersion.code())
                 .then(|| format!("Deleting records needs feature level {}. {UPGRADE_HINT}", FeatureLevel::RETENTION));
-            verdict(found.error_code, message.as_ref(), &format!("{topic}/{partition}"), false)
-                .unwrap_or(AdminReply::Done(starts))
+            classify_error(found.error_code, message.as_ref(), &format!("{topic}/{partition}"), false)
+                .unwrap_or(AdminReply::Done(outcome))
         }
         (TopicRequest::Sizes { broker }, ResponseBody::DescribeLogDirs(response)) => {
             let sizes = response.results.iter().flat_map(|directory| &directory.topics).flat_map(|topic| {
@@ -95,9 +95,9 @@ pub(super) fn said(what: &TopicRequest, body: &ResponseBody) -> AdminReply {
                 };
                 topic.partitions.iter().map(size)
             });
-            verdict(response.error_code, None, &format!("broker {broker}"), false)
+            classify_error(response.error_code, None, &format!("broker {broker}"), false)
                 .unwrap_or_else(|| AdminReply::Done(Outcome::Sizes { partitions: sizes.collect() }))
         }
-        _ => silent(),
+        _ => incomplete_response(),
     }
 }

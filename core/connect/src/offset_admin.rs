@@ -178,7 +178,7 @@ impl OffsetAdmin {
         }
         for expired in self.pending.extract_if(.., |request| request.deadline <= now.mono) {
             let (seconds, last_error) =
-                (REQUEST_TIMEOUT.as_millis() / 1_000, self.client.troubles().into_iter().next());
+                (REQUEST_TIMEOUT.as_millis() / 1_000, self.client.retriable_errors().into_iter().next());
             let last_error = last_error
                 .map_or("the connector's tasks have not stopped".to_owned(), |last_error| last_error.to_string());
             let why = format!(

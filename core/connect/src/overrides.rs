@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::settings::Settings;
-use crate::client::{self, Position};
+use crate::client::{self, OffsetSpec};
 use crate::time::Duration;
 
 /// The supported numeric settings, with their minimum and maximum.
@@ -35,7 +35,7 @@ const FIXED: [(&str, &[&str]); 6] = [
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Overrides {
     numbers: BTreeMap<&'static str, u64>,
-    reset: Option<Position>,
+    reset: Option<OffsetSpec>,
 }
 
 impl Overrides {
@@ -57,8 +57,8 @@ impl Overrides {
                 read.numbers.insert(name, settings.number(key, *min, (*min, *max))?);
             } else if name == RESET {
                 read.reset = Some(match value {
-                    "earliest" => Position::Earliest,
-                    "latest" => Position::Latest,
+                    "earliest" => OffsetSpec::Earliest,
+                    "latest" => OffsetSpec::Latest,
                     _ => return Err(format!("{key}={value} is invalid: must be earliest or latest")),
                 });
             } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {

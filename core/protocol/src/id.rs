@@ -1,4 +1,4 @@
-//! Numbers that mean something, each its own type, so that one cannot stand for another.
+//! Identifiers and log positions. Each is a distinct type, so that they cannot be mixed up.
 
 use std::fmt;
 
@@ -24,28 +24,28 @@ macro_rules! number {
 }
 
 number!(
-    /// A broker, as Kafka clients know it (`node.id`). From 1; fits an `i32`.
+    /// A broker id (`node.id`). It is at least 1 and fits an `i32`.
     NodeId(u32), "n"
 );
 number!(
-    /// One replica of one Raft group: bound to (group, broker, directory), never given twice within a group. Zero is no
-    /// replica.
+    /// A replica of a Raft group, tied to one broker and data directory. Ids are never reused within a Raft group. Zero
+    /// means no replica.
     ReplicaId(u64), "r"
 );
 number!(
-    /// A Raft group. Zero is the controller; the others are minted from an index of the controller's log.
+    /// A Raft group. Zero is the controller. The other ids are derived from indexes of the controller's log.
     RaftGroupId(u64), "g"
 );
 number!(
-    /// A position in a Raft log, from 1. Never a Kafka offset.
+    /// An index in a Raft log, starting at 1. Not to be confused with an [`Offset`].
     Index(u64), "i"
 );
 number!(
-    /// A Raft term; the leader epoch of the batches its leader proposed.
+    /// A Raft term. It is also the leader epoch of the batches proposed in that term.
     Term(u64), "t"
 );
 number!(
-    /// A position in a partition as Kafka clients see it, from 0. Never a Raft index.
+    /// A Kafka offset in a partition, starting at 0. Not to be confused with an [`Index`].
     Offset(i64), "o"
 );
 number!(
@@ -53,7 +53,7 @@ number!(
     ConnId(u64), "c"
 );
 number!(
-    /// A request of a connection; ascending within it.
+    /// A request on a connection. Ids increase within each connection.
     RequestId(u64), "q"
 );
 number!(
@@ -61,11 +61,11 @@ number!(
     OpId(u64), "d"
 );
 number!(
-    /// A computation handed to the host, never reused within an incarnation.
+    /// A background computation run by the host, never reused within an incarnation.
     JobId(u64), "j"
 );
 number!(
-    /// An idempotent producer's id (KIP-98). Minted from an index of the controller's log.
+    /// An idempotent producer's id (KIP-98), derived from an index of the controller's log.
     ProducerId(i64), "p"
 );
 
@@ -103,41 +103,42 @@ macro_rules! uuid {
         }
 
         impl $name {
-            /// The id that names nothing.
+            /// The all-zero id, which means unknown or absent.
             pub const ZERO: Self = Self([0; 16]);
         }
     };
 }
 
 uuid!(
-    /// A topic, for ever: a topic deleted and created again under the same name has another id (KIP-516).
+    /// A topic id. A topic that is deleted and recreated gets a new one (KIP-516).
     TopicId
 );
 uuid!(
-    /// A cluster, minted when it is formed.
+    /// A cluster id, generated when the cluster is formed.
     ClusterId
 );
 uuid!(
-    /// One formatted data directory, minted when it is formatted; a wiped disk gets another.
+    /// A data directory id, generated when the directory is formatted. A wiped disk gets a new one.
     DirectoryId
 );
 
-/// What a file is for. Part of its id, so that a listing can be read by people.
+/// The purpose of a file. It is part of the file name, so that directory listings are readable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum FileKind {
-    /// A journal file, recycled.
+    /// A journal (write-ahead log) file. Journal files are recycled.
     Journal = 1,
     /// A log segment: v2 record batches, as clients read them.
     Segment = 2,
     /// The sparse index of a sealed segment.
     SegmentIndex = 3,
-    /// A state blob named by a checkpoint mark.
+    /// The state snapshot that a checkpoint record refers to.
     State = 4,
-    /// What the broker knows of its cluster: a pledge or a charter.
+    /// The broker's cluster membership: its bootstrap vote or the bootstrap record.
     Formation = 5,
 }
 
-/// A file of a broker's disk: a kind and a number that is never given twice on one disk, because it carries the boot counter.
+/// A file on a broker's disk. The id combines the kind, the boot counter and a sequence number, so it is never reused
+/// on that disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId(u64);
 
@@ -145,24 +146,27 @@ const FILE_BOOT_BITS: u32 = 28;
 const FILE_SEQUENCE_BITS: u32 = 28;
 
 impl FileId {
-    /// The `sequence`-th file of this incarnation. Panics if a broker has booted 2^28 times or makes 2^28 files in one life.
+    /// Returns the id of file number `sequence` of incarnation `boot`.
+    ///
+    /// # Panics
+    /// If `boot` or `sequence` is 2^28 or more.
     pub fn new(kind: FileKind, boot: u64, sequence: u64) -> Self {
         assert!(boot < 1 << FILE_BOOT_BITS, "boot counter exhausted");
         assert!(sequence < 1 << FILE_SEQUENCE_BITS, "file numbers exhausted");
         Self(((kind as u64) << 56) | (boot << FILE_SEQUENCE_BITS) | sequence)
     }
 
-    /// The number behind the id, for formats. [`FileId::from_raw`] is its inverse.
+    /// Returns the number used in stored formats. [`FileId::from_raw`] is the inverse.
     pub const fn raw(self) -> u64 {
         self.0
     }
 
-    /// The id with this number, if its kind is known.
+    /// Converts a stored number to an id. Returns `None` if its kind is unknown.
     pub fn from_raw(raw: u64) -> Option<Self> {
         matches!(raw >> 56, 1..=5).then_some(Self(raw))
     }
 
-    /// What the file is for.
+    /// Returns the kind of the file.
     pub fn kind(self) -> FileKind {
         match self.0 >> 56 {
             1 => FileKind::Journal,
@@ -173,7 +177,7 @@ impl FileId {
         }
     }
 
-    /// The name under which a host keeps the file. [`FileId::parse`] is its inverse.
+    /// Returns the file name. [`FileId::parse`] is the inverse.
     pub fn name(self) -> String {
         let kind = match self.kind() {
             FileKind::Journal => "journal",
@@ -185,7 +189,7 @@ impl FileId {
         format!("{kind}-{:014x}", self.0 & ((1 << 56) - 1))
     }
 
-    /// The id of the file kept under `name`, if it is one of ours.
+    /// Parses a file name. Returns `None` if it is not the name of a tidelog file.
     pub fn parse(name: &str) -> Option<Self> {
         let (kind, number) = name.split_once('-')?;
         let kind: u64 = match kind {
@@ -216,7 +220,7 @@ impl fmt::Display for FileId {
     }
 }
 
-/// Mints file ids: the boot counter makes them unique for ever, the sequence within this life.
+/// Allocates the file ids of one incarnation. The boot counter keeps them distinct from those of all others.
 #[derive(Clone, Debug)]
 pub struct FileIds {
     boot: u64,
@@ -224,12 +228,12 @@ pub struct FileIds {
 }
 
 impl FileIds {
-    /// The mint of this incarnation.
+    /// Creates the allocator for incarnation `boot`.
     pub const fn new(boot: u64) -> Self {
         Self { boot, next: 1 }
     }
 
-    /// An id that no file of this disk has or had.
+    /// Returns an id that has never been used on this disk.
     pub fn mint(&mut self, kind: FileKind) -> FileId {
         let id = FileId::new(kind, self.boot, self.next);
         self.next += 1;

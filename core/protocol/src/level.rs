@@ -1,10 +1,11 @@
-//! Feature levels (KIP-584): which formats the brokers of a cluster write, so that brokers of two versions can live in one cluster.
+//! Feature levels (KIP-584) select the formats that brokers write, so that two versions can run in one cluster.
 //!
-//! A broker reads every format up to the level that its version knows, and writes those of the level that is **in force**. That is a fact of
-//! the cluster: its charter names the level it was founded at, the newest that all founders knew, and from then on only
-//! The `RaiseLevel` command raises it, once every registered broker knows the next. It never falls. So a
-//! version can be replaced by the next, broker after broker, and back again, until an operator raises the level; from then on an older
-//! version is refused by the other brokers, and by its own disk.
+//! A broker reads all formats up to the newest level that it supports, and writes those of the cluster's current level.
+//! A new cluster starts at the newest level that all initial voters support. After that, only the `RaiseLevel` command
+//! changes the level, and only once every registered broker supports the new one. The level never decreases.
+//!
+//! Brokers can therefore be upgraded and rolled back one at a time until an operator raises the level. From then on, an
+//! older version is rejected by its peers and cannot open its data directory.
 
 use std::fmt;
 
@@ -12,38 +13,38 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FeatureLevel(pub u32);
 
-/// The feature whose level it is, as Kafka's tools name it.
+/// The feature name that Kafka's tools show for the level.
 pub const FEATURE: &str = "tidelog.version";
 
 /// Ends every error message that is due to the feature level.
 #[doc(hidden)]
 pub const UPGRADE_HINT: &str = "Run `tidelog cluster upgrade` once all brokers run this version.";
 
-/// The version of each format at a level. What has a version of its own and is not listed has been the same at all levels.
+/// The version of each format at one level. Formats that are not listed are the same at all levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Formats {
-    /// Of envelopes between brokers.
+    /// The version of envelopes between brokers.
     pub envelope: u16,
-    /// Of a checkpoint: its mark in the journal, and the state that it names.
+    /// The version of checkpoint records and their state files.
     pub checkpoint: u32,
-    /// Of the metadata image in a checkpoint.
+    /// The version of the metadata image in a checkpoint.
     pub image: u32,
-    /// Of the commands in the controller's log: up to this one.
+    /// The highest version of the commands in the controller's log.
     pub command: u32,
-    /// Of the record that says which cluster a disk is of.
+    /// The version of the formation record, which ties a disk to its cluster.
     pub formation: u32,
-    /// Of what a checkpoint says of the segments of a log.
+    /// The version of the segment list in a checkpoint.
     pub log: u32,
-    /// Whether the leader of a partition says which batches begin a segment.
+    /// Whether the partition leader decides which batches start a new segment.
     pub rolls: bool,
-    /// Whether there are consumer groups: their topic, its entries, and their part in checkpoints.
+    /// Whether consumer groups are supported, including the offsets topic, its entries and its checkpoint state.
     pub groups: bool,
-    /// Whether logs lose what is old or replaced: their start moves and they are compacted by entries of their leaders, and configs of topics can
-    /// be changed.
+    /// Whether retention, compaction and changes to topic configs are supported. Leaders replicate the first two as
+    /// Raft entries.
     pub retention: bool,
 }
 
-/// What no format had at first.
+/// A baseline with every feature off, which the levels below override.
 const OLDEST: Formats = Formats {
     envelope: 0,
     checkpoint: 0,
@@ -59,18 +60,18 @@ const OLDEST: Formats = Formats {
 impl FeatureLevel {
     /// The first level with consumer groups.
     pub const GROUPS: Self = Self(3);
-    /// What versions write that do not know of levels.
+    /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
-    /// The newest that this version knows.
+    /// The newest level that this version supports.
     pub const NEWEST: Self = Self(4);
-    /// The first at which configs of topics can be changed, and old records go.
+    /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
 
-    /// What is written at this level.
+    /// Returns the formats written at this level.
     ///
     /// # Panics
-    /// If this version does not know the level.
+    /// If the level is above [`Self::NEWEST`].
     pub const fn formats(self) -> Formats {
         match self.0 {
             0 => Formats { envelope: 2, checkpoint: 1, image: 2, command: 2, formation: 2, log: 1, ..OLDEST },
@@ -111,7 +112,7 @@ impl FeatureLevel {
         }
     }
 
-    /// The first level whose envelopes are of this version, if it is at most this one.
+    /// Returns the lowest level, up to this one, that uses this envelope version.
     #[doc(hidden)]
     pub fn of_envelope(self, version: u16) -> Option<Self> {
         (0..=self.0).map(Self).find(|level| level.formats().envelope == version)
@@ -128,7 +129,7 @@ impl FeatureLevel {
 }
 
 impl Default for FeatureLevel {
-    /// What this version knows.
+    /// Returns [`Self::NEWEST`].
     fn default() -> Self {
         Self::NEWEST
     }

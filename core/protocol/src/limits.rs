@@ -1,104 +1,109 @@
-//! Every bound of the system has a name here.
+//! Fixed limits on sizes, counts and timeouts.
 
 /// The largest request a client may send, frame length excluded (Kafka: `socket.request.max.bytes`).
 pub const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
 /// The largest envelope another broker may send.
 pub const ENVELOPE_BYTES_MAX: u32 = 128 * 1024 * 1024;
-/// How much payload is gathered into one envelope; one larger message makes an envelope of its own.
+/// The maximum payload batched into one envelope. A larger message is sent in an envelope of its own.
 pub const ENVELOPE_PAYLOAD_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The longest topic name (Kafka: `Topic.MAX_NAME_LENGTH`).
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// The most partitions one topic may have.
+/// The maximum number of partitions per topic.
 pub const TOPIC_PARTITIONS_MAX: i32 = 10_000;
-/// The most bytes one compressed batch may unfold to.
+/// The maximum decompressed size of a batch.
 pub const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The most records of a refused batch that an answer names one by one.
+/// The maximum number of per-record errors reported for a rejected batch.
 pub const RECORD_ERRORS_MAX: usize = 1_000;
-/// The most bytes that a compressed batch is unfolded to only to name the records for which it is refused.
+/// The maximum number of bytes decompressed just to report per-record errors.
 pub const RECORD_ERRORS_UNFOLDED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How many batches of a producer are remembered per partition (KIP-98: five may be in flight).
+/// The number of recent batches kept per producer and partition for deduplication. KIP-98 allows five in flight.
 pub const PRODUCER_BATCHES_REMEMBERED: usize = 5;
-/// The most producers remembered per partition; the longest silent one makes room.
+/// The maximum number of producers tracked per partition. The one that has been idle longest is evicted first.
 pub const PRODUCERS_MAX: u32 = 100_000;
-/// How long a producer may be silent in a partition before it is forgotten there (Kafka: `producer.id.expiration.ms`).
+/// How long a partition keeps the state of an idle producer (Kafka: `producer.id.expiration.ms`).
 pub const PRODUCER_EXPIRES_AFTER_MS: u64 = 24 * 60 * 60 * 1_000;
-/// The most bytes one Fetch answer carries, whatever the client allows.
+/// The maximum size of a Fetch response, whatever the client requests.
 pub const FETCH_RESPONSE_BYTES_MAX: u32 = 55 * 1024 * 1024;
-/// The most bytes that answers to Fetch take, over all connections, from when they are read until they have been sent. Each fetch gets its
-/// first batch even if nothing is left.
+/// The memory budget for all Fetch responses, from when they are read until they are sent. Each fetch gets its first
+/// batch even if the budget is used up.
 pub const FETCH_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// One fetch takes at most one part in so many of what is left of that.
+/// One fetch may use at most `1 / FETCH_SHARE` of the remaining fetch budget.
 pub const FETCH_SHARE: u64 = 4;
-/// An answer that takes at most one part in so many of all that does not count any more when it is given: nobody asks when it is sent.
+/// A response of at most `1 / FETCH_SMALL` of the fetch budget releases its share at once, without waiting to be sent.
 pub const FETCH_SMALL: u64 = 16 * 1024;
-/// The most requests of one connection that may be unanswered before it is muted.
+/// The number of pending requests at which the broker stops reading from a connection.
 pub const CONNECTION_REQUESTS_MAX: usize = 256;
-/// The most bytes of produce requests of one connection that may be unanswered before it is muted.
+/// The size of pending Produce requests at which the broker stops reading from a connection.
 pub const CONNECTION_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// The largest block of the journal; one larger frame makes a block of its own.
+/// The maximum size of a journal block. A larger frame is written as a block of its own.
 pub const JOURNAL_BLOCK_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// What the journal of a server takes of the disk when little is written: the file that is written and one to turn to. Under load
-/// it grows, and what is above this is given back afterwards, unless it holds what no checkpoint can release yet.
+/// The disk space that the journal keeps under light load: the active file and one spare. The journal grows under load,
+/// and later shrinks to this size as checkpoints release its files.
 pub const JOURNAL_REST_BYTES: u64 = 128 * 1024 * 1024;
-/// The longest a client may let a Fetch wait.
+/// The upper bound on the `max_wait_ms` of a Fetch request.
 pub const FETCH_WAIT_MS_MAX: i32 = 300_000;
-/// The most brokers that may vote in the controller group.
+/// The maximum number of voters in the controller quorum.
 pub const VOTERS_MAX: usize = 32;
-/// The most brokers that ask to be admitted, or are told apart in complaints, at a time.
+/// The maximum number of brokers tracked as waiting for admission, or as already reported in a warning.
 pub const UNCONFIRMED_BROKERS_MAX: usize = 64;
-/// The most replicas one group may have, learners and both halves of a joint configuration included: every broker as it is,
-/// and as it shall be.
+/// The maximum number of replicas in a Raft group, including learners and both halves of a joint configuration. That is
+/// two per broker: its current replica and a replacement.
 pub const GROUP_MEMBERS_MAX: usize = 2_000;
-/// How many leaders are remembered of partitions that the image does not know (yet).
+/// The maximum number of cached leaders for partitions that are not in the metadata image.
 pub const STRANGE_ROUTES_MAX: usize = 10_000;
-/// The largest state blob that is copied from another broker: it is held in memory.
+/// The maximum size of the state file in a snapshot transfer. It is held in memory.
 pub const COPIED_STATE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// How many pieces of a file a follower asks for at once.
+/// The maximum number of file chunks that a follower requests at once.
 pub const COPY_PULLS_MAX: usize = 4;
-/// How many pieces one broker reads for its followers at once.
+/// The maximum number of file chunks that a broker reads for its followers at once.
 pub const COPY_READS_MAX: usize = 4;
-/// How many groups of one broker copy files from their leaders at once.
+/// The maximum number of snapshots that a broker receives at once.
 pub const COPIES_IN_MAX: usize = 8;
-/// The largest piece of a file that one message carries.
+/// The maximum size of a file chunk in one message.
 pub const COPY_PIECE_BYTES_MAX: u32 = 4 * 1024 * 1024;
-/// After so many ticks without an answer a piece of a file is asked for again, and an offer made again.
+/// The number of ticks without a response after which a chunk request or snapshot offer is resent.
 pub const COPY_RETRY_TICKS: u32 = 10;
-/// How much one broker scrubs in a tick: it reads its segments to find damage.
+/// The number of segment bytes that a broker scrubs per tick to detect corruption.
 pub const SCRUB_BYTES: u64 = 256 * 1024;
-/// A group that cannot apply takes in at most so many times what all groups may keep in memory; then it waits for files.
+/// How many entries a replica that cannot apply them may buffer, as a multiple of the broker's memory budget for
+/// entries. Beyond that it drops new entries until a snapshot arrives.
 pub const LOST_WINDOWS_MAX: u64 = 4;
-/// After so many ticks a leader whose files are damaged asks another member again to take over.
+/// The number of ticks after which a leader with corrupt files retries a leadership transfer.
 pub const HAND_OVER_AGAIN_TICKS: u32 = 400;
-/// A replica that cannot apply campaigns all the same when it heard of no leader for so many longest election times.
+/// A replica that cannot apply entries still starts an election after this many maximum election timeouts without a
+/// leader.
 pub const LAST_RESORT_ELECTIONS: u32 = 4;
-/// A lease on files ends when its follower was silent for so many longest election times.
+/// Files pinned for a follower are released after it has been silent for this many maximum election timeouts.
 pub const LEASE_ELECTIONS: u32 = 8;
-/// So many times the budget of entries in memory may be taken once more, over all groups, by those that followers will need
-/// when they have copied what they copy now.
+/// The extra memory for entries that followers will need after their snapshot transfers, as a multiple of the broker's
+/// memory budget for entries.
 pub const PINNED_WINDOW_BUDGETS: u64 = 2;
-/// A partition's first replica is asked to lead when it could have led for so many longest election times (10 seconds, as nodes
-/// are set).
+/// Leadership returns to the preferred replica after it has been eligible for this many maximum election timeouts. That
+/// is 10 seconds with the server's settings.
 pub const PREFER_ELECTIONS: u32 = 10;
 
-/// An idempotent producer has at most five batches of a partition under way (as Kafka's brokers remember five): so many behind the first.
+/// The number of batches that can be in flight behind a rejected one. An idempotent producer has at most five in flight
+/// per partition.
 pub const BATCHES_BEHIND_MAX: usize = 4;
-/// So many batches in a row of a producer that may begin anywhere are turned away because of one before them.
+/// The maximum number of consecutive batches rejected because of an earlier rejection, for a producer that may start at
+/// any sequence number.
 pub const BEGINNERS_HELD_MAX: usize = 16;
-/// How many producers are remembered, over all connections and partitions, of which a batch was turned away.
+/// The maximum number of producers with a rejected batch that a broker tracks, across all connections and partitions.
 pub const TURNED_AWAY_MAX: usize = 100_000;
 
-/// How many groups may make a checkpoint at the same time because the journal needs its oldest files back.
+/// The number of Raft groups that may checkpoint at once to free the oldest journal files. See also [`RELEASE_SHARE`].
 pub const RELEASED_AT_ONCE: u64 = 64;
-/// Where very many groups keep those in use, one in so many may.
+/// If very many Raft groups pin the oldest journal files, `1 / RELEASE_SHARE` of them may checkpoint at once.
 pub const RELEASE_SHARE: u64 = 8;
 
-/// The most bytes that the members of a consumer group say to its leader, and those of its assignments: both are in one record.
+/// The maximum size of a consumer group's member metadata, and likewise of its assignments. Both are stored in one
+/// record.
 pub const CONSUMER_GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How many bytes of changes of consumer groups go into one entry, or one change if that has more.
+/// The maximum size of the consumer group changes in one Raft entry. A larger change gets an entry of its own.
 pub const GROUPS_ENTRY_BYTES_MAX: usize = 1024 * 1024;
-/// The longest name of a consumer group, in bytes: it stands in each of its records.
+/// The maximum length of a consumer group id, in bytes. Every record of the group contains it.
 pub const GROUP_NAME_BYTES_MAX: usize = 1_024;
-/// The most ways to assign that a member of a group may know.
+/// The maximum number of protocols (assignors) that a group member may list.
 pub const GROUP_PROTOCOLS_MAX: usize = 100;
-/// The most partitions in which a consumer group has a position.
+/// The maximum number of partitions for which a consumer group may have committed offsets.
 pub const GROUP_POSITIONS_MAX: usize = 100_000;

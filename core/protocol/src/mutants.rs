@@ -1,392 +1,393 @@
-//! Planted bugs, by name: each a line or two that shipped in a real system, re-injected to measure the simulator.
+//! Planted bugs, which measure how well the simulator finds real ones.
 //!
-//! Without the `mutants` feature nothing of it is compiled: [`Mutants::planted`] is constantly false and no name is in the
-//! binary. With it, at most one mutant is selected at run time; none selected changes nothing.
+//! Each is a change of a line or two, modelled on a bug that shipped in a real system. Without the `mutants` feature,
+//! [`Mutants::planted`] is always false, and the bugs and their names are compiled out. With the feature, at most one
+//! is selected at run time, and behaviour is unchanged if none is.
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mutant {
-    /// Entries count as persisted when their write is issued, not when it is done.
+    /// Entries count as durable before their write completes.
     AckBeforeSync,
-    /// Votes are answered before the hard state that holds them is durable.
+    /// A vote response is sent before the vote is durable.
     VoteBeforeSync,
-    /// A late or doubled append cuts entries already held.
+    /// A delayed or duplicate append truncates entries that the follower already has.
     DuplicateAppendTruncates,
-    /// A consumer sees appended batches that are not committed.
+    /// `Fetch` returns batches that are appended but not committed.
     FetchPastWatermark,
-    /// A new leader starts with an empty producer table.
+    /// A new leader starts with empty producer state.
     ProducersForgotten,
-    /// Only the last batch of a producer is remembered; five are in flight.
+    /// Only a producer's last batch is kept for deduplication, instead of five.
     SmallDedupWindow,
-    /// A wiped broker takes a charter that lists its number for its own, whatever disk it lists.
+    /// A broker with a wiped disk rejoins as the same voter.
     WipedKeepsIdentity,
-    /// A broker whose damaged journal lost votes or acknowledgements goes on, empty, under the same replica id.
+    /// A broker that lost journal data keeps its replica ids.
     SuspendedKeepsIdentity,
-    /// The hard state is written without the vote.
+    /// The Raft hard state is persisted without the vote.
     VoteForgotten,
-    /// The end of a write counts for entries that replaced the written ones meanwhile.
+    /// A completed write marks the entries that have since replaced it as durable.
     PersistedIgnoresTerm,
-    /// A journal file is released although a group still needs it.
+    /// A journal file is reused while a Raft group still needs it.
     RecycleEarly,
-    /// The base of a journal file leaves out votes, whose only copy stands in files about to be reused.
+    /// Votes are left out of a journal file's base record, and are lost on recycling.
     VoteRecycled,
-    /// No spare journal files are kept for a start on a full disk.
+    /// No spare journal files are reserved for starting on a full disk.
     SparesNotKept,
-    /// A start on a full disk waits for room, whatever is kept for it.
+    /// Startup on a full disk waits for free space instead of using the reserve.
     FullStartWaits,
-    /// What a full disk refused is not asked for again.
+    /// A write that failed on a full disk is never retried.
     FullNeverRetried,
-    /// The record of how far the journal was opened goes into a new file each time.
+    /// Every journal watermark record needs a new file, even on a full disk.
     WordWantsRoom,
-    /// Entries that were rewritten at the end of the journal cut newer ones at recovery.
+    /// Relocated journal entries truncate newer entries during recovery.
     RewriteTruncates,
-    /// A sole voter sends messages in a term that is not durable yet.
+    /// A sole voter sends messages before its term is durable.
     SoleVoterSendsEarly,
-    /// A torn last block of which a part survived counts as damage.
+    /// A partly written last journal block is treated as corruption.
     SubsetTornIsCorrupt,
-    /// A failed write or sync is reported as success.
+    /// A failed journal write or sync is reported as successful.
     SyncErrorIgnored,
-    /// Damage in the middle of the journal counts as its end.
+    /// Corruption in the middle of the journal is treated as its end.
     CorruptIsTorn,
-    /// A batch is taken whatever acknowledgements are asked for.
+    /// `Produce` accepts invalid values of acks.
     AnyAcksTaken,
-    /// What was read of a file is served without a look at its checksums.
+    /// Data read from a segment is served without verifying its checksums.
     DamageServed,
-    /// A leader whose connections have closed is waited for as long as one that is silent.
+    /// Followers wait a full election timeout after the leader's connection closes.
     LostLeaderAwaited,
-    /// The base offset is stamped from applied state when a batch is proposed.
+    /// A batch gets its base offset when it is proposed, not when it is applied.
     StampFromApplied,
-    /// A broker that believes to be the leader tells the end of a partition, without asking the group.
+    /// A leader returns the latest offset without confirming its leadership.
     LatestGoesBack,
-    /// A leader calls an offset out of range before its own term has begun.
+    /// A new leader returns OFFSET_OUT_OF_RANGE before it has committed in its term.
     RangeErrorBeforeBarrier,
-    /// A batch that was sent twice is answered with offset 0.
+    /// A duplicate batch is acknowledged with offset 0.
     WrongZeroOffset,
-    /// A fetch from inside a batch begins at the next one.
+    /// A fetch from the middle of a batch skips the rest of that batch.
     FetchSkipsMidBatch,
-    /// The producer table of a deleted topic is found again by the next topic of its name.
+    /// A recreated topic inherits the producer state of the deleted one.
     NameNotId,
-    /// Ids are minted from the same place again after a restart.
+    /// File ids are reused after a restart.
     BootSeedReused,
-    /// A leader applies what is appended and not committed.
+    /// A leader applies entries that are not committed.
     ApplyPastCommit,
-    /// A duplicate is acknowledged although too few replicas hold the original.
+    /// A duplicate is acknowledged before min.insync.replicas have the original.
     DuplicateSkipsMinIsr,
-    /// The producer table learns of a batch when it is proposed.
+    /// Producer state is updated when a batch is proposed, not when it is applied.
     ProducersEarly,
-    /// A batch is accepted although the one before it is missing.
+    /// A batch is accepted despite a gap in its sequence numbers.
     SequenceGapAccepted,
-    /// A batch behind one that is to be sent again is called out of order.
+    /// Batches after a retriable rejection fail with OUT_OF_ORDER_SEQUENCE_NUMBER.
     RefusalsForgotten,
-    /// No bug: every message to another broker is sent twice.
+    /// Control, not a bug: every message to another broker is sent twice.
     SaidTwice,
-    /// No bug: checkpoints come as often as they can.
+    /// Control, not a bug: checkpoints are taken as often as possible.
     CheckpointsAllTheTime,
     /// An older snapshot is installed over newer state.
     SnapshotRegress,
-    /// A checkpoint is marked before what it names is synced.
+    /// A checkpoint record is written before its files are synced.
     CheckpointAhead,
-    /// The first thing of the next block of the journal counts as durable with this one.
+    /// The first item of the next journal block counts as durable too early.
     NextBlockCounts,
-    /// A replica that restarts uses the configuration of its checkpoint, whatever was committed since.
+    /// A restart loses the Raft membership changes since the last checkpoint.
     ChangesNotReplayed,
-    /// The leader epochs of a checkpoint are not taken up again.
+    /// A restart loses the start offsets of leader epochs.
     EpochsForgotten,
-    /// The time of a group is not part of its checkpoint.
+    /// A checkpoint omits the Raft group's replicated time.
     GroupTimeUnsaved,
-    /// Index files of sealed segments are not synced with a checkpoint.
+    /// A checkpoint does not sync the index files of sealed segments.
     IndexUnsynced,
-    /// A failed write or sync of a segment is taken for done.
+    /// A failed segment write or sync is treated as successful.
     LogErrorIgnored,
-    /// Recovery believes what the page cache holds: the journal is not synced before it is read.
+    /// Recovery reads the journal from the page cache without syncing it first.
     RecoveryNoSync,
-    /// Files that a copy finds here already are named by its mark without a sync.
+    /// A snapshot transfer reuses local files without syncing them.
     KeptUnsynced,
     /// An idle journal is never sealed.
     NeverSealed,
-    /// Files that were pinned for a follower are kept for ever.
+    /// Files pinned for a snapshot transfer are never released.
     LeaseNeverEnds,
-    /// A fetch that waits for a group is not woken when the group applies more.
+    /// A waiting fetch is not woken when new records are committed.
     FetchesNotWoken,
-    /// The memory of an answer to Fetch counts for ever, and the fetches behind it wait as long.
+    /// The memory of a Fetch response is never returned to the budget.
     FetchBudgetLeaks,
-    /// Producers that are held back are never let go on.
+    /// A connection muted for backpressure is never unmuted.
     HeldForEver,
-    /// A client is not woken when the time has come to try a broker again.
+    /// The client sets no timer for the end of a reconnect backoff.
     BackoffForgotten,
-    /// A read of a partition that is deleted meanwhile is never answered.
+    /// A pending read gets no response if its partition is deleted.
     DroppedReadsForgotten,
-    /// A produce that waits for more replicas is looked at once.
+    /// A produce that waits for min.insync.replicas is never checked again.
     BelowMinIsrForgotten,
-    /// Producer ids that were asked for and did not come are not asked for again.
+    /// A request for a block of producer ids is not retried after a timeout.
     IdsAskedOnce,
-    /// Reads that wait for a heartbeat round are not answered when their leader is deposed.
+    /// A deposed leader drops the reads that wait for a heartbeat round.
     DeposedReadsDropped,
-    /// A broker that is asked to stop ends at once, whatever it leads.
+    /// A graceful shutdown does not transfer leadership.
     StopKeepsLeading,
-    /// A broker that is asked to stop waits until time is up, though it leads nothing.
+    /// A graceful shutdown waits for its timeout even with no leadership left.
     StopLingers,
-    /// Leadership is never given back to where it belongs.
+    /// Leadership never returns to the preferred leader.
     NeverHome,
-    /// A replica believes late that it is as far as its leader.
+    /// A broker that has caught up is slow to report that it is ready.
     LevelLate,
-    /// Who makes a topic says what it is for before every broker knows of such kinds.
+    /// A topic's kind is written before the feature level allows it.
     KindUngated,
-    /// Checkpoints are written in the newest format that the broker knows, whatever level is in force.
+    /// Checkpoints use the newest format regardless of the feature level.
     FormatUngated,
-    /// Envelopes are written in the newest format that the broker knows, whatever level is in force.
+    /// Envelopes use the newest format regardless of the feature level.
     EnvelopeUngated,
-    /// Followers of quiescent groups do not notice that the broker of their leaders is silent.
+    /// A quiescent follower does not detect that its leader has failed.
     QuiescentNeverWake,
-    /// The common heartbeat of a broker counts for every group whose leader it was last, listed or not.
+    /// A broker heartbeat also counts for Raft groups that it does not list.
     HeartbeatCountsForAll,
-    /// Whatever a broker says is a heartbeat of the quiescent groups that it listed last.
+    /// Any message from a broker counts as a heartbeat for its quiescent Raft groups.
     AnyWordIsList,
-    /// A group becomes quiescent whatever its followers lack, and is still to be committed.
+    /// A Raft group becomes quiescent while followers are missing entries.
     QuiescentUncommitted,
-    /// What a broker does not know, of its formation record or of an entry, is passed over.
+    /// A broker ignores stored data in a newer format instead of stopping.
     FieldDropped,
-    /// The first heartbeat of a leader is enough for a broker to be level with it.
+    /// A replica counts as caught up after the leader's first heartbeat.
     ReadyEarly,
-    /// A broker that asks for nothing else does not ask to be woken, either.
+    /// An idle broker does not schedule its next wake-up.
     NoWakeWhenIdle,
-    /// A leader with nothing new sends no heartbeats.
+    /// A leader with no new entries sends no heartbeats.
     IdleLeadersSilent,
-    /// A sealed journal is sealed again and again.
+    /// An idle journal is sealed repeatedly.
     SealsAgain,
-    /// A CreateTopics request is answered only when its time is up.
+    /// `CreateTopics` responds only when its timeout expires.
     CreateWaitsOut,
-    /// A fetch that finds nothing is answered at once.
+    /// An empty fetch returns at once instead of waiting for records.
     FetchDoesNotWait,
-    /// A broker that waits for a cluster sends nothing for a while.
+    /// A new broker delays its first bootstrap message.
     FormsLate,
-    /// The tombstones of deleted topics are not part of a checkpoint of the metadata.
+    /// A metadata checkpoint omits the tombstones of deleted topics.
     TombstonesUnsaved,
-    /// Segments are not scrubbed: damage is found only when a client reads it.
+    /// Segments are never scrubbed, so only client reads find corruption.
     ScrubIdle,
-    /// That damage hit all groups is never taken back.
+    /// The suspension of all Raft groups after journal corruption is never lifted.
     SuspendedForEver,
-    /// The scrub stands still for ever, and says that it is not done.
+    /// A scrub starts but never makes progress.
     ScrubStalls,
-    /// The scrub ends with the first segment of a group.
+    /// A scrub checks only the first segment of each log.
     ScrubOnce,
-    /// A base does not list the damaged blocks of the files that stay.
+    /// A journal file's base record omits the known corrupt blocks.
     DamageForgotten,
-    /// A vote counts in whatever term it arrives.
+    /// A vote from an earlier term is counted.
     LateVoteCounts,
-    /// Entries of a former leader count in whatever term they arrive.
+    /// Entries from the leader of an earlier term are accepted.
     LateAppendCounts,
-    /// A pledge counts without being the answer to a live question.
+    /// A stale bootstrap vote is counted.
     StalePledge,
-    /// Any producer that is older than a topic may begin in mid-sequence there.
+    /// Any producer that is older than a topic may start at any sequence number.
     BeginsByAge,
-    /// A replica that restarts forgets which producers may continue in mid-sequence from the former topic.
+    /// A restart loses which producers may continue their sequence in a recreated topic.
     FloorLostAtRestart,
-    /// Timestamps of records are whatever their producers say.
+    /// Record timestamps are not checked against the topic's limits.
     TimestampsUnjudged,
-    /// Journal files that are free at a start are never used again, nor removed.
+    /// Journal files that are free at startup are never reused or removed.
     FreeFilesUnused,
-    /// A journal that grew under load gives nothing back afterwards.
+    /// A journal that grew under load never shrinks.
     JournalNeverRests,
-    /// A segment that is sealed keeps what was allocated ahead of need.
+    /// A sealed segment keeps its preallocated space.
     SealedKeepsRoom,
-    /// A segment file is a whole step long from the beginning.
+    /// A new segment file preallocates the maximum step at once.
     RoomInSteps,
-    /// What a start finds of segments that is longer than need stays so.
+    /// Startup does not trim the preallocated space of segment files.
     StartKeepsRoom,
-    /// Fetch tells the high watermark where the log begins, and the other way round.
+    /// `Fetch` swaps the high watermark and the log start offset.
     WatermarkSwapped,
-    /// Fetch tells the beginning of the log as the last stable offset.
+    /// `Fetch` returns the log start offset as the last stable offset.
     StableOffsetStale,
-    /// A broker goes on naming the first leader of a partition that it heard of.
+    /// A broker keeps reporting a partition's first leader after it has changed.
     FirstLeaderForEver,
-    /// Produce tells that the log begins behind what it took.
+    /// `Produce` returns a log start offset above the batch that it appended.
     BeginsBehind,
-    /// The end of a partition is told with leader epoch 0, whatever the epoch is.
+    /// The latest offset is always returned with leader epoch 0.
     EndsInEpochZero,
-    /// A leader that has just heard of a newer term tells others that it leads in that one.
+    /// A leader announces the highest term that it has seen as its own.
     TellsNewestTerm,
-    /// The file of a replaced formation record stays.
+    /// The file of a superseded formation record is never deleted.
     OldWordsKept,
-    /// A broker of another cluster is listened to.
+    /// Messages from a broker of another cluster are accepted.
     AnyClusterHeard,
-    /// A broker starts with another list of voters than its cluster was formed of.
+    /// A broker starts with a voter list that differs from its bootstrap record.
     AnyListTaken,
-    /// A follower takes copied files without comparing their checksums.
+    /// A follower does not verify the checksums of transferred files.
     CopyUnchecked,
-    /// Brokers that were started for other voters form a cluster together.
+    /// Brokers with different voter lists form a cluster.
     AnyListHeard,
-    /// Only the first leader of a partition holds the times of records against its topic.
+    /// Only a partition's first leader validates record timestamps.
     FirstLeaderJudges,
-    /// Who asks for a producer id waits for the controller, however long it is away.
+    /// `InitProducerId` waits for the controller without a timeout.
     IdsAwaited,
-    /// Replicas do not begin a segment where the entry says so.
+    /// Replicas ignore the leader's decision to roll a segment.
     NeverRolls,
-    /// The next epoch of a producer may begin at any sequence.
+    /// A new producer epoch may start at any sequence number.
     EpochBeginsAnywhere,
-    /// What follows sequence 2^31-1 is never right.
+    /// The sequence wrap from 2^31-1 to 0 is treated as a gap.
     WrapAsGap,
-    /// A duplicate older than the batches remembered is appended again.
+    /// A duplicate older than the last five batches is appended again.
     OldDuplicateTaken,
-    /// A batch is compared with the newest of its producer only.
+    /// Deduplication compares a batch only with the producer's newest batch.
     NewestOnly,
-    /// The producer that was used last is the one that makes room.
+    /// The most recently active producer is evicted first.
     ForgetsNewest,
-    /// A checkpoint leaves out which producers were forgotten.
+    /// A checkpoint omits which producers were evicted.
     ForgottenUnsaved,
-    /// Producers are remembered however long they are silent.
+    /// The state of idle producers never expires.
     NeverExpires,
-    /// Producers are forgotten after half their time.
+    /// The state of idle producers expires after half the configured time.
     ExpiresSoon,
-    /// A producer that has an id is given that again, in the epoch it had at first.
+    /// `InitProducerId` returns a producer's existing id and first epoch again.
     IdGivenAgain,
-    /// DescribeCluster names the broker that answers as the controller.
+    /// `DescribeCluster` names the responding broker as the controller.
     ControllerIsMe,
-    /// Every leader epoch is said to end where the log does.
+    /// `OffsetForLeaderEpoch` returns the log end offset for every epoch.
     EpochsEndAtEnd,
-    /// The largest timestamp is looked for only in the batch that had it before records were deleted.
+    /// A max-timestamp lookup is misled by a deleted record.
     DeletedTimeMisleads,
-    /// CreateTopics tells the default settings, whatever was asked for.
+    /// `CreateTopics` returns the default configs instead of the requested ones.
     SettingsForgotten,
-    /// DescribeConfigs calls every setting a default.
+    /// `DescribeConfigs` reports every config as a default.
     SettingsCalledDefault,
-    /// A connection that had too much unanswered is never read from again.
+    /// A connection muted for too many pending requests is never unmuted.
     FullStaysMuted,
-    /// A fetch that wants more than one byte waits until its time is up, however much there is.
+    /// A fetch with min_bytes above 1 always waits for its full timeout.
     NeverEnough,
-    /// AddRaftVoter is answered only when its time is up.
+    /// `AddRaftVoter` responds only when its timeout expires.
     AdmissionWaitsOut,
-    /// A leader tells other brokers that it leads when it is elected, and never again.
+    /// A leader announces itself only once, so brokers that start later miss it.
     LeadsToldOnce,
-    /// Metadata lists replicas by number: the preferred leader is not the first.
+    /// `Metadata` sorts replicas by id instead of listing the preferred leader first.
     PreferredUntold,
-    /// DescribeQuorum tells of each member that it has all that is committed.
+    /// `DescribeQuorum` reports every member as caught up.
     MembersNeverBehind,
-    /// A fetch gives all that is in memory, however little was asked for.
+    /// `Fetch` returns more bytes than the client requested.
     MoreThanAsked,
-    /// A file counts as damaged after another took its place.
+    /// A repaired file stays marked as corrupt, so the repair repeats.
     HealedStaysDamaged,
-    /// Batches stay in memory after they are written.
+    /// Batches are never evicted from memory after they are written.
     TailNeverEvicted,
-    /// A topic gets the default number of replicas, however few brokers there are.
+    /// The default replication factor is 3 even with fewer brokers.
     AlwaysThreeReplicas,
-    /// A commit is taken from any member, whatever generation it knows.
+    /// An offset commit is accepted from any generation.
     CommitAnyGeneration,
-    /// A commit is judged when it is proposed, and not again when it is applied.
+    /// An offset commit is validated when it is proposed, but not when it is applied.
     JudgedWhenProposed,
-    /// A commit is answered when it is proposed.
+    /// An offset commit is acknowledged before it is durable.
     CommitAckedEarly,
-    /// A new coordinator tells positions before its own term has begun.
+    /// A new coordinator serves committed offsets before it has applied its log.
     ServeBeforeLoaded,
-    /// A coordinator that was deposed tells positions from its old state.
+    /// A coordinator serves committed offsets without confirming its leadership.
     StaleCoordinatorRead,
-    /// The number of a generation is told before it is durable.
+    /// Members receive a generation before it is durable.
     GenerationInMemory,
-    /// Changes of groups that did not enter the log are waited for.
+    /// A coordinator does not retry a failed proposal.
     LostFlightForgotten,
-    /// A static member that is back hears of its new id before that is durable.
+    /// A returning static member receives its new id before it is durable.
     MemberSwapUnsaved,
-    /// A member whose connection closed before it heard its id stays.
+    /// A member that disconnected before receiving its id stays in the group.
     GhostJoins,
-    /// A generation waits for consumers that were only given an id.
+    /// A rebalance waits for consumers that received a member id but never joined.
     PendingBlocks,
-    /// A member that never asks for its assignment is waited for.
+    /// A rebalance waits indefinitely for a member that never sends SyncGroup.
     NoSyncDeadline,
-    /// Sessions end while a broker stands still.
+    /// A broker pause expires the sessions of all group members.
     PauseExpiresAll,
-    /// What a member waits for is not answered when it is removed.
+    /// A removed member's pending request gets no response.
     TicketDropped,
-    /// Positions in a topic that was deleted are found in the next of its name.
+    /// A recreated topic inherits the committed offsets of the deleted one.
     OffsetsOutliveTopic,
-    /// The topic of positions gets as many replicas as there are brokers when it is first asked for.
+    /// The offsets topic gets only as many replicas as there are brokers up.
     OffsetsTopicThin,
-    /// Members that only commit are taken for silent.
+    /// An offset commit does not extend the member's session.
     SessionNotRearmedByCommit,
-    /// A static member that does not join in time is removed, however long its session.
+    /// An absent static member is removed at the rebalance timeout.
     StaticRemovedAtDeadline,
-    /// A leader that joins again, as topics have changed, is told of the generation there is.
+    /// A rejoin by the group leader does not trigger a rebalance.
     LeaderRejoinIgnored,
-    /// All members are told who is in the group.
+    /// `JoinGroup` returns the member list to all members, not only the leader.
     FollowerGetsMembers,
-    /// Positions are forgotten although their group has members.
+    /// Committed offsets expire while the group has members.
     ExpireWhileRebalancing,
-    /// Positions are as old as the latest stamp says, however wrong the clock was that made it.
+    /// A brief jump of the wall clock makes all existing data expire.
     DueByGroupTimeAlone,
-    /// Each replica lets go of old records by its own clock.
+    /// Each replica applies retention by its own clock.
     LocalLogStart,
-    /// Tombstones go with the first compaction after the one that met them.
+    /// Compaction removes tombstones without waiting for delete.retention.ms.
     TombstoneEarly,
-    /// A leader counts for how long tombstones stay from when its own log is compacted.
+    /// Tombstones are removed before all replicas have compacted the deleted records.
     TombstoneUncoordinated,
-    /// A replica that is given the files of another still says how far its own were compacted.
+    /// A replica that installs a snapshot still reports its old compaction progress.
     LentLevelForgotten,
-    /// Nobody tells the leader how far its log is compacted.
+    /// Replicas never report compaction progress, so tombstones are never removed.
     LevelNeverReported,
-    /// Whenever logs are compacted further, the time for which all tombstones stay begins anew.
+    /// Every compaction restarts the retention period of all tombstones.
     HorizonRestarts,
-    /// Followers are given what took the place of a segment meanwhile.
+    /// A snapshot transfer sends a segment's compacted replacement, not the pinned file.
     LendCurrentFiles,
-    /// A segment that holds the same offsets as another's passes for the same.
+    /// A snapshot transfer reuses a local segment whose offsets match but whose contents differ.
     KeptByRange,
-    /// A reader takes what compaction left out for damage.
+    /// Offset gaps left by compaction are treated as corruption.
     GapIsDamage,
-    /// A batch stays whole while one of its records does.
+    /// Compaction keeps a whole batch if any of its records survives.
     KeptWhole,
-    /// Compaction tells keys apart by a hash of eight bits.
+    /// Compaction uses 8-bit key hashes, so different keys collide.
     ShortHash,
-    /// Compacted segments are believed to be durable before they are.
+    /// A checkpoint refers to compacted segments that are not durable.
     CompactedUnsynced,
-    /// A log starts where its first segment does once that is compacted.
+    /// Compaction moves the log start offset back, which restores deleted records.
     CleanedBeyond,
-    /// A leader that says which batches begin a segment counts only what is applied.
+    /// The leader ignores batches in flight when it decides to roll a segment.
     RollByAppliedSize,
-    /// Each replica begins segments by its own configuration.
+    /// Each replica rolls segments by its own configuration.
     RollByOwnSize,
-    /// A commit is judged for one group and counts for another.
+    /// An offset commit is applied to the wrong consumer group.
     CommitNotBoundToGroup,
-    /// What an attempt that has ended still says counts for the next.
+    /// A late message from a failed connector instance counts for its successor.
     AttemptNotChecked,
-    /// Records are put in another order than they stand in the log.
+    /// A sink receives records out of offset order.
     PutReordered,
-    /// Before others get its partitions, a sink has the group told what it has put and not made durable.
+    /// A sink commits unflushed records when its partitions are revoked.
     RevokeWithoutFlush,
-    /// Upstream may forget what is in the log before its position is durable.
+    /// A source acknowledges records upstream before its source offset is durable.
     ConfirmOnSettled,
-    /// Upstream is told only of records with an offset that has to be remembered.
+    /// A source without offsets never acknowledges records, so its queue redelivers them.
     QueueNeverTold,
-    /// A record that is dropped on its way holds up the position.
+    /// A dropped record blocks the source offset from advancing.
     DroppedNeverSettles,
-    /// A source may send as much as it has.
+    /// A source ignores backpressure and buffers records without limit.
     CreditIgnored,
-    /// A topic that was made again passes for the one before.
+    /// Offsets from a deleted topic are committed for the recreated topic.
     TopicByName,
-    /// A position that several records share counts once the first of them is in the log.
+    /// A source offset shared by several records is saved before all are acknowledged.
     TieSplit,
-    /// A sink whose group has no position begins at the end.
+    /// A sink without committed offsets starts at the end and misses earlier records.
     ResetToLatest,
-    /// A record that was refused counts as done before its dead letter is in the log.
+    /// A rejected record is committed before its dead letter is acknowledged.
     DeadLetterUnacked,
-    /// A configuration is shown as it was written.
+    /// The REST API shows passwords in connector configs.
     SecretShown,
-    /// A secret that is written back as it was shown is taken at its word.
+    /// Writing back a masked config replaces the secret with the mask.
     MaskWritten,
-    /// The position of a source counts once its records are sent.
+    /// A source offset is saved before its records are acknowledged.
     SourceOffsetAhead,
-    /// A connector that failed is started again at once.
+    /// A failed connector is restarted without backoff.
     NoBackoff,
-    /// The position of a sink counts once it has taken records over, durable or not.
+    /// A sink commits offsets before it has flushed the records.
     SinkOffsetAhead,
-    /// A partition that moves is given to another before its owner has let it go.
+    /// A partition is reassigned before its owner has revoked it.
     StaleOwner,
-    /// Who asks where a group stands is not told what it committed just before.
+    /// `OffsetFetch` overtakes an earlier commit on the same connection.
     FetchOvertakesCommit,
-    /// A command for the controller that was sent again is carried out again.
+    /// A retried controller command is applied twice.
     CommandTwice,
-    /// No bug: new groups wait twice as long for more members.
+    /// Control, not a bug: new consumer groups wait twice as long for more members.
     WaitsTwice,
 }
 
-/// The switchboard: which mutant is planted in this broker, if any.
+/// Selects the planted bug, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mutants {
     #[cfg(feature = "mutants")]
@@ -394,13 +395,13 @@ pub struct Mutants {
 }
 
 impl Mutants {
-    /// No bug.
+    /// Plants no bug.
     pub const NONE: Self = Self {
         #[cfg(feature = "mutants")]
         selected: None,
     };
 
-    /// Whether this bug is planted here. Constantly false in a normal build.
+    /// Whether `mutant` is planted. Always false without the `mutants` feature.
     #[inline]
     pub fn planted(self, mutant: Mutant) -> bool {
         #[cfg(feature = "mutants")]

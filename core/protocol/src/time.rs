@@ -1,4 +1,4 @@
-//! Time as the core knows it: integers, supplied by the host, never read.
+//! Integer time types. The host passes the time in, and the state machines never read a clock.
 
 use std::ops::{Add, Sub};
 
@@ -7,7 +7,7 @@ use std::ops::{Add, Sub};
 pub struct Duration(pub u64);
 
 impl Duration {
-    /// No time at all.
+    /// A span of zero length.
     pub const ZERO: Self = Self(0);
 
     /// A span of `micros` microseconds.
@@ -38,12 +38,13 @@ impl Duration {
 
 /// A point on the host's monotonic clock, in microseconds from an arbitrary start.
 ///
-/// It never goes back within one incarnation of a broker, and means nothing outside it: it is never persisted.
+/// It never decreases within one incarnation of a broker. It has no meaning outside that incarnation, and is never
+/// persisted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// How long after `earlier` this is; zero if it is not.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Instant) -> Duration {
         Duration(self.0.saturating_sub(earlier.0))
     }
@@ -63,64 +64,74 @@ impl Sub<Instant> for Instant {
     }
 }
 
-/// Wall-clock time in milliseconds since 1970 (Kafka's unit). It may do anything: no timeout is taken from it.
+/// Wall-clock time in milliseconds since the Unix epoch, as in Kafka. It can jump in either direction, so it is never
+/// used for timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Timestamp(pub i64);
 
-/// The wall clock, as far as it can be believed: by one that leaps, everything would be old at once.
+/// Detects jumps of the wall clock, which would otherwise make all data expire at once.
 #[derive(Clone, Copy, Debug)]
 pub struct WallClock {
     last: Option<Now>,
-    /// What it said at the newest leap, had none ever been; none while it says about that.
+    /// The time that the clock would have shown at the latest jump if it had never jumped. `None` once it is back near
+    /// that time or the jump is accepted.
     held: Option<Now>,
-    /// After a start, too: the clock may be set only then.
-    doubted_for: Duration,
-    doubted_until: Instant,
+    /// How long the clock is distrusted after startup, when it may not have been set yet.
+    startup_distrust: Duration,
+    distrusted_until: Instant,
 }
 
-/// A wall clock that goes so much otherwise than time is not believed, nor followed, for as long.
-const LEAP: Duration = Duration::from_secs(60 * 60);
+/// The smallest deviation from the monotonic clock that counts as a jump, and also how long the clock is distrusted
+/// after one.
+const JUMP: Duration = Duration::from_secs(60 * 60);
 
 impl WallClock {
-    /// A clock that is doubted for so long at first.
-    pub const fn new(doubted_for: Duration) -> Self {
-        Self { last: None, held: None, doubted_for, doubted_until: Instant(0) }
+    /// Creates a clock that is not trusted until `startup_distrust` after its first observation.
+    pub const fn new(startup_distrust: Duration) -> Self {
+        Self { last: None, held: None, startup_distrust, distrusted_until: Instant(0) }
     }
 
-    /// Takes note of both clocks. Gives by how many milliseconds the wall clock leaps now, if it does.
+    /// Records the current time. If the wall clock has jumped, returns the size of the jump in milliseconds.
     pub fn observe(&mut self, now: Now) -> Option<i64> {
         let Some(last) = self.last.replace(now) else {
-            self.doubted_until = now.mono + self.doubted_for;
+            self.distrusted_until = now.mono + self.startup_distrust;
             return None;
         };
-        let steady = gone_on(self.held.unwrap_or(last), now.mono);
-        let leapt = now.wall.0.saturating_sub(gone_on(last, now.mono).0);
-        let leaps = leapt.unsigned_abs() > LEAP.as_millis();
-        if leaps {
+        let steady = extrapolate(self.held.unwrap_or(last), now.mono);
+        let jump_ms = now.wall.0.saturating_sub(extrapolate(last, now.mono).0);
+        let jumped = jump_ms.unsigned_abs() > JUMP.as_millis();
+        if jumped {
             self.held = Some(Now { mono: now.mono, wall: steady });
-            self.doubted_until = self.doubted_until.max(now.mono + LEAP);
+            self.distrusted_until = self.distrusted_until.max(now.mono + JUMP);
         }
-        let is_back = now.wall.0.saturating_sub(steady.0).unsigned_abs() <= LEAP.as_millis();
-        if is_back || self.held.is_some_and(|held| held.mono + LEAP <= now.mono) {
+        let is_back = now.wall.0.saturating_sub(steady.0).unsigned_abs() <= JUMP.as_millis();
+        if is_back || self.held.is_some_and(|held| held.mono + JUMP <= now.mono) {
             self.held = None;
         }
-        leaps.then_some(leapt)
+        jumped.then_some(jump_ms)
     }
 
-    /// The time by which something may be old; none for a while after a leap.
+    /// Returns the time to use for retention and expiry. Returns `None` just after startup and for an hour after a
+    /// jump.
+    pub fn trusted(&self) -> Option<Timestamp> {
+        self.last.filter(|now| self.distrusted_until <= now.mono).map(|now| now.wall)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `trusted`")]
     pub fn believed(&self) -> Option<Timestamp> {
-        self.last.filter(|now| self.doubted_until <= now.mono).map(|now| now.wall)
+        self.trusted()
     }
 
-    /// A time that does not follow a leap before it has lasted for a while.
+    /// Returns a wall-clock time that ignores a jump until it has lasted for an hour.
     pub fn steady(&self) -> Timestamp {
         let now = self.last.unwrap_or_default();
-        self.held.map_or(now.wall, |held| gone_on(held, now.mono))
+        self.held.map_or(now.wall, |held| extrapolate(held, now.mono))
     }
 }
 
-/// What the wall clock would say if it had gone on as time does.
-fn gone_on(from: Now, to: Instant) -> Timestamp {
+/// Advances the wall-clock time of `from` by the monotonic time elapsed until `to`.
+fn extrapolate(from: Now, to: Instant) -> Timestamp {
     let passed = i64::try_from(to.since(from.mono).as_millis()).unwrap_or(i64::MAX);
     Timestamp(from.wall.0.saturating_add(passed))
 }
@@ -128,9 +139,9 @@ fn gone_on(from: Now, to: Instant) -> Timestamp {
 /// Both clocks at the moment of a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
-    /// Monotonic: for timeouts and deadlines.
+    /// The monotonic time, for timeouts and deadlines.
     pub mono: Instant,
-    /// Wall: for stamps that people and clients read.
+    /// The wall-clock time, for timestamps that users and clients see.
     pub wall: Timestamp,
 }
 
@@ -140,14 +151,14 @@ mod tests {
 
     const HOUR: i64 = 60 * 60 * 1_000;
 
-    /// What is believed and what is steady, with the clocks at these milliseconds.
+    /// Observes these times, in milliseconds, and returns the trusted and the steady time.
     fn at(clock: &mut WallClock, mono_ms: u64, wall: i64) -> (Option<i64>, i64) {
         clock.observe(Now { mono: Instant(mono_ms * 1_000), wall: Timestamp(wall) });
-        (clock.believed().map(|wall| wall.0), clock.steady().0)
+        (clock.trusted().map(|wall| wall.0), clock.steady().0)
     }
 
     #[test]
-    fn a_wall_clock_that_leaps_is_doubted_for_an_hour_and_followed_then() {
+    fn jump_is_accepted_after_an_hour() {
         let clock = &mut WallClock::new(Duration::ZERO);
         assert_eq!(at(clock, 0, 1_000), (Some(1_000), 1_000));
         assert_eq!(at(clock, 500, 1_500), (Some(1_500), 1_500));
@@ -158,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_at_a_wrong_time_leaves_no_trace() {
+    fn brief_jump_does_not_affect_steady_time() {
         let clock = &mut WallClock::new(Duration::ZERO);
         at(clock, 0, 1_000);
         assert_eq!(at(clock, 10, 1_010 + 1_000 * HOUR), (None, 1_010));
@@ -166,9 +177,9 @@ mod tests {
         assert_eq!(at(clock, 20 + HOUR as u64, 1_020 + HOUR), (Some(1_020 + HOUR), 1_020 + HOUR));
     }
 
-    /// A second leap may come just as the first is about to be followed.
+    /// A second jump can occur just before the first would be accepted.
     #[test]
-    fn each_leap_is_doubted_for_an_hour_of_its_own() {
+    fn each_jump_restarts_the_hour() {
         let clock = &mut WallClock::new(Duration::ZERO);
         at(clock, 0, 1_000);
         at(clock, 10, 1_010 + 5 * HOUR);
@@ -178,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_doubted_at_first() {
+    fn clock_is_not_trusted_at_startup() {
         let clock = &mut WallClock::new(Duration::from_secs(5));
         assert_eq!(at(clock, 7_000, 7), (None, 7));
         assert_eq!(at(clock, 11_999, 5_006), (None, 5_006));

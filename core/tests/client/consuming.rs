@@ -1,6 +1,6 @@
 //! Assigned partitions are read in order, from where the caller said, and nowhere else.
 
-use tidelog_core::client::{Assignment, Config, Consumed, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{Assignment, Config, Consumed, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::{ApiKey, ErrorCode};
 use tidelog_core::time::{Duration, Timestamp};
@@ -19,7 +19,7 @@ fn world(records: i32) -> World {
     world
 }
 
-fn assign(from: Position) -> Operation {
+fn assign(from: OffsetSpec) -> Operation {
     let one = |partition| Assignment { topic: "t".to_owned(), partition, from };
     Operation::Assign { partitions: (0..3).map(one).collect() }
 }
@@ -54,7 +54,7 @@ fn numbers(records: &[Consumed], partition: i32) -> Vec<i32> {
 fn every_record_is_read_once_and_in_order() {
     for max_records in [1, 4, 1_000] {
         let mut world = world(60);
-        world.run(assign(Position::Earliest)).unwrap();
+        world.run(assign(OffsetSpec::Earliest)).unwrap();
         let records = poll_all(&mut world, max_records);
         assert_eq!(records.len(), 60);
         for partition in 0..3 {
@@ -70,7 +70,7 @@ fn every_record_is_read_once_and_in_order() {
 #[test]
 fn reading_begins_inside_a_batch() {
     let mut world = world(30);
-    world.run(assign(Position::Offset(Offset(4)))).unwrap();
+    world.run(assign(OffsetSpec::Offset(Offset(4)))).unwrap();
     let records = poll_all(&mut world, 100);
     for partition in 0..3 {
         let expected: Vec<i32> = (12..30).filter(|n| n % 3 == partition).collect();
@@ -81,7 +81,7 @@ fn reading_begins_inside_a_batch() {
 #[test]
 fn latest_reads_only_what_comes() {
     let mut world = world(9);
-    world.run(assign(Position::Latest)).unwrap();
+    world.run(assign(OffsetSpec::Latest)).unwrap();
     let waiting = world.call(Operation::Poll { max_records: 10, max_wait: Duration::from_secs(5) });
     world.run_for(Duration::from_millis(100));
     assert!(!world.results.contains_key(&waiting));
@@ -93,7 +93,7 @@ fn latest_reads_only_what_comes() {
 #[test]
 fn a_time_after_everything_is_the_end() {
     let mut world = world(9);
-    let outcome = world.run(assign(Position::Timestamp(Timestamp(i64::MAX)))).unwrap();
+    let outcome = world.run(assign(OffsetSpec::Timestamp(Timestamp(i64::MAX)))).unwrap();
     let Outcome::Assigned { progress } = outcome else { panic!("{outcome:?}") };
     assert!(progress.iter().all(|it| it.position == Offset(3)), "{progress:?}");
 }
@@ -101,10 +101,10 @@ fn a_time_after_everything_is_the_end() {
 #[test]
 fn a_seek_goes_back_and_drops_what_was_read_ahead() {
     let mut world = world(30);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     let first = poll(&mut world, 1).unwrap();
     let partition = first[0].partition;
-    let to = Assignment { topic: "t".to_owned(), partition, from: Position::Offset(Offset(7)) };
+    let to = Assignment { topic: "t".to_owned(), partition, from: OffsetSpec::Offset(Offset(7)) };
     world.run(Operation::Seek { to }).unwrap();
     let records = poll_all(&mut world, 100);
     let offsets: Vec<i64> = records.iter().filter(|it| it.partition == partition).map(|it| it.offset.0).collect();
@@ -114,19 +114,19 @@ fn a_seek_goes_back_and_drops_what_was_read_ahead() {
 #[test]
 fn an_offset_out_of_range_is_an_error_until_somebody_seeks() {
     let mut world = world(9);
-    world.run(assign(Position::Offset(Offset(50)))).unwrap();
+    world.run(assign(OffsetSpec::Offset(Offset(50)))).unwrap();
     for _ in 0..2 {
         let failure = poll(&mut world, 10).unwrap_err();
         assert!(matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }), "{failure:?}");
     }
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     assert_eq!(poll_all(&mut world, 100).len(), 9);
 }
 
 #[test]
 fn a_new_leader_is_found() {
     let mut world = world(30);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     poll(&mut world, 1).unwrap();
     for partition in 0..3 {
         world.cluster.partition("t", partition).leader = 3 - partition;
@@ -138,7 +138,7 @@ fn a_new_leader_is_found() {
 #[test]
 fn the_others_are_asked_until_a_dead_leader_has_a_successor() {
     let mut world = world(30);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     poll(&mut world, 1).unwrap();
     world.kill(1);
     let killed = world.now;
@@ -154,7 +154,7 @@ fn the_others_are_asked_until_a_dead_leader_has_a_successor() {
 #[test]
 fn lost_fetches_are_asked_again() {
     let mut world = world(30);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     let mut turn = 0;
     world.script = Box::new(move |_, _, request| {
         turn += usize::from(request.header.api_key == ApiKey::Fetch);
@@ -177,7 +177,7 @@ fn lost_fetches_are_asked_again() {
 #[test]
 fn one_poll_at_a_time() {
     let mut world = world(0);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     let operation = Operation::Poll { max_records: 1, max_wait: Duration::from_millis(300) };
     let first = world.call(operation.clone());
     let second = world.run(operation).unwrap_err();
@@ -189,7 +189,7 @@ fn one_poll_at_a_time() {
 #[test]
 fn a_partition_that_is_not_assigned_can_not_be_sought() {
     let mut world = world(0);
-    let to = Assignment { topic: "t".to_owned(), partition: 0, from: Position::Earliest };
+    let to = Assignment { topic: "t".to_owned(), partition: 0, from: OffsetSpec::Earliest };
     let failure = world.run(Operation::Seek { to }).unwrap_err();
     assert!(matches!(failure, Failure::Definite { error: ErrorCode::InvalidRequest, .. }), "{failure:?}");
 }
@@ -197,20 +197,20 @@ fn a_partition_that_is_not_assigned_can_not_be_sought() {
 #[test]
 fn whoever_waits_can_ask_why() {
     let mut world = world(30);
-    world.run(assign(Position::Earliest)).unwrap();
+    world.run(assign(OffsetSpec::Earliest)).unwrap();
     assert_eq!(poll_all(&mut world, 100).len(), 30);
-    assert_eq!(world.client.troubles(), []);
+    assert_eq!(world.client.retriable_errors(), []);
     let leaders: Vec<i32> = (0..3).map(|partition| world.cluster.partition("t", partition).leader).collect();
     world.script = Box::new(|_, _, _| Deed::Refuse(ErrorCode::KafkaStorageError));
     assert_eq!(poll(&mut world, 10).unwrap(), []);
-    let told: Vec<String> = world.client.troubles().iter().map(ToString::to_string).collect();
+    let told: Vec<String> = world.client.retriable_errors().iter().map(ToString::to_string).collect();
     let all = (0..3).zip(leaders).map(|(at, leader)| format!("KAFKA_STORAGE_ERROR for t/{at} by broker {leader}"));
     assert_eq!(told, all.collect::<Vec<_>>());
     // A batch that is refused again and again, too.
     world.call(produce("t", 1, "1000"));
     world.run_for(Duration::from_millis(300));
-    assert!(world.client.troubles().len() == 4, "{:?}", world.client.troubles());
+    assert!(world.client.retriable_errors().len() == 4, "{:?}", world.client.retriable_errors());
     world.script = Box::new(|_, _, _| Deed::Answer);
     assert_eq!(poll_all(&mut world, 100).len(), 1);
-    assert_eq!(world.client.troubles(), []);
+    assert_eq!(world.client.retriable_errors(), []);
 }

@@ -1,6 +1,6 @@
 //! Topics are created, described and deleted; what may have happened is never called failed.
 
-use tidelog_core::client::{Failure, Operation, Outcome, Position, Resource};
+use tidelog_core::client::{Failure, OffsetSpec, Operation, Outcome, Resource};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::{ApiKey, ErrorCode};
 use tidelog_core::time::Duration;
@@ -85,8 +85,8 @@ fn offsets_are_asked_of_the_leader() {
         Ok(Outcome::Offset { offset, .. }) => offset,
         other => panic!("{other:?}"),
     };
-    assert_eq!(offset(world.run(at(Position::Latest))), Some(Offset(1)));
-    assert_eq!(offset(world.run(at(Position::Earliest))), Some(Offset(0)));
+    assert_eq!(offset(world.run(at(OffsetSpec::Latest))), Some(Offset(1)));
+    assert_eq!(offset(world.run(at(OffsetSpec::Earliest))), Some(Offset(0)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidelog_core::client::{Assignment, CallId, Config, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::kafka::ApiKey;
 use tidelog_core::time::Duration;
 
@@ -19,7 +19,7 @@ fn session(cut: Box<dyn FnMut(usize) -> usize>) -> (Results, Vec<String>) {
     world.cut = cut;
     let calls: Vec<CallId> = (0..12).map(|n| world.call(produce("t", n % 2, &n.to_string()))).collect();
     let mut results: Results = calls.into_iter().map(|call| world.wait(call)).collect();
-    let one = |partition| Assignment { topic: "t".to_owned(), partition, from: Position::Earliest };
+    let one = |partition| Assignment { topic: "t".to_owned(), partition, from: OffsetSpec::Earliest };
     results.push(world.run(Operation::Assign { partitions: vec![one(0), one(1)] }));
     for _ in 0..14 {
         results.push(world.run(Operation::Poll { max_records: 1, max_wait: Duration::from_millis(100) }));

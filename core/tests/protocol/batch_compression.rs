@@ -11,7 +11,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::batch::{
     Builder, Check, Compression, LastOffsets, Survivors, find_timestamp, validate, views,
 };
-use tidelog_core::kafka::compress::{Error, decompress, unfold};
+use tidelog_core::kafka::compress::{Error, decompress, decompress_strict};
 use tidelog_core::time::Timestamp;
 
 const CODECS: [Compression; 5] =
@@ -224,7 +224,7 @@ fn what_compaction_leaves_of_a_compressed_batch_can_be_read() {
         };
         let batches = Bytes::from([stored(50, &[10, 30, 20]), stored(53, &[5])].concat());
         let mut last = LastOffsets::new(7, Offset(0));
-        last.look_at(batches.clone()).unwrap();
+        last.scan(batches.clone()).unwrap();
         assert_eq!(last.keys(), 1);
         let survivors = |to: i64| Survivors {
             last: Arc::new(last.clone()),
@@ -291,8 +291,12 @@ fn whole_frames_are_taken() {
         (Compression::Zstd, zstd_raw(&content)),
         (Compression::Zstd, unhex(ZSTD_NUMBERS)),
     ] {
-        assert_eq!(unfold(codec, &payload, content.len()), Ok(content.clone()), "{codec:?}");
-        assert_eq!(unfold(codec, &payload, content.len() - 1), Err(Error::TooLarge(content.len() - 1)), "{codec:?}");
+        assert_eq!(decompress_strict(codec, &payload, content.len()), Ok(content.clone()), "{codec:?}");
+        assert_eq!(
+            decompress_strict(codec, &payload, content.len() - 1),
+            Err(Error::TooLarge(content.len() - 1)),
+            "{codec:?}"
+        );
     }
 }
 
@@ -309,23 +313,23 @@ fn what_some_client_can_not_read_is_refused() {
     // One record, stored, in LZ4 with a checksum of the content, and in zstd with one.
     let stored = b"\x04\x22\x4d\x18\x64\x40\xa7\x02\0\0\x80ab\0\0\0\0";
     let with_sum = joined(stored, &twox_hash::XxHash32::oneshot(0, b"ab").to_le_bytes());
-    assert_eq!(unfold(Compression::Lz4, &with_sum, 2), Ok(b"ab".to_vec()));
+    assert_eq!(decompress_strict(Compression::Lz4, &with_sum, 2), Ok(b"ab".to_vec()));
     let frame = b"\x28\xb5\x2f\xfd\x24\x02\x11\0\0ab";
     let summed = joined(frame, &(twox_hash::XxHash64::oneshot(0, b"ab") as u32).to_le_bytes());
-    assert_eq!(unfold(Compression::Zstd, &summed, 2), Ok(b"ab".to_vec()));
+    assert_eq!(decompress_strict(Compression::Zstd, &summed, 2), Ok(b"ab".to_vec()));
     let skippable = b"\x50\x2a\x4d\x18\x01\0\0\0x";
     // 26 literals and one sequence, whose modes stand at 37.
     let one_sequence = unhex("28b52ffd00680d0100d012000000010666737900ae0600020201a006d1782f8e5123b4000100194a2d63");
-    assert!(unfold(Compression::Zstd, &one_sequence, 1 << 20).is_ok_and(|content| content.len() > 26));
+    assert!(decompress_strict(Compression::Zstd, &one_sequence, 1 << 20).is_ok_and(|content| content.len() > 26));
     // A literal, then a match that makes up the window's 1024 bytes, and no more.
     let full_window = unhex("28b52ffd00004d00000961015401002dfc03");
-    assert_eq!(unfold(Compression::Zstd, &full_window, 1 << 20), Ok(vec![b'a'; 1024]));
+    assert_eq!(decompress_strict(Compression::Zstd, &full_window, 1 << 20), Ok(vec![b'a'; 1024]));
     // Seven literals of two symbols, both of weight 1; the weights stand at 13.
     let two_symbols = unhex("28b52ffd00003d000072c0008010aa00");
-    assert!(unfold(Compression::Zstd, &two_symbols, 1 << 20).is_ok_and(|content| content.len() == 7));
+    assert!(decompress_strict(Compression::Zstd, &two_symbols, 1 << 20).is_ok_and(|content| content.len() == 7));
     // A window of 1024 bytes, twice that of content, then a match that begins just where the window does; how far back stands at 24.
     let from_window = unhex("28b52ffd000002200061022000624d000009610154010a000304");
-    assert!(unfold(Compression::Zstd, &from_window, 1 << 20).is_ok_and(|content| content.len() == 2052));
+    assert!(decompress_strict(Compression::Zstd, &from_window, 1 << 20).is_ok_and(|content| content.len() == 2052));
     for (what, codec, payload) in [
         ("gzip: another CRC", Compression::Gzip, spoilt(gz.clone(), gz.len() - 8, 1)),
         ("gzip: another length", Compression::Gzip, spoilt(gz.clone(), gz.len() - 4, 1)),
@@ -360,7 +364,7 @@ fn what_some_client_can_not_read_is_refused() {
         ("zstd: a skippable frame behind", Compression::Zstd, joined(&zs, skippable)),
         ("zstd: a window of a gibibyte", Compression::Zstd, b"\x28\xb5\x2f\xfd\0\xa0\x11\0\0ab".to_vec()),
     ] {
-        let verdict = unfold(codec, &payload, 1 << 20);
+        let verdict = decompress_strict(codec, &payload, 1 << 20);
         assert!(matches!(verdict, Err(Error::Malformed(_))), "{what}: {verdict:?}");
     }
 }

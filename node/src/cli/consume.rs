@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use clap::Args;
 use serde_json::{Value, json};
 use tidelog_core::client::{
-    Assignment, Config, Consumed, Failure, GroupConfig, Operation, Outcome, Position, Progress, Topic,
+    Assignment, Config, Consumed, Failure, GroupConfig, OffsetSpec, Operation, Outcome, Progress, Topic,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
@@ -76,10 +76,10 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     let partitions = selected_partitions(args, &topic)?;
     let failed = |failure| operation_error(&format!("read topic {}", args.topic), &failure);
     let from = match (args.offset, args.from_timestamp) {
-        (Some(offset), _) => Position::Offset(Offset(offset)),
-        (None, Some(at)) => Position::Timestamp(Timestamp(at)),
-        (None, None) if args.from_beginning => Position::Earliest,
-        (None, None) => Position::Latest,
+        (Some(offset), _) => OffsetSpec::Offset(Offset(offset)),
+        (None, Some(at)) => OffsetSpec::Timestamp(Timestamp(at)),
+        (None, None) if args.from_beginning => OffsetSpec::Earliest,
+        (None, None) => OffsetSpec::Latest,
     };
     let name = || args.topic.clone();
     let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
@@ -88,7 +88,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     let mut unreached_ends: BTreeMap<i32, i64> = BTreeMap::new();
     if args.exit_at_end {
         for at in &progress {
-            let (partition, at_end) = (at.partition, Position::Latest);
+            let (partition, at_end) = (at.partition, OffsetSpec::Latest);
             let operation = Operation::ListOffsets { topic: name(), partition, at: at_end };
             let outcome = driver.run(operation).await.map_err(failed)?;
             let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };
@@ -137,7 +137,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
 async fn consume_in_group(args: &ConsumeArgs, group: &str, driver: &mut Driver) -> Result<(), CommandError> {
     let topic = find_topic(driver, &args.topic).await?;
     let failed = |failure| operation_error(&format!("read topic {} in group {group}", args.topic), &failure);
-    let reset = if args.from_beginning { Position::Earliest } else { Position::Latest };
+    let reset = if args.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
     // A short session, because the group waits for it to expire if this process is killed.
     let config = GroupConfig { reset, session: limits::CLIENT_SESSION, ..GroupConfig::new(group) };
     let subscribe = Operation::Subscribe { topics: vec![args.topic.clone()], group: config };
@@ -165,7 +165,7 @@ async fn poll_group(
 ) -> Result<(), CommandError> {
     let mut ends: BTreeMap<i32, i64> = BTreeMap::new();
     for partition in topic.partitions.iter().filter(|_| args.exit_at_end) {
-        let (topic, partition, at) = (args.topic.clone(), partition.partition, Position::Latest);
+        let (topic, partition, at) = (args.topic.clone(), partition.partition, OffsetSpec::Latest);
         let request = driver.run(Operation::ListOffsets { topic, partition, at });
         let outcome = signals.run_to_completion(request).await.map_err(failed)?;
         let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };

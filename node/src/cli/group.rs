@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{GroupMember, Operation, Outcome, Position};
+use tidelog_core::client::{GroupMember, OffsetSpec, Operation, Outcome};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
@@ -172,7 +172,7 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     };
     let mut rows = Vec::new();
     for (topic, partition, position) in committed_offsets(driver, name).await? {
-        let end = offset(driver, &topic, partition, Position::Latest).await?;
+        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?;
         rows.push(PartitionLag { topic, partition, position: Some(position.0), end });
     }
     let has_commit =
@@ -180,7 +180,7 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     let assigned = members.iter().flat_map(|member| &member.partitions).filter(|(topic, at)| !has_commit(topic, *at));
     let new: Vec<(String, i32)> = assigned.cloned().collect();
     for (topic, partition) in new {
-        let end = offset(driver, &topic, partition, Position::Latest).await?;
+        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?;
         rows.push(PartitionLag { topic, partition, position: None, end });
     }
     rows.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -241,7 +241,7 @@ async fn committed_offsets(driver: &mut Driver, group: &str) -> Result<Vec<(Stri
     Ok(positions)
 }
 
-async fn offset(driver: &mut Driver, topic: &str, partition: i32, at: Position) -> Result<Option<i64>, CommandError> {
+async fn offset(driver: &mut Driver, topic: &str, partition: i32, at: OffsetSpec) -> Result<Option<i64>, CommandError> {
     let outcome = driver.run(Operation::ListOffsets { topic: topic.to_owned(), partition, at }).await;
     let action = format!("list the offsets of {topic}-{partition}");
     let Outcome::Offset { offset, .. } = outcome.map_err(|failure| operation_error(&action, &failure))? else {
@@ -285,13 +285,13 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
     }
     let (mut plan, mut max_end) = (Vec::new(), 0);
     for (topic, partition) in rows {
-        let first = offset(driver, &topic, partition, Position::Earliest).await?.unwrap_or(0);
-        let end = offset(driver, &topic, partition, Position::Latest).await?.unwrap_or(0);
+        let first = offset(driver, &topic, partition, OffsetSpec::Earliest).await?.unwrap_or(0);
+        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?.unwrap_or(0);
         let now = committed.iter().find(|it| (&it.0, it.1) == (&topic, partition)).map(|it| it.2.0);
         let to = match (args.to_offset, args.to_datetime, args.shift_by) {
             (Some(offset), ..) => offset,
             (_, Some(at), _) => {
-                offset(driver, &topic, partition, Position::Timestamp(Timestamp(at))).await?.unwrap_or(end)
+                offset(driver, &topic, partition, OffsetSpec::Timestamp(Timestamp(at))).await?.unwrap_or(end)
             }
             (.., Some(by)) => now.unwrap_or(end).saturating_add(by),
             _ if args.to_earliest => first,

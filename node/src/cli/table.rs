@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
 use bytes::Bytes;
-use tidelog_core::client::{Assignment, Consumed, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::time::Duration;
 
 use super::client::{find_topic, operation_error};
@@ -61,7 +61,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     let topic = find_topic(driver, &args.topic).await?;
     let partitions = selected_partitions(args, &topic)?;
     let name = || args.topic.clone();
-    let from = Position::Earliest;
+    let from = OffsetSpec::Earliest;
     let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
     let assigned = driver.run(Operation::Assign { partitions: assignments.collect() }).await.map_err(failed)?;
     let Outcome::Assigned { progress } = assigned else { unreachable!("unexpected outcome of Assign") };
@@ -72,7 +72,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     loop {
         let mut ends = BTreeMap::new();
         for (partition, position) in &positions {
-            let operation = Operation::ListOffsets { topic: name(), partition: *partition, at: Position::Latest };
+            let operation = Operation::ListOffsets { topic: name(), partition: *partition, at: OffsetSpec::Latest };
             let Outcome::Offset { offset, .. } = driver.run(operation).await.map_err(failed)? else {
                 unreachable!("unexpected outcome of ListOffsets")
             };

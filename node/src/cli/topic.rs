@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{ConfigEntry, Failure, Operation, Outcome, PartitionSize, Position, Resource, Topic};
+use tidelog_core::client::{ConfigEntry, Failure, OffsetSpec, Operation, Outcome, PartitionSize, Resource, Topic};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 
@@ -287,7 +287,7 @@ async fn describe_sizes(driver: &mut Driver, name: &str, json: bool) -> Result<(
     let mut out = io::BufWriter::new(io::stdout().lock());
     for partition in &topic.partitions {
         let mut ends = Vec::new();
-        for at in [Position::Earliest, Position::Latest] {
+        for at in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             let operation = Operation::ListOffsets { topic: name.to_owned(), partition: partition.partition, at };
             let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
             let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };

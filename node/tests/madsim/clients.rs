@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tidelog::client::{Driver, Ending};
-use tidelog_core::client::{Assignment, CallId, Config, Consumed, Failure, Operation, Outcome, Position, Record};
+use tidelog_core::client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record};
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
@@ -254,7 +254,7 @@ pub(crate) async fn read_everything(desk: Desk, process: u64, mut rng: Rng) {
         while !ends.contains_key(&partition) {
             let which = Op::Offsets { topic: TOPIC.to_owned(), partition, which: Which::Latest };
             let op = desk.invoke(process, which);
-            let ask = Operation::ListOffsets { topic: TOPIC.to_owned(), partition, at: Position::Latest };
+            let ask = Operation::ListOffsets { topic: TOPIC.to_owned(), partition, at: OffsetSpec::Latest };
             match reader.driver.run(ask).await {
                 Ok(Outcome::Offset { offset, .. }) => {
                     let offset = offset.map(|offset| offset.0);
@@ -294,7 +294,7 @@ impl Reader {
     }
 
     async fn assign(&mut self) -> bool {
-        let from = Position::Earliest;
+        let from = OffsetSpec::Earliest;
         let place = |partition| Assignment { topic: TOPIC.to_owned(), partition, from };
         let assign = Operation::Assign { partitions: (0..PARTITIONS).map(place).collect() };
         let Ok(Outcome::Assigned { progress }) = self.driver.run(assign).await else { return false };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidelog_core::client::{Assignment, CallId, Config, Consumed, Failure, Operation, Outcome, Position, Record};
+use tidelog_core::client::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Operation, Outcome, Record};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
@@ -221,13 +221,13 @@ impl Read {
         let (topic, partition) = (TOPIC.to_owned(), 0);
         match this {
             Some(Self { position: None, .. }) => {
-                let partitions = vec![Assignment { topic, partition, from: Position::Earliest }];
+                let partitions = vec![Assignment { topic, partition, from: OffsetSpec::Earliest }];
                 (Reading::Assign, Operation::Assign { partitions })
             }
             Some(read) if !read.is_over() => {
                 (Reading::Poll, Operation::Poll { max_records, max_wait: Duration::from_millis(200) })
             }
-            Some(_) | None => (Reading::End, Operation::ListOffsets { topic, partition, at: Position::Latest }),
+            Some(_) | None => (Reading::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest }),
         }
     }
 }

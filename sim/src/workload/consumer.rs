@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, Operation, Outcome, Position, Progress};
+use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome, Progress};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
@@ -70,7 +70,7 @@ impl Consumer {
         if chosen.is_empty() {
             return;
         }
-        let from = if self.rng.per_mille(850) { Position::Earliest } else { Position::Latest };
+        let from = if self.rng.per_mille(850) { OffsetSpec::Earliest } else { OffsetSpec::Latest };
         let partitions = chosen.into_iter().map(|(topic, partition)| Assignment { topic, partition, from }).collect();
         self.positions.clear();
         self.doing.begin(Doing::Assign, Operation::Assign { partitions }, desk);
@@ -79,7 +79,7 @@ impl Consumer {
     /// Takes up what it read in its life before, where it was.
     fn resume(&mut self, desk: &mut WorkloadContext<'_>) {
         let positions = std::mem::take(&mut self.positions);
-        let from = |at| Position::Offset(Offset(at));
+        let from = |at| OffsetSpec::Offset(Offset(at));
         let partitions = positions
             .into_iter()
             .map(|((topic, partition), at)| Assignment { topic, partition, from: from(at) })
@@ -114,11 +114,11 @@ impl Consumer {
             return;
         };
         let (told, from) = match self.rng.below(4) {
-            0 => (-1, Position::Earliest),
-            1 => (-1, Position::Latest),
+            0 => (-1, OffsetSpec::Earliest),
+            1 => (-1, OffsetSpec::Latest),
             _ => {
                 let to = self.rng.below(at.max(0) as u64 + 1) as i64;
-                (to, Position::Offset(Offset(to)))
+                (to, OffsetSpec::Offset(Offset(to)))
             }
         };
         let doing = Doing::Seek { topic: topic.clone(), partition, told };
@@ -131,11 +131,11 @@ impl Consumer {
             return;
         };
         let (which, at) = match self.rng.below(4) {
-            0 => (Which::Earliest, Position::Earliest),
-            1 | 2 => (Which::Latest, Position::Latest),
+            0 => (Which::Earliest, OffsetSpec::Earliest),
+            1 | 2 => (Which::Latest, OffsetSpec::Latest),
             _ => {
                 let time = desk.clocks.wall.0 - self.rng.below(20_000) as i64;
-                (Which::Time(time), Position::Timestamp(Timestamp(time)))
+                (Which::Time(time), OffsetSpec::Timestamp(Timestamp(time)))
             }
         };
         let op = desk.recorder.offsets(&topic, partition, which);

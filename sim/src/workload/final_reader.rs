@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, OpId, Which};
@@ -66,10 +66,10 @@ impl Program for Reader {
         let (doing, operation) = if let Some(place) = places.iter().find(|place| !self.ends.contains_key(*place)) {
             let op = desk.recorder.offsets(&place.0, place.1, Which::Latest);
             let (topic, partition) = place.clone();
-            let at = Position::Latest;
+            let at = OffsetSpec::Latest;
             (Doing::End(place.clone(), op), Operation::ListOffsets { topic, partition, at })
         } else if self.positions.is_empty() && !places.is_empty() {
-            let from = Position::Earliest;
+            let from = OffsetSpec::Earliest;
             let partitions =
                 places.into_iter().map(|(topic, partition)| Assignment { topic, partition, from }).collect();
             (Doing::Assign, Operation::Assign { partitions })

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, GroupConfig, Operation, Outcome, Position, Progress};
+use tidelog_core::client::{CallId, Config, Failure, GroupConfig, OffsetSpec, Operation, Outcome, Progress};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
@@ -76,7 +76,7 @@ impl Member {
             heartbeat: Duration::from_micros(self.spec.session / 4),
             rebalance: Duration::from_micros(self.spec.rebalance),
             assignors: self.spec.assignors(),
-            reset: Position::Earliest,
+            reset: OffsetSpec::Earliest,
             ..GroupConfig::new(format!("group-{}", self.who.group))
         };
         Operation::Subscribe { topics: self.topics.clone(), group }
@@ -121,7 +121,7 @@ impl Program for Member {
         // The last one reads all that is left, and has so long for it.
         let max_records = if self.who.nth.is_some() { self.rng.between(1, 200) as usize } else { 1_000 };
         let (doing, operation) = if let Some((topic, partition)) = self.unknown_end(desk) {
-            (Doing::End, Operation::ListOffsets { topic, partition, at: Position::Latest })
+            (Doing::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest })
         } else if self.draining && !self.subscribed {
             return;
         } else if !self.subscribed {

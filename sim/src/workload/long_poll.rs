@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{Assignment, CallId, Config, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::OpId;
@@ -26,12 +26,12 @@ pub(super) struct Listener {
     wait: u64,
     doing: Underway<Doing>,
     positions: BTreeMap<(String, i32), i64>,
-    from: Position,
+    from: OffsetSpec,
 }
 
 impl Listener {
     pub(super) fn new(config: Config, wait: u64) -> Self {
-        Self { config, wait, doing: Underway::default(), positions: BTreeMap::new(), from: Position::Latest }
+        Self { config, wait, doing: Underway::default(), positions: BTreeMap::new(), from: OffsetSpec::Latest }
     }
 }
 
@@ -65,7 +65,7 @@ impl Program for Listener {
             (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
                 for at in &progress {
                     desk.recorder.assigned(&at.topic, at.partition);
-                    if self.from == Position::Earliest {
+                    if self.from == OffsetSpec::Earliest {
                         desk.shared.set_log_start(&at.topic, at.partition, at.position.0);
                     }
                 }
@@ -90,7 +90,7 @@ impl Program for Listener {
                 if matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) {
                     // What it waited for is over already.
                     self.positions.clear();
-                    self.from = Position::Earliest;
+                    self.from = OffsetSpec::Earliest;
                 }
                 match doing {
                     Doing::Assign => {}

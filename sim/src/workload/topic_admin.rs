@@ -1,6 +1,6 @@
 //! The curator: changes topics while others use them. It deletes records, sets how long they are kept, and adds partitions.
 
-use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Position};
+use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::id::Offset;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
@@ -100,7 +100,7 @@ impl Program for Curator {
             _ => {
                 let partition = self.rng.below(partitions.unsigned_abs().into()) as i32;
                 let op = desk.recorder.offsets(&name, partition, Which::Latest);
-                let operation = Operation::ListOffsets { topic: name.clone(), partition, at: Position::Latest };
+                let operation = Operation::ListOffsets { topic: name.clone(), partition, at: OffsetSpec::Latest };
                 self.doing.begin(Doing::End(name, partition, op), operation, desk);
             }
         }

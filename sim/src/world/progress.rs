@@ -155,7 +155,7 @@ impl World {
             return Some("clients are still starting new operations".to_owned());
         }
         let (at, client) = self.clients.iter().enumerate().find(|(_, client)| !client.program.idle())?;
-        let errors: Vec<String> = client.client.troubles().iter().take(3).map(ToString::to_string).collect();
+        let errors: Vec<String> = client.client.retriable_errors().iter().take(3).map(ToString::to_string).collect();
         let last_errors =
             if errors.is_empty() { String::new() } else { format!("; last errors: {}", errors.join(", ")) };
         Some(format!("client {at} is waiting for {}{last_errors}", client.program.waiting_for()))

@@ -317,7 +317,7 @@ impl Broker {
             // Skip a full disk: compaction is not proposed then, and a delayed compaction may replace segments later in
             // the step.
             if !full && replica.raft.serving() && !replica.raft.is_transferring_leadership() {
-                replica.check_cleanup_proposals(end.unwrap_or(replica.raft.last()), self.clock.believed());
+                replica.check_cleanup_proposals(end.unwrap_or(replica.raft.last()), self.clock.trusted());
             }
         }
     }

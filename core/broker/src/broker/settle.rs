@@ -74,7 +74,7 @@ impl Broker {
             self.with_replicas(out, Replicas::repair_tick);
             self.remove_orphans(out);
             self.replicas.scrub_tick(&self.config);
-            let (trusted_time, stamp) = (self.clock.believed(), self.stamp());
+            let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, cx));
             self.replicas.reconfigure();
             let stopping = self.stopping.is_some();

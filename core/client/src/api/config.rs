@@ -1,56 +1,58 @@
-//! What a client and a member of a consumer group are configured with.
+//! Client and consumer group settings.
 
-use super::Position;
+use super::OffsetSpec;
 use tidelog_protocol::mutants::Mutants;
 use tidelog_protocol::time::Duration;
 
-/// How a client behaves. [`Config::new`] gives the defaults of Kafka's own clients where they have one.
+/// Client settings. [`Config::new`] uses the defaults of Kafka's clients where they exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// Brokers to ask first: host and port. Others are learned from them.
+    /// The host and port of each bootstrap server. The client discovers the other brokers from them.
     pub bootstrap: Vec<(String, u16)>,
-    /// The name the brokers log.
+    /// The `client.id` sent with every request.
     pub client_id: String,
-    /// How long an answer may take before its connection is given up (a fetch: on top of `fetch_max_wait`).
+    /// How long to wait for a response before closing the connection. A fetch may take `fetch_max_wait` longer.
     pub request_timeout: Duration,
-    /// How long to wait before the same thing is tried again. Grows with failed connects up to a named limit.
+    /// The delay before a retry. After connection failures it doubles, up to one second.
     pub retry_backoff: Duration,
-    /// How old metadata may grow before it is asked for again.
+    /// The age at which metadata is refreshed.
     pub metadata_max_age: Duration,
-    /// How long a record may wait for company in its batch.
+    /// How long a batch waits for more records before it is sent.
     pub linger: Duration,
-    /// How long after its call an operation is given up.
+    /// How long an operation may take, including retries.
     pub delivery_timeout: Duration,
-    /// A batch is full at this many bytes, uncompressed. A larger record travels alone.
+    /// The maximum uncompressed size of a batch, in bytes. A larger record gets a batch of its own.
     pub batch_bytes: usize,
-    /// How many bytes of records may wait to be acknowledged; beyond it records are refused at once.
+    /// The maximum size of all unacknowledged records, in bytes. Further records fail immediately.
     pub buffer_bytes: usize,
-    /// Whether batches carry a producer id and sequences, so that a retry is not a duplicate (KIP-98). Needs `acks` -1.
+    /// Whether batches carry a producer id and sequence numbers, so that retries create no duplicates (KIP-98). Ignored
+    /// unless `acks` is -1.
     pub idempotent: bool,
-    /// -1: a quorum has it; 1: the leader has it; 0: no answer is asked for.
+    /// The acknowledgement to wait for: -1 for a quorum, 1 for the leader, 0 for none.
     pub acks: i16,
-    /// How many times a batch may be sent again after its first attempt.
+    /// The maximum number of retries per batch.
     pub retries: u32,
-    /// How many produce requests a connection may carry unanswered; at most five count while idempotent.
+    /// The maximum number of Produce requests in flight per connection. An idempotent producer uses at most five.
     pub max_in_flight: usize,
-    /// How long a broker may hold a fetch until `fetch_min_bytes` are there.
+    /// How long a broker may wait for `fetch_min_bytes` to accumulate.
     pub fetch_max_wait: Duration,
-    /// How much a broker gathers before it answers a fetch early.
+    /// The number of bytes at which a broker responds to a fetch without further waiting.
     pub fetch_min_bytes: i32,
-    /// How much one fetch may bring.
+    /// The maximum size of a Fetch response, in bytes.
     pub fetch_max_bytes: i32,
-    /// How much one partition may bring in one fetch.
+    /// The maximum number of bytes per partition in a Fetch response.
     pub fetch_partition_max_bytes: i32,
-    /// Whether asking for a missing topic may create it, where the broker is willing.
+    /// Whether Metadata requests may create missing topics, if the broker allows it.
     pub allow_auto_topic_creation: bool,
-    /// The seed of every random choice: which broker first, which partition for a record without key.
+    /// The seed for all random choices, such as the first broker to contact and the partition for records without a
+    /// key.
     pub seed: u64,
     /// Planted bugs; none in a normal build.
     pub mutants: Mutants,
 }
 
 impl Config {
-    /// The usual client of these brokers: idempotent, `acks` -1, five in flight.
+    /// Returns the defaults for these bootstrap servers: idempotence on, `acks` -1 and five requests in flight.
     pub fn new(bootstrap: Vec<(String, u16)>) -> Self {
         Self {
             bootstrap,
@@ -77,29 +79,31 @@ impl Config {
     }
 }
 
-/// How a consumer takes part in a group. [`GroupConfig::new`] gives the defaults of Kafka's own clients.
+/// Consumer group settings. [`GroupConfig::new`] uses the defaults of Kafka's clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupConfig {
-    /// The group.
+    /// The group id.
     pub group: String,
-    /// The name of a static member (KIP-345): it may be away for a session without others taking over.
+    /// The `group.instance.id` of a static member (KIP-345), which keeps its partitions while it is absent for less
+    /// than the session timeout.
     pub instance: Option<String>,
-    /// Without a heartbeat for so long it is taken for dead.
+    /// The session timeout: the coordinator removes a member that sends no heartbeat for this long.
     pub session: Duration,
-    /// How often it says that it lives.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// How long others wait for it to end what it does before they share its partitions; at least the time between two polls.
+    /// The rebalance timeout: how long the group waits for this member to rejoin. It must cover the time between two
+    /// polls.
     pub rebalance: Duration,
-    /// The ways to share partitions that it knows, the preferred one first.
+    /// The supported assignors, in order of preference.
     pub assignors: Vec<Assignor>,
-    /// Where it reads partitions in which the group has no position.
-    pub reset: Position,
-    /// Whether it commits what it gave before others get its partitions.
+    /// Where to start in a partition that has no committed offset (`auto.offset.reset`).
+    pub reset: OffsetSpec,
+    /// Whether to commit the offsets of polled records automatically before a rebalance.
     pub commits: bool,
 }
 
 impl GroupConfig {
-    /// A consumer of this group that reads from the end where the group has never been.
+    /// Returns the defaults for this group id. Partitions without a committed offset are read from the end.
     pub fn new(group: impl Into<String>) -> Self {
         Self {
             group: group.into(),
@@ -108,28 +112,28 @@ impl GroupConfig {
             heartbeat: Duration::from_secs(3),
             rebalance: Duration::from_secs(300),
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
-            reset: Position::Latest,
+            reset: OffsetSpec::Latest,
             commits: true,
         }
     }
 }
 
-/// How the leader of a group shares partitions, by the names of Kafka's.
+/// A partition assignment strategy. Each variant matches the Kafka assignor of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// Each member gets neighbours.
+    /// Assigns each member a contiguous range of each topic's partitions.
     Range,
-    /// One after the other in turn.
+    /// Assigns partitions to the members in turn.
     RoundRobin,
-    /// Each keeps what it has as far as that is fair, and reads on meanwhile (KIP-429).
+    /// Moves as few partitions as balance allows. Members keep consuming the others during a rebalance (KIP-429).
     CooperativeSticky,
 }
 
 impl Assignor {
-    /// All there are.
+    /// All assignors.
     pub const ALL: [Self; 3] = [Self::Range, Self::RoundRobin, Self::CooperativeSticky];
 
-    /// Its name in the protocol.
+    /// Returns the protocol name used in JoinGroup.
     pub fn name(self) -> &'static str {
         match self {
             Self::Range => "range",

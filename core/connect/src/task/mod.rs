@@ -344,7 +344,7 @@ impl Attempt {
         let progress = std::mem::replace(&mut self.progress, self.flow.progress());
         let broker_error = || {
             self.client
-                .standstill()
+                .blocking_error()
                 .map(|it| format!("the brokers are not serving its requests ({it}): check the cluster"))
         };
         let stall_reason = self.flow.stall_reason().or_else(broker_error).filter(|_| progress == self.progress);

@@ -13,7 +13,9 @@ use super::source::class;
 use super::topics::{TOPIC_CHECK_INTERVAL, Topics};
 use super::{Actions, End, FromTask, TaskSpec};
 use crate::Errors;
-use crate::client::{CallId, Consumed, Done, Failure, GroupConfig, Operation, Outcome, Position, Progress, Record};
+use crate::client::{
+    CallId, Consumed, Failure, GroupConfig, OffsetSpec, OffsetToCommit, Operation, Outcome, Progress, Record,
+};
 use crate::id::{Offset, TopicId};
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
@@ -102,8 +104,8 @@ impl Sink {
             instance: Some(spec.member.clone()),
             session: SESSION,
             reset: match spec.client.mutants.planted(Mutant::ResetToLatest) {
-                true => Position::Latest,
-                false => Position::Earliest,
+                true => OffsetSpec::Latest,
+                false => OffsetSpec::Earliest,
             },
             commits: false,
             ..GroupConfig::new(format!("connect-{}", spec.id.connector))
@@ -326,7 +328,7 @@ impl Sink {
     /// With `auto.offset.reset=latest`, schedules a commit of the start offset of partitions that have returned no
     /// records yet. Otherwise the next owner would reset to a later offset and skip records.
     fn pin_start_offsets(&mut self, progress: Vec<Progress>) {
-        if self.group.reset != Position::Latest || self.pending_failure.is_some() {
+        if self.group.reset != OffsetSpec::Latest || self.pending_failure.is_some() {
             return;
         }
         for at in progress.into_iter().filter(|at| at.position.0 >= 0) {
@@ -494,7 +496,7 @@ impl Sink {
             let changed = done.iter().filter(|(place, next)| self.committed.get(place) != Some(next));
             let at = changed.map(|(place, (topic_id, next))| {
                 let (topic, partition) = (place.topic.to_string(), place.partition);
-                Done { topic, topic_id: *topic_id, partition, next: Offset(*next) }
+                OffsetToCommit { topic, topic_id: *topic_id, partition, next: Offset(*next) }
             });
             let (at, done) = (Some(at.collect()), done.clone());
             self.call(Call::Commit(done), Operation::Commit { at }, actions);

@@ -1,13 +1,12 @@
-//! Record batches, magic 2: what a producer sends, what a segment keeps, what a consumer reads.
+//! Record batches in the v2 format (magic 2), which producers, segments and consumers all use.
 //!
-//! - [`Batch`] is one batch of a producer, validated by [`validate`]: later code trusts it.
-//! - [`Stored`] is a batch with its place in a partition: a rebuilt 61-byte header beside the payload the producer sent.
-//! - [`StoredView`] reads stored bytes again, batch by batch ([`views`]) and record by record.
-//! - [`Builder`] makes a batch, for clients.
-//! - [`LastOffsets`] and [`Survivors`] take out of stored batches what newer records of the same keys replaced.
+//! - [`validate`] checks a produced batch and returns a [`Batch`], which later code can trust.
+//! - [`Stored`] is a batch with assigned offsets: a rewritten 61-byte header and the producer's payload.
+//! - [`views`] parses stored bytes into [`StoredView`]s, which give access to the records.
+//! - [`Builder`] encodes a batch for a client.
+//! - [`LastOffsets`] and [`Survivors`] implement log compaction.
 //!
-//! Payloads are shared, never copied, unless a header field under the CRC has to change.
-//! This module does not know partitions, producers' histories or files, and never compresses.
+//! Payloads are shared by reference count. They are copied only if a header field covered by the CRC has to change.
 
 mod build;
 mod compact;

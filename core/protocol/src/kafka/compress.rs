@@ -1,7 +1,7 @@
-//! Decompresses what producers compressed, within a limit. Batches are kept and served as they came; only what compaction leaves of one is
-//! compressed again.
+//! Size-limited decompression of record batches. Brokers store and serve batches as the producer compressed them, and
+//! recompress only during compaction.
 //!
-//! Pure, and total on bytes from outside: whatever they are, the answer is the content, or an error.
+//! Decompression never panics, whatever the input.
 
 use std::fmt;
 use std::io::{self, Read, Write as _};
@@ -10,17 +10,17 @@ use mzstd::{DecodeError, DecodeLimits, DecoderConfig, Decompressor, FrameMode};
 
 mod strict;
 
-pub use strict::unfold;
+pub use strict::decompress_strict;
 
-/// Where the attributes of a batch name its codec.
+/// The bits of the batch attributes that hold the codec.
 pub(super) const COMPRESSION_BITS: u16 = 0b111;
-/// The number of [`Compression::Gzip`].
+/// The codec id of [`Compression::Gzip`].
 pub(super) const GZIP: u16 = 1;
 
-/// How the records of a batch are compressed.
+/// The compression codec of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compression {
-    /// Not at all.
+    /// Uncompressed.
     None,
     /// RFC 1952.
     Gzip,
@@ -28,15 +28,15 @@ pub enum Compression {
     Snappy,
     /// The LZ4 frame format.
     Lz4,
-    /// RFC 8878. Only for Produce from 7 and Fetch from 10 (KIP-110).
+    /// RFC 8878. Requires Produce version 7 and Fetch version 10 or later (KIP-110).
     Zstd,
 }
 
 impl Compression {
-    /// What the attributes of a batch say.
+    /// Extracts the codec from the batch attributes.
     ///
     /// # Errors
-    /// The number in them, if no codec has it.
+    /// The codec id, if it is unknown.
     pub fn of(attributes: u16) -> Result<Self, u16> {
         match attributes & COMPRESSION_BITS {
             0 => Ok(Self::None),
@@ -52,9 +52,9 @@ impl Compression {
 /// Why a payload cannot be decompressed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Error {
-    /// It would give more than the limit, in bytes.
+    /// The output would exceed this limit, in bytes.
     TooLarge(usize),
-    /// It is not in the format its batch names; in the codec's words.
+    /// The payload is invalid for its codec. Holds the decoder's message.
     Malformed(String),
 }
 
@@ -62,18 +62,20 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooLarge(limit) => write!(f, "it unfolds to more than {limit} bytes"),
-            Self::Malformed(what) => write!(f, "malformed: {what}"),
+            Self::Malformed(reason) => write!(f, "malformed: {reason}"),
         }
     }
 }
 
 impl std::error::Error for Error {}
 
-/// Decompresses `payload`, to at most `limit` bytes: what is kept, or comes from other brokers, as far as it can be read. What a producer
-/// sends is judged by [`unfold`].
+/// Decompresses `payload` to at most `limit` bytes.
+///
+/// This decoder is lenient, and is meant for batches that are already stored or come from another broker. Produced
+/// batches are validated by [`decompress_strict`].
 ///
 /// # Errors
-/// [`Error::TooLarge`] if there is more, [`Error::Malformed`] if the codec cannot read it.
+/// [`Error::TooLarge`] if the output exceeds `limit`, and [`Error::Malformed`] if the payload is invalid.
 pub fn decompress(codec: Compression, payload: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     let mut out = Vec::new();
     match codec {
@@ -86,7 +88,14 @@ pub fn decompress(codec: Compression, payload: &[u8], limit: usize) -> Result<Ve
     Ok(out)
 }
 
-/// Compresses the records of a batch, if it was compressed. zstd is only unfolded here: gzip takes its place, which every client reads.
+#[doc(hidden)]
+#[deprecated(note = "use `decompress_strict`")]
+pub fn unfold(codec: Compression, payload: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
+    decompress_strict(codec, payload, limit)
+}
+
+/// Recompresses records, or returns `None` for [`Compression::None`]. There is no zstd encoder, so zstd falls back to
+/// gzip, which every client supports.
 pub(super) fn compress(codec: Compression, records: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Compression::None => None,
@@ -115,7 +124,7 @@ fn append(out: &mut Vec<u8>, bytes: &[u8], limit: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads to the end, unless there is more than the limit.
+/// Reads to the end, and fails if the output exceeds `limit`.
 fn read_bounded(mut from: impl Read, out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let mut chunk = [0; 16 * 1024];
     loop {
@@ -128,7 +137,7 @@ fn read_bounded(mut from: impl Read, out: &mut Vec<u8>, limit: usize) -> Result<
     }
 }
 
-/// What the Java library puts before its blocks, followed by two versions of four bytes each.
+/// The magic of Xerial's framing. Two four-byte version numbers follow it.
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const XERIAL_HEADER_BYTES: usize = 16;
 
@@ -138,7 +147,7 @@ fn snappy(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> 
     }
     let mut rest = payload.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the framing ends early"))?;
     while !rest.is_empty() {
-        // Streams that were glued together repeat the header.
+        // Concatenated streams repeat the header.
         if rest.starts_with(&XERIAL_MAGIC) {
             rest = rest.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the framing ends early"))?;
             continue;
@@ -152,8 +161,8 @@ fn snappy(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> 
     Ok(())
 }
 
-/// Snappy's densest element gives 64 bytes for three: a block that claims more than this many times its length lies, and must
-/// not make us allocate.
+/// Snappy expands three bytes to at most 64. A block that claims a higher ratio is invalid, and is rejected before any
+/// allocation.
 const SNAPPY_RATIO_MAX: usize = 32;
 
 fn snappy_block(block: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
@@ -164,11 +173,12 @@ fn snappy_block(block: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Err
     if claimed > limit - out.len() {
         return Err(Error::TooLarge(limit));
     }
-    let unfolded = snap::raw::Decoder::new().decompress_vec(block).map_err(malformed)?;
-    append(out, &unfolded, limit)
+    let decompressed = snap::raw::Decoder::new().decompress_vec(block).map_err(malformed)?;
+    append(out, &decompressed, limit)
 }
 
-/// As the reference decoder takes it, with windows of at most 128 MiB: Java's and Go's readers make room for no larger ones.
+/// Decodes like the reference decoder. Windows are limited to 128 MiB, because the Java and Go clients accept no larger
+/// ones.
 fn zstd_frames(mode: FrameMode, payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let limits = DecodeLimits::default().with_max_output_bytes(Some((limit - out.len()) as u64));
     let config = DecoderConfig::default().with_frame_mode(mode).with_limits(limits);

@@ -1,12 +1,10 @@
-//! Kafka's error codes: the numbers that answers carry, under Kafka's own names.
-//!
-//! Promises that a code, its name and whether clients retry it agree with the protocol. Does not know when to use which.
+//! Kafka's error codes, with their names and whether clients retry them.
 
 use std::fmt;
 
 macro_rules! error_codes {
     ($($(#[$attribute:meta])* $variant:ident = $code:literal, $name:literal, $class:ident;)*) => {
-        /// What an answer says went wrong, or [`ErrorCode::None`]. The numbers are part of the protocol and never change.
+        /// The error code in a response, or [`ErrorCode::None`]. The numbers are part of the protocol and never change.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -18,10 +16,10 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, ascending.
+            /// All codes, in ascending order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The error with this code, if we know one.
+            /// Returns the error with this code, or `None` if the code is unknown.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -36,7 +34,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Whether Kafka's clients try again when they see it (`RetriableException` in the Java client).
+            /// Whether Kafka's clients retry after this error (`RetriableException` in the Java client).
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$variant => error_codes!(@ $class),)*

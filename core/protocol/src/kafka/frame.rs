@@ -1,7 +1,7 @@
-//! Frames: a length, a header, a body. From a stream to requests, from answers to a stream; and the client's way round.
+//! Splits a byte stream into length-prefixed frames, and encodes and decodes the requests and responses in them.
 //!
-//! Promises that whatever is on the stream, reading it gives a request or says what is wrong, without a panic and without
-//! memory beyond a bounded multiple of the frame. Does not know what a host does about it (Kafka closes the connection).
+//! Decoding never panics, and its memory use is bounded by a multiple of the frame size. The host decides how to handle
+//! an error. Kafka closes the connection.
 
 use std::fmt;
 
@@ -14,73 +14,72 @@ use crate::kafka::messages::{ApiVersion, ApiVersionsResponse, ProduceRequest};
 use crate::kafka::wire::{Flaw, Reader, Records, Writer};
 use crate::limits;
 
-/// What every request begins with.
+/// The header of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestHeader {
     /// The API.
     pub api_key: ApiKey,
-    /// The version of it that the request is in and the answer will be in.
+    /// The API version of both the request and its response.
     pub api_version: i16,
-    /// The client's number for the request; the answer carries it.
+    /// An id chosen by the client, which the response echoes.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client's `client.id`.
     pub client_id: Option<String>,
 }
 
 /// A decoded request.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// What it began with.
+    /// The request header.
     pub header: RequestHeader,
-    /// What it asks.
+    /// The request body.
     pub body: RequestBody,
-    /// How large its frame was, for bounds on memory.
+    /// The size of the frame in bytes, for memory accounting.
     pub bytes: u32,
-    /// Of a Produce: one entry for each partition, in the order of the request; what [`batch::validate`] says of its records,
-    /// and [`ErrorCode::UnsupportedCompressionType`] for zstd in versions that did not have it.
-    /// Empty for others.
+    /// For Produce, the result of [`batch::validate`] for each partition, in request order. A zstd batch before version
+    /// 7 yields [`ErrorCode::UnsupportedCompressionType`]. Empty for other APIs.
     pub batches: Vec<Result<Batch, ErrorCode>>,
 }
 
-/// An answer, with what it takes to encode it.
+/// A response, with the header fields needed to encode it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Response {
     /// The API of the request.
     pub api_key: ApiKey,
-    /// The version of the request, but for ApiVersions in a version we lack, where it is 0.
+    /// The version of the request, or 0 for an unsupported ApiVersions version.
     pub api_version: i16,
-    /// The client's number for the request.
+    /// The correlation id of the request.
     pub correlation_id: i32,
-    /// What is answered.
+    /// The response body.
     pub body: ResponseBody,
 }
 
-/// A frame that is no message. The connection it came from is of no further use.
+/// A frame that cannot be decoded. Its connection must be closed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Malformed {
-    /// The header is broken.
+    /// The header is malformed.
     Header(Flaw),
-    /// An API that we do not know.
+    /// The API key is unknown.
     UnknownKey {
-        /// Its key.
+        /// The API key.
         api_key: i16,
-        /// Its version.
+        /// The API version.
         api_version: i16,
     },
-    /// A version that we do not serve.
+    /// The API version is not supported.
     Version {
         /// The API.
         api_key: ApiKey,
         /// The version.
         api_version: i16,
     },
-    /// The body is broken.
+    /// The body is malformed.
     Body {
         /// The API.
         api_key: ApiKey,
         /// The version.
         api_version: i16,
-        /// What is wrong with it.
+        /// The decoding error.
         flaw: Flaw,
     },
 }
@@ -110,21 +109,22 @@ impl ApiKey {
         version >= self.flexible_from()
     }
 
-    /// Whether the header of an answer ends with tagged fields. ApiVersions' never does: its client may not know what we speak.
+    /// Whether the response header has tagged fields. It never has for ApiVersions, because the client does not yet
+    /// know which versions the broker supports.
     const fn is_response_header_flexible(self, version: i16) -> bool {
         self.is_flexible(version) && !matches!(self, ApiKey::ApiVersions)
     }
 }
 
-/// Decodes a request from a frame, its length left off. Record batches stay slices of the frame.
+/// Decodes a request from a frame without its length prefix. Record batches remain slices of the frame.
 ///
-/// Bytes after the end of the request are ignored, as Apache Kafka does: librdkafka, from Metadata version 9 on, writes null for the
-/// list of topics in one byte and leaves the three that it had reserved behind it (librdkafka issue 5049).
+/// Trailing bytes are ignored, as in Apache Kafka. From Metadata version 9, librdkafka encodes a null topic list in one
+/// byte and leaves three unused bytes in the request (librdkafka issue 5049).
 ///
 /// # Errors
 ///
-/// [`Malformed`] if the host has to close the connection. ApiVersions in a version we lack is no such error: it is
-/// [`RequestBody::ApiVersionsUnsupported`], to be answered.
+/// [`Malformed`] if the host must close the connection. An unsupported ApiVersions version is not an error. It yields
+/// [`RequestBody::ApiVersionsUnsupported`], which needs a response.
 pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     let bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX);
     let mut r = Reader::new(frame, 0, false);
@@ -134,7 +134,7 @@ pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     if !supported && api_key != ApiKey::ApiVersions {
         return Err(Malformed::Version { api_key, api_version });
     }
-    // The client id is of the old kind in every version of the header.
+    // The client id is a non-compact string in every header version.
     let correlation_id = r.get().map_err(Malformed::Header)?;
     let client_id = r.get().map_err(Malformed::Header)?;
     let header = RequestHeader { api_key, api_version, correlation_id, client_id };
@@ -143,8 +143,8 @@ pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     }
     r.set_version(api_version, api_key.is_flexible(api_version));
     r.no_tags().map_err(Malformed::Header)?;
-    let broken = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let mut body = RequestBody::read(api_key, &mut r).map_err(broken)?;
+    let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
+    let mut body = RequestBody::read(api_key, &mut r).map_err(malformed)?;
     normalise(&mut body, api_version);
     let batches = match &body {
         RequestBody::Produce(produce) => validate_batches(produce, api_version),
@@ -157,7 +157,7 @@ fn read_key(r: &mut Reader) -> Result<(i16, i16), Flaw> {
     Ok((r.get()?, r.get()?))
 }
 
-/// Makes the same question look the same in every version.
+/// Removes differences in meaning between versions. In Metadata version 0, an empty topic list means all topics.
 fn normalise(body: &mut RequestBody, api_version: i16) {
     if let RequestBody::Metadata(metadata) = body
         && api_version == 0
@@ -182,7 +182,7 @@ fn validate_batches(produce: &ProduceRequest, api_version: i16) -> Vec<Result<Ba
     batches.collect()
 }
 
-/// Encodes a request, length included. Fields that the version lacks are dropped; records are not copied.
+/// Encodes a request with its length prefix. Fields that the version lacks are omitted, and records are not copied.
 pub fn encode_request(header: &RequestHeader, body: &RequestBody) -> Vec<Bytes> {
     let (api_key, api_version) = (header.api_key, header.api_version);
     let mut w = Writer::new(api_version, false);
@@ -198,7 +198,10 @@ pub fn encode_request(header: &RequestHeader, body: &RequestBody) -> Vec<Bytes> 
 }
 
 impl Response {
-    /// The answer to the request with this header.
+    /// Creates the response to the request with this header.
+    ///
+    /// # Panics
+    /// If `body` belongs to another API.
     pub fn to(header: &RequestHeader, body: impl Into<ResponseBody>) -> Self {
         let body = body.into();
         assert_eq!(header.api_key, body.api_key(), "an answer to another question");
@@ -211,7 +214,8 @@ impl Response {
         }
     }
 
-    /// Encodes the answer, length included. Fields that the version lacks are dropped; records are not copied.
+    /// Encodes the response with its length prefix. Fields that the version lacks are omitted, and records are not
+    /// copied.
     pub fn encode(&self) -> Vec<Bytes> {
         let mut w = Writer::new(self.api_version, self.api_key.is_response_header_flexible(self.api_version));
         w.begin_frame();
@@ -223,32 +227,34 @@ impl Response {
     }
 }
 
-/// Decodes the answer to a request of this API and version from a frame, its length left off.
+/// Decodes a response from a frame without its length prefix, given the API and version of the request.
 ///
-/// An answer to ApiVersions is read in version 0 if it says that the version asked for is not supported (KIP-511).
+/// An ApiVersions response with UNSUPPORTED_VERSION is decoded as version 0 (KIP-511).
 ///
 /// # Errors
 ///
-/// [`Malformed`] if this is no such answer.
+/// [`Malformed`] if the frame is not a valid response for this API and version.
 pub fn decode_response(frame: Bytes, api_key: ApiKey, api_version: i16) -> Result<Response, Malformed> {
     let mut r = Reader::new(frame, api_version, api_key.is_response_header_flexible(api_version));
     let correlation_id = r.get().map_err(Malformed::Header)?;
     r.no_tags().map_err(Malformed::Header)?;
-    let refused = api_key == ApiKey::ApiVersions && r.peek_i16() == Some(ErrorCode::UnsupportedVersion.code());
-    let api_version = if refused { 0 } else { api_version };
+    let unsupported = api_key == ApiKey::ApiVersions && r.peek_i16() == Some(ErrorCode::UnsupportedVersion.code());
+    let api_version = if unsupported { 0 } else { api_version };
     if !api_key.served().contains(&api_version) {
         return Err(Malformed::Version { api_key, api_version });
     }
     r.set_version(api_version, api_key.is_flexible(api_version));
-    let broken = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let body = ResponseBody::read(api_key, &mut r).map_err(broken)?;
-    r.finish().map_err(broken)?;
+    let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
+    let body = ResponseBody::read(api_key, &mut r).map_err(malformed)?;
+    r.finish().map_err(malformed)?;
     Ok(Response { api_key, api_version, correlation_id, body })
 }
 
-/// The answer to ApiVersions: everything in [`SUPPORTED`], and no features yet. To a version we lack (see
-/// [`RequestBody::ApiVersionsUnsupported`]) the error is [`ErrorCode::UnsupportedVersion`]. No version's answer differs from the
-/// others as long as there is no feature whose minimum is 0: it would have to stay out of versions 0 to 3 (KAFKA-17011).
+/// Builds an ApiVersions response that lists [`SUPPORTED`] and no features.
+///
+/// Pass [`ErrorCode::UnsupportedVersion`] in response to [`RequestBody::ApiVersionsUnsupported`]. The response is the
+/// same in all versions, as long as no feature has a minimum level of 0. Such a feature would have to be omitted from
+/// versions 0 to 3 (KAFKA-17011).
 pub fn api_versions_response(_version: i16, error: ErrorCode) -> ApiVersionsResponse {
     let api_keys = SUPPORTED.iter().map(|&(api_key, min_version, max_version)| ApiVersion {
         api_key: api_key.code(),
@@ -261,7 +267,7 @@ pub fn api_versions_response(_version: i16, error: ErrorCode) -> ApiVersionsResp
 /// A frame whose length is negative or above [`limits::REQUEST_BYTES_MAX`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FrameTooLarge {
-    /// The length it claims.
+    /// The length in the frame's prefix.
     pub length: i32,
 }
 
@@ -273,35 +279,36 @@ impl fmt::Display for FrameTooLarge {
 
 impl std::error::Error for FrameTooLarge {}
 
-/// Cuts a stream into frames, however the stream itself was cut.
+/// Reassembles frames from a byte stream that arrives in arbitrary chunks.
 ///
-/// Holds what was fed and not yet taken: a host that takes frames after every feeding holds less than one frame and one feed.
+/// If the host takes all complete frames after each chunk, the buffer holds less than one frame plus one chunk.
 #[derive(Debug, Default)]
 pub struct FrameReader {
     buffer: BytesMut,
 }
 
 impl FrameReader {
-    /// A reader at the beginning of a stream.
+    /// Creates a reader for a new stream.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes the next bytes of the stream.
+    /// Appends the next bytes of the stream.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Where the next bytes of the stream may be appended without a copy.
+    /// Returns the buffer, so that the host can read into it without a copy.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// The next whole frame, its length left off, or `None` until more is fed.
+    /// Returns the next complete frame without its length prefix, or `None` if more bytes are needed.
     ///
     /// # Errors
     ///
-    /// [`FrameTooLarge`] as soon as the length is there, and at every call from then on: the stream cannot be read further.
+    /// [`FrameTooLarge`] as soon as an invalid length prefix has arrived. The stream cannot recover, so every later
+    /// call fails too.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameTooLarge> {
         let Some(&prefix) = self.buffer.first_chunk::<4>() else {
             return Ok(None);

@@ -1,9 +1,8 @@
-//! The Kafka wire protocol: bytes to typed requests and back, purely.
+//! The Kafka wire protocol: conversion between bytes and typed messages, without I/O.
 //!
-//! Hosts cut a stream into frames ([`FrameReader`]), decode them ([`decode_request`]) and encode the answers
-//! ([`Response::encode`]); clients go the other way ([`encode_request`], [`decode_response`]). One type per request whatever
-//! its version. What the messages are is in `schema.txt`, from which [`messages`] is generated. Does not know what any request
-//! means to a broker.
+//! A server splits a stream into frames ([`FrameReader`]), decodes requests ([`decode_request`]) and encodes responses
+//! ([`Response::encode`]). A client uses [`encode_request`] and [`decode_response`]. Each message has one type for all
+//! its versions. The types in [`messages`] are generated from `schema.txt`.
 
 // Generated, and compared byte for byte by a test.
 #[rustfmt::skip]

@@ -1,7 +1,8 @@
-//! The basic types of the Kafka protocol: integers, strings, arrays, records, tagged fields (KIP-482), read and written.
+//! Encodes and decodes the primitive types of the Kafka protocol: integers, strings, arrays, records and tagged fields
+//! (KIP-482).
 //!
-//! Promises that reading never panics, and never takes more memory than a bounded multiple of the frame, whatever
-//! the counts in it say; that records are never copied, neither in nor out. Does not know which fields a message has, nor what they mean.
+//! Decoding never panics, and its memory use is bounded by a multiple of the frame size, whatever counts the frame
+//! declares. Records are never copied in either direction.
 
 mod reader;
 mod writer;
@@ -15,26 +16,26 @@ use crate::id::TopicId;
 pub use reader::Reader;
 pub use writer::Writer;
 
-/// What is wrong with bytes that should have been a message.
+/// The reason why a message cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flaw {
-    /// The bytes end before the message does.
+    /// The message is truncated.
     Short,
-    /// A length below zero that does not mean null.
+    /// A length is negative and is not the null marker.
     NegativeLength,
-    /// A count of things that the bytes left cannot hold, or that would take far more memory than the frame took.
+    /// An array has more elements than the remaining bytes or the frame's memory budget allow.
     Count(u32),
-    /// Null where this version has no null.
+    /// A field is null but is not nullable in this version.
     Null,
-    /// A string that is not UTF-8.
+    /// A string is not valid UTF-8.
     Utf8,
-    /// A varint of more than 32 bits.
+    /// A varint exceeds 32 bits.
     Varint,
-    /// Tagged fields doubled or out of order.
+    /// Tagged fields are duplicated or out of order.
     TagOrder,
-    /// A tagged field that does not fill its declared size.
+    /// A tagged field is shorter than its declared size.
     TagSize,
-    /// Bytes after the end of the message.
+    /// Bytes remain after the end of the message.
     Trailing,
 }
 
@@ -56,25 +57,26 @@ impl fmt::Display for Flaw {
 
 impl std::error::Error for Flaw {}
 
-/// Record batches as they are on the wire: a rope of shared slices, in order. Equal if the bytes are, however they are cut.
+/// Encoded record batches, as a sequence of shared slices. Equality compares the bytes and ignores the slice
+/// boundaries.
 #[derive(Clone, Default)]
 pub struct Records(
-    /// The slices, one after the other.
+    /// The slices, in order.
     pub Vec<Bytes>,
 );
 
 impl Records {
-    /// How many bytes there are.
+    /// Returns the total size in bytes.
     pub fn len(&self) -> usize {
         self.0.iter().map(Bytes::len).sum()
     }
 
-    /// Whether there are none.
+    /// Whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(Bytes::is_empty)
     }
 
-    /// The bytes in one piece: free if they are in one piece already, else a copy.
+    /// Returns the bytes as one buffer. Copies them only if there are several slices.
     pub fn to_bytes(&self) -> Bytes {
         match self.0.as_slice() {
             [] => Bytes::new(),
@@ -104,11 +106,11 @@ impl fmt::Debug for Records {
     }
 }
 
-/// Something that has a place in a message.
+/// A type that can be encoded in a Kafka message.
 pub trait Wire: Sized {
-    /// Appends it, as the writer's version has it. Fields that the version lacks are dropped.
+    /// Encodes the value in the writer's version, omitting fields that the version lacks.
     fn write(&self, w: &mut Writer);
-    /// Reads it, as the reader's version has it. Fields that the version lacks take Kafka's defaults.
+    /// Decodes a value in the reader's version. Fields that the version lacks get Kafka's defaults.
     fn read(r: &mut Reader) -> Result<Self, Flaw>;
 }
 
@@ -148,7 +150,7 @@ impl Wire for TopicId {
     }
 }
 
-/// The longest string that a version before the flexible ones can carry.
+/// The maximum string length in non-flexible versions.
 const LEGACY_STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 impl Wire for Option<String> {
@@ -167,8 +169,8 @@ impl Wire for Option<String> {
 }
 
 impl Wire for String {
-    /// A string too long for an old version's 16-bit length is cut short: a client that sent it in a newer version must not
-    /// be able to fail the broker when an older client asks for it.
+    /// Truncates a string that exceeds the 16-bit length of a non-flexible version. Otherwise a long string stored by a
+    /// newer client could crash the broker when an older client requests it.
     fn write(&self, w: &mut Writer) {
         if w.is_flexible() {
             w.length(Some(self.len()));
@@ -224,7 +226,7 @@ impl<T: Wire> Wire for Option<Vec<T>> {
         let Some(count) = r.length::<i32>()? else {
             return Ok(None);
         };
-        let mut elements = r.room(count)?;
+        let mut elements = r.allocate(count)?;
         for _ in 0..count {
             elements.push(r.get()?);
         }

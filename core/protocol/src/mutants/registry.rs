@@ -1,8 +1,8 @@
-//! The names of planted bugs, and of changes that are no bugs.
+//! The command-line names and descriptions of the planted bugs and controls.
 
 use super::{Mutant, Mutants};
 
-/// Every mutant with its name, where such a bug was first seen, and what it does in a sentence.
+/// Every planted bug, with its name and a one-line description for users.
 pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::AckBeforeSync, "ack-before-sync", "entries count as persisted before their write is done"),
     (Mutant::VoteBeforeSync, "vote-before-sync", "a vote is answered before it is durable"),
@@ -240,16 +240,16 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::CommandTwice, "command-twice", "a command that was sent again is carried out again"),
 ];
 
-/// A change that is no bug: a test that catches it raises a false alarm.
+/// A harmless change in behaviour. A test that fails because of it has a false positive.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
     /// The change.
     pub mutant: Mutant,
-    /// Its name.
+    /// The name on the command line.
     pub name: &'static str,
 }
 
-/// Every change that is no bug.
+/// All controls.
 pub const CONTROLS: &[Control] = &[
     Control { mutant: Mutant::SaidTwice, name: "said-twice" },
     Control { mutant: Mutant::CheckpointsAllTheTime, name: "checkpoints-all-the-time" },
@@ -257,7 +257,7 @@ pub const CONTROLS: &[Control] = &[
 ];
 
 impl Mutants {
-    /// The switchboard with the mutant or control of this name planted, if there is one.
+    /// Plants the bug or control with this name. Returns `None` if the name is unknown.
     pub fn named(name: &str) -> Option<Self> {
         let bugs = REGISTRY.iter().map(|(mutant, known, _)| (*mutant, *known));
         let controls = CONTROLS.iter().map(|control| (control.mutant, control.name));

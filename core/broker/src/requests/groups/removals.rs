@@ -177,7 +177,7 @@ impl GroupCoordinator {
         if due.is_empty() {
             return;
         }
-        let wall = cx.clock.believed();
+        let wall = cx.clock.trusted();
         let retention = i64::try_from(settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         for partition in due {
             let (Some(shard), Some(table)) = (self.shards.get_mut(&partition), cx.view.groups(partition)) else {

@@ -1,4 +1,4 @@
-//! Making batches: what a client does before it sends.
+//! Encodes record batches for a producer.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::id::ProducerId;
 use crate::kafka::compress::Compression;
 use crate::time::Timestamp;
 
-/// Gathers records into one uncompressed v2 batch.
+/// Builds one uncompressed v2 batch.
 #[derive(Clone, Debug)]
 pub struct Builder {
     header: Header,
@@ -22,7 +22,7 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// An empty batch without a producer id.
+    /// Creates an empty batch without a producer id.
     pub fn new() -> Self {
         Self {
             header: Header {
@@ -44,7 +44,7 @@ impl Builder {
         }
     }
 
-    /// Makes the batch an idempotent producer's (KIP-98); `base_sequence` is the number of its first record.
+    /// Sets the fields of an idempotent producer (KIP-98). `base_sequence` is the sequence number of the first record.
     #[must_use]
     pub fn producer(mut self, id: ProducerId, epoch: i16, base_sequence: i32) -> Self {
         self.header.producer_id = id.0;
@@ -53,16 +53,17 @@ impl Builder {
         self
     }
 
-    /// Makes the batch part of a transaction.
+    /// Marks the batch as transactional.
     #[must_use]
     pub fn transactional(mut self) -> Self {
         self.header.set_transactional();
         self
     }
 
-    /// Adds a record. Negative timestamps mean none.
+    /// Adds a record. A negative timestamp means that the record has none.
     ///
-    /// Panics if a part, or the number of records, does not fit an `i32`.
+    /// # Panics
+    /// If the length of a field, or the number of records, does not fit an `i32`.
     pub fn push(
         &mut self,
         timestamp: Timestamp,
@@ -74,7 +75,7 @@ impl Builder {
         if self.header.record_count == 0 {
             self.header.base_timestamp = timestamp;
         }
-        // Cut where the whole range of an i64 lies between two records.
+        // Saturates if the two timestamps are more than `i64::MAX` apart.
         let delta = timestamp.saturating_sub(self.header.base_timestamp);
         self.header.max_timestamp = self.header.max_timestamp.max(self.header.base_timestamp + delta);
         let mut record = vec![0];
@@ -92,17 +93,20 @@ impl Builder {
         self.header.record_count = self.header.record_count.checked_add(1).expect("too many records");
     }
 
-    /// How many records there are.
+    /// Returns the number of records added so far.
     pub fn count(&self) -> i32 {
         self.header.record_count
     }
 
-    /// How many bytes [`Builder::build`] will give.
+    /// Returns the encoded size of the batch, in bytes.
     pub fn bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
     }
 
-    /// The batch. Panics without a record: Kafka knows no empty batch from a producer.
+    /// Encodes the batch.
+    ///
+    /// # Panics
+    /// If it has no records, because Kafka does not allow a producer to send an empty batch.
     pub fn build(mut self) -> Bytes {
         assert!(self.header.record_count > 0, "a batch has at least one record");
         self.header.last_offset_delta = self.header.record_count - 1;

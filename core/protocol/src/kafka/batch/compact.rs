@@ -1,9 +1,7 @@
-//! What compaction does with batches: it learns which record is the last of its key, and takes the others out.
+//! Log compaction at the batch level: finds the latest record of each key, and removes the older ones.
 //!
-//! What is left keeps its place: offsets, producer and epoch of a batch stay, whatever is taken out of it, and no two batches become one. A batch
-//! without records goes. What is left of one that was compressed is compressed again.
-//!
-//! Does not know which batches are looked at, or why.
+//! Surviving records keep their offsets, and a batch keeps its producer id and epoch. Batches are never merged. A batch
+//! that loses all its records is dropped, and a compressed batch that loses some is recompressed.
 
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
@@ -16,7 +14,7 @@ use super::stored::{Check, StoredView, views};
 use crate::id::Offset;
 use crate::kafka::compress::{Compression, compress};
 
-/// A key, as 128 bits: two different ones are never the same in practice.
+/// A 128-bit hash of a key. Collisions are negligible at this size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct KeyHash(u64, u64);
 
@@ -33,11 +31,11 @@ impl Hash for KeyHash {
     }
 }
 
-/// Keys are hashes already.
+/// Passes a [`KeyHash`] through without hashing it again.
 #[derive(Default, Debug)]
-struct Hashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Hashed {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -52,27 +50,27 @@ impl Hasher for Hashed {
 }
 
 #[expect(clippy::disallowed_types, reason = "it is never iterated over, and its hashes are the same in every run")]
-type Offsets = std::collections::HashMap<KeyHash, Offset, BuildHasherDefault<Hashed>>;
+type Offsets = std::collections::HashMap<KeyHash, Offset, BuildHasherDefault<IdentityHasher>>;
 
-/// The offset of the last record of each key, among the batches that were looked at.
+/// The latest offset of each key in the batches scanned so far.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LastOffsets {
-    /// Keys of other logs have other hashes.
+    /// Differs between logs, so that their keys hash differently.
     seed: u64,
-    /// Records before it are not looked at.
+    /// Records below this offset are ignored.
     from: Offset,
-    /// The planted bug: hashes are short.
+    /// Planted bug: truncates the hashes.
     short: bool,
     offsets: Offsets,
 }
 
 impl LastOffsets {
-    /// Of no batch. Records before `from` do not count.
+    /// Creates an empty map that ignores records below `from`.
     pub fn new(seed: u64, from: Offset) -> Self {
         Self { seed, from, short: false, offsets: Offsets::default() }
     }
 
-    /// The planted bug: hashes of eight bits.
+    /// Plants a bug that truncates hashes to eight bits.
     #[doc(hidden)]
     pub fn shorten(&mut self) {
         self.short = true;
@@ -83,23 +81,24 @@ impl LastOffsets {
         if self.short { KeyHash(high >> 56, 0) } else { KeyHash(high, low) }
     }
 
-    /// How many keys there are.
+    /// Returns the number of distinct keys.
     pub fn keys(&self) -> usize {
         self.offsets.len()
     }
 
-    /// Looks at whole batches, which stand behind those that were looked at before. What is whole and cannot be read has no keys.
+    /// Adds the keys of complete batches, which must follow the batches scanned before. Records that cannot be decoded
+    /// in a batch with a valid CRC are skipped.
     ///
     /// # Errors
-    /// If a batch is damaged.
-    pub fn look_at(&mut self, batches: Bytes) -> Result<(), Damage> {
-        // Found first, and noted then: a processor waits for the places of many keys at the same time, if it does nothing else.
+    /// If a batch is corrupt.
+    pub fn scan(&mut self, batches: Bytes) -> Result<(), Damage> {
+        // Hash first and insert afterwards: in a tight insert loop the CPU can overlap the cache misses.
         let mut found = Vec::new();
         for view in views(batches, Check::Crc) {
             let view = view?;
             let Some(payload) = view.payload().ok().filter(|_| !view.header().is_control()) else { continue };
             for record in view.walk(&payload).map_while(Result::ok) {
-                if let (Some(key), Ok((offset, _))) = (record.key, view.place(&record))
+                if let (Some(key), Ok((offset, _))) = (record.key, view.offset_and_timestamp(&record))
                     && offset >= self.from
                 {
                     found.push((self.hash(key), offset));
@@ -109,47 +108,54 @@ impl LastOffsets {
         self.offsets.extend(found);
         Ok(())
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `scan`")]
+    pub fn look_at(&mut self, batches: Bytes) -> Result<(), Damage> {
+        self.scan(batches)
+    }
 }
 
-/// Which records stay.
+/// Decides which records survive compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Survivors {
-    /// The last of each key, as far as there is a newer one than what was compacted before.
+    /// The latest offset of each key that was written since the previous compaction.
     pub last: Arc<LastOffsets>,
-    /// Not those without a value (tombstones) that stand before this offset.
+    /// Tombstones below this offset are removed.
     pub tombstones_to: Offset,
-    /// All from the one before this offset on: behind it keys are not known, and something is always left.
+    /// The end of the scanned range. Records from `to - 1` on are always kept, because later keys are unknown and the
+    /// log must not become empty.
     pub to: Offset,
-    /// The planted bug: a batch stays whole while one of its records does.
+    /// Planted bug: keeps a whole batch if any of its records survives.
     pub whole: bool,
 }
 
 impl Survivors {
-    /// Whether a record stays; `key` is the hash of its key.
-    fn has(&self, offset: Offset, key: Option<KeyHash>, is_tombstone: bool) -> bool {
+    /// Whether the record survives.
+    fn keeps(&self, offset: Offset, key: Option<KeyHash>, is_tombstone: bool) -> bool {
         let is_last = |key| self.last.offsets.get(&key).is_none_or(|last| *last <= offset);
-        let is_due = is_tombstone && offset < self.tombstones_to;
-        offset.0 >= self.to.0 - 1 || (!is_due && key.is_some_and(is_last))
+        let is_expired = is_tombstone && offset < self.tombstones_to;
+        offset.0 >= self.to.0 - 1 || (!is_expired && key.is_some_and(is_last))
     }
 
-    /// What is left of these whole batches. One that cannot be read stays as it is.
+    /// Compacts complete batches. A batch whose records cannot be decoded is kept unchanged.
     ///
     /// # Errors
-    /// If a batch is damaged.
+    /// If a batch is corrupt.
     pub fn of(&self, batches: Bytes) -> Result<Bytes, Damage> {
-        let mut left = BytesMut::with_capacity(batches.len());
+        let mut output = BytesMut::with_capacity(batches.len());
         for view in views(batches, Check::Crc) {
             let view = view?;
-            match self.rest(&view) {
-                Ok(Some(rest)) => left.extend_from_slice(&rest),
-                Ok(None) | Err(_) => left.extend_from_slice(view.bytes()),
+            match self.compact_batch(&view) {
+                Ok(Some(rewritten)) => output.extend_from_slice(&rewritten),
+                Ok(None) | Err(_) => output.extend_from_slice(view.bytes()),
             }
         }
-        Ok(left.freeze())
+        Ok(output.freeze())
     }
 
-    /// What is left of a batch that loses records, perhaps nothing; `None` if it loses none.
-    fn rest(&self, view: &StoredView) -> Result<Option<Vec<u8>>, Damage> {
+    /// Returns the rewritten batch, an empty vector if no record survives, or `None` if the batch is unchanged.
+    fn compact_batch(&self, view: &StoredView) -> Result<Option<Vec<u8>>, Damage> {
         let header = view.header();
         if header.is_control() {
             return Ok(None);
@@ -158,13 +164,13 @@ impl Survivors {
         let mut all = Vec::new();
         for record in view.walk(&payload) {
             let record = record?;
-            all.push((view.place(&record)?, record.key.map(|key| self.last.hash(key)), record));
+            all.push((view.offset_and_timestamp(&record)?, record.key.map(|key| self.last.hash(key)), record));
         }
-        // Apart from reading them, as when keys are noted.
-        let stays = all.iter().map(|((offset, _), key, record)| self.has(*offset, *key, record.value.is_none()));
-        let stays: Vec<bool> = stays.collect();
+        // A separate loop for the lookups overlaps their cache misses, as in `LastOffsets::scan`.
+        let kept = all.iter().map(|((offset, _), key, record)| self.keeps(*offset, *key, record.value.is_none()));
+        let kept: Vec<bool> = kept.collect();
         let (mut records, mut count, mut latest) = (Vec::new(), 0, i64::MIN);
-        for ((_, timestamp), _, record) in all.iter().zip(&stays).filter_map(|(one, stays)| stays.then_some(one)) {
+        for ((_, timestamp), _, record) in all.iter().zip(&kept).filter_map(|(one, kept)| kept.then_some(one)) {
             records.extend_from_slice(record.whole);
             count += 1;
             latest = latest.max(timestamp.0);

@@ -1,21 +1,21 @@
-//! The 61 bytes before the records of a batch.
+//! The 61-byte header of a record batch.
 //!
-//! Base offset, length, leader epoch, magic and the CRC itself stand outside the CRC: a broker changes the first and the third
-//! without touching the rest. Everything from the attributes on is under it (CRC-32C).
+//! The CRC-32C covers everything from the attributes on. It excludes the base offset, length, leader epoch and magic,
+//! so a broker can set the base offset and leader epoch without recomputing it.
 
 use std::fmt;
 
 use crate::kafka::compress::{self, COMPRESSION_BITS, Compression, GZIP};
 
-/// How long a batch header is.
+/// The size of a batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;
-/// Base offset and length: what the length field does not count.
+/// The size of the base offset and length fields, which the length does not include.
 pub(super) const LENGTH_EXCLUDES: usize = 12;
-/// Where the CRC begins to cover.
+/// The position of the first byte that the CRC covers.
 pub(super) const CRC_FROM: usize = 21;
-/// Where a batch says how many bytes follow this field.
+/// The position of the length field.
 pub(super) const LENGTH_AT: usize = 8;
-/// Where the magic byte is, in every format of message there ever was.
+/// The position of the magic byte, which is the same in all message formats.
 pub(super) const MAGIC_AT: usize = 16;
 /// The producer id of a batch without one.
 pub const NO_PRODUCER: i64 = -1;
@@ -29,27 +29,27 @@ const TRANSACTIONAL_BIT: u16 = 1 << 4;
 const CONTROL_BIT: u16 = 1 << 5;
 const DELETE_HORIZON_BIT: u16 = 1 << 6;
 
-/// What is wrong with the bytes of a batch.
+/// The reason why a batch cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Damage {
-    /// They end before the batch does.
+    /// The batch is truncated.
     Short,
-    /// The length field cannot be true.
+    /// The length field is invalid.
     Length(i32),
-    /// Not a v2 batch.
+    /// The magic byte is not 2.
     Magic(i8),
-    /// The CRC-32C is another.
+    /// The CRC-32C does not match.
     Crc {
-        /// What the header says.
+        /// The CRC in the header.
         stated: u32,
-        /// What the bytes give.
+        /// The CRC computed from the bytes.
         actual: u32,
     },
-    /// No codec has this number.
+    /// The compression codec is unknown.
     Codec(u16),
-    /// A count, an offset or a delta of the header cannot be true.
+    /// A count, offset or delta in the header is invalid.
     Header(&'static str),
-    /// A record cannot be read.
+    /// A record is malformed.
     Record(&'static str),
     /// The payload cannot be decompressed.
     Compressed(compress::Error),
@@ -63,8 +63,8 @@ impl fmt::Display for Damage {
             Self::Magic(magic) => write!(f, "magic {magic} is not a v2 batch"),
             Self::Crc { stated, actual } => write!(f, "the CRC is {actual:08x}, the header says {stated:08x}"),
             Self::Codec(codec) => write!(f, "no compression has the number {codec}"),
-            Self::Header(what) => write!(f, "batch header: {what}"),
-            Self::Record(what) => write!(f, "record: {what}"),
+            Self::Header(reason) => write!(f, "batch header: {reason}"),
+            Self::Record(reason) => write!(f, "record: {reason}"),
             Self::Compressed(error) => write!(f, "payload: {error}"),
         }
     }
@@ -72,42 +72,45 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// The header of a v2 batch, its fields as on the wire.
+/// The header of a v2 batch, with its fields as they are on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The offset of the first record; 0 from a producer.
+    /// The offset of the first record. Producers send 0.
     pub base_offset: i64,
-    /// How many bytes follow the length field: 49 and the payload.
+    /// The number of bytes after the length field: 49 plus the payload size.
     pub batch_length: i32,
-    /// The term whose leader proposed the batch; -1 from a producer.
+    /// The Raft term in which the batch was proposed. Producers send -1.
     pub leader_epoch: i32,
     /// CRC-32C from the attributes to the end.
     pub crc: u32,
-    /// Compression, timestamp type, transactional, control, delete horizon.
+    /// Bits for the compression codec, timestamp type, transactional flag, control flag and delete horizon.
     pub attributes: u16,
-    /// The offset of the last record, less the base offset.
+    /// The offset of the last record, relative to the base offset.
     pub last_offset_delta: i32,
-    /// What timestamp deltas are added to, in ms.
+    /// The timestamp that the records' deltas are relative to, in ms.
     pub base_timestamp: i64,
     /// The largest timestamp of a record, in ms.
     pub max_timestamp: i64,
-    /// The producer id of an idempotent producer; else -1.
+    /// The producer id, or -1 if the producer is not idempotent.
     pub producer_id: i64,
-    /// The epoch of that producer id.
+    /// The producer epoch.
     pub producer_epoch: i16,
-    /// The sequence number of the first record, if idempotent; else -1.
+    /// The sequence number of the first record, or -1 if the producer is not idempotent.
     pub base_sequence: i32,
-    /// How many records there are.
+    /// The number of records.
     pub record_count: i32,
-    /// Decoded from the attributes.
+    /// The compression codec, decoded from the attributes.
     pub compression: Compression,
 }
 
 impl Header {
-    /// Reads the header at the start of `bytes`. Promises: magic 2, a known codec, a length that holds at least the header,
-    /// a count and a last offset that are not negative and do not overflow. Does not look at the records, nor at the CRC.
+    /// Parses the header at the start of `bytes`. It does not check the CRC or the records.
+    ///
+    /// # Errors
+    /// Unless the magic is 2, the codec is known, the length covers the header, and the record count and offsets are
+    /// non-negative and do not overflow.
     pub fn read(bytes: &[u8]) -> Result<Self, Damage> {
-        // The magic is looked at first: older formats have another header after it.
+        // Check the magic first, because older formats have a different header after it.
         let magic = *bytes.get(MAGIC_AT).ok_or(Damage::Short)?;
         if magic != 2 {
             return Err(Damage::Magic(i8::from_be_bytes([magic])));
@@ -144,7 +147,7 @@ impl Header {
         Ok(header)
     }
 
-    /// The header's bytes. Magic is 2.
+    /// Encodes the header with magic 2.
     pub fn write(&self) -> [u8; HEADER_BYTES] {
         let mut head = [0; HEADER_BYTES];
         head[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -163,18 +166,18 @@ impl Header {
         head
     }
 
-    /// Sets the CRC to what the other fields and `payload` give.
+    /// Computes the CRC from the other fields and `payload`.
     pub(super) fn seal(&mut self, payload: &[u8]) {
         self.crc = crc32c::crc32c_append(crc32c::crc32c(&self.write()[CRC_FROM..]), payload);
     }
 
-    /// Says that records' timestamps are the batch's largest, which is the broker's (Kafka: `LogAppendTime`).
+    /// Switches the batch to `LogAppendTime`, which gives every record the timestamp `at`.
     pub(super) fn set_log_append_time(&mut self, at: i64) {
         self.attributes |= LOG_APPEND_TIME_BIT;
         self.max_timestamp = at;
     }
 
-    /// Says that the records are compressed with gzip.
+    /// Sets the compression codec to gzip.
     pub(super) fn set_gzip(&mut self) {
         self.attributes = (self.attributes & !COMPRESSION_BITS) | GZIP;
         self.compression = Compression::Gzip;
@@ -184,7 +187,7 @@ impl Header {
         self.attributes |= TRANSACTIONAL_BIT;
     }
 
-    /// The whole batch's length in bytes.
+    /// Returns the size of the whole batch, in bytes.
     pub fn total_bytes(&self) -> usize {
         self.batch_length as usize + LENGTH_EXCLUDES
     }
@@ -194,17 +197,17 @@ impl Header {
         self.base_offset + i64::from(self.last_offset_delta)
     }
 
-    /// Whether records' timestamps are the batch's largest.
+    /// Whether the timestamp type is `LogAppendTime`, so that `max_timestamp` applies to every record.
     pub fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME_BIT != 0
     }
 
-    /// Whether it is part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether it is a transaction's marker, not data.
+    /// Whether this is a control batch, such as a transaction marker.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }

@@ -1,6 +1,6 @@
-//! The records inside a batch: varint-coded, deltas against the batch header.
+//! The records inside a batch, which use varints and store deltas relative to the batch header.
 //!
-//! Everything is bounded by the bytes left: a count or a length that promises more than there is, is damage.
+//! Every count and length is checked against the remaining bytes before it is used.
 
 use bytes::Bytes;
 
@@ -11,22 +11,22 @@ use crate::time::Timestamp;
 /// One record, as a consumer sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Its place in the partition.
+    /// The record's offset in the partition.
     pub offset: Offset,
-    /// In ms; the batch's if the broker stamped it.
+    /// The producer's timestamp, or the batch's with `LogAppendTime`.
     pub timestamp: Timestamp,
-    /// What compaction and partitioners look at.
+    /// The key, used for partitioning and compaction.
     pub key: Option<Bytes>,
-    /// The data; none is a tombstone in compacted topics.
+    /// The value. `None` is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
-    /// In the order the producer gave them; names may repeat. Bytes that are not UTF-8 are replaced in names.
+    /// The headers in the producer's order. Names may repeat, and invalid UTF-8 in a name is replaced.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
-/// One record as it lies in the payload. Reading it has walked all of it, its headers included.
+/// A record that borrows from the payload. All its fields, including the headers, have been validated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RawRecord<'a> {
-    /// None are defined.
+    /// Kafka defines no record attributes.
     pub(super) attributes: u8,
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
@@ -34,12 +34,12 @@ pub(super) struct RawRecord<'a> {
     pub(super) value: Option<&'a [u8]>,
     header_count: i32,
     headers: &'a [u8],
-    /// All of it, its length included.
+    /// The encoded record, including its length prefix.
     pub(super) whole: &'a [u8],
 }
 
 impl RawRecord<'_> {
-    /// The headers, sharing `payload`, of which this record is a part.
+    /// Decodes the headers. Their values share `payload`, which must contain this record.
     pub(super) fn headers(&self, payload: &Bytes) -> Vec<(String, Option<Bytes>)> {
         let mut reader = Reader(self.headers);
         let mut headers = Vec::new();
@@ -51,8 +51,8 @@ impl RawRecord<'_> {
     }
 }
 
-/// Walks the records of an uncompressed payload. Ends after `count` records or at the first damage; bytes that are left over
-/// are damage too.
+/// Iterates over the records of an uncompressed payload. Stops after `count` records or the first error. Trailing bytes
+/// are an error.
 pub(super) struct Records<'a> {
     reader: Reader<'a>,
     left: i32,
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
         i32::try_from(self.varlong()?).map_err(|_| Damage::Record("a varint is too large"))
     }
 
-    /// A length, or none if it is -1.
+    /// Reads length-prefixed bytes. A length of -1 is null.
     fn nullable(&mut self) -> Result<Option<&'a [u8]>, Damage> {
         match self.varint()? {
             -1 => Ok(None),
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
         let value = inner.nullable()?;
         let header_count = inner.varint()?;
         let headers = inner.0;
-        // A header takes two bytes at least.
+        // Each header takes at least two bytes.
         if usize::try_from(header_count).map_or(true, |count| count > headers.len() / 2) {
             return Err(Damage::Record("it can not have that many headers"));
         }

@@ -1,4 +1,5 @@
-//! Batches that have a place in a partition: made at apply, read from segments and from Fetch answers.
+//! Batches with assigned offsets. They are created when an entry is applied, and parsed from segments and Fetch
+//! responses.
 
 use bytes::Bytes;
 
@@ -14,7 +15,7 @@ pub(super) fn check_crc(header: &Header, batch: &[u8]) -> Result<(), Damage> {
     if actual == header.crc { Ok(()) } else { Err(Damage::Crc { stated: header.crc, actual }) }
 }
 
-/// A batch with its place, ready to be written and served: the header that was rebuilt, and the payload as it came.
+/// A batch with assigned offsets, ready to be written and served: a rewritten header and the unchanged payload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stored {
     /// The 61 bytes of the header.
@@ -25,9 +26,9 @@ pub struct Stored {
     pub base_offset: Offset,
     /// The offset of the last record.
     pub last_offset: Offset,
-    /// The term whose leader proposed it.
+    /// The Raft term in which the batch was proposed.
     pub leader_epoch: i32,
-    /// What timestamp deltas are added to.
+    /// The timestamp that the records' deltas are relative to.
     pub base_timestamp: Timestamp,
     /// The largest timestamp of a record.
     pub max_timestamp: Timestamp,
@@ -48,14 +49,14 @@ impl Stored {
         }
     }
 
-    /// How many bytes the whole batch has.
+    /// Returns the size of the whole batch, in bytes.
     #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> u64 {
         (self.head.len() + self.body.len()) as u64
     }
 }
 
-/// Whether [`views`] computes checksums.
+/// How much [`views`] verifies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Check {
     /// Headers only.
@@ -64,12 +65,12 @@ pub enum Check {
     Crc,
 }
 
-/// Reads batches that stand one after the other. A batch that is cut off at the end is damage ([`Damage::Short`]).
+/// Iterates over consecutive batches. A truncated last batch yields [`Damage::Short`].
 pub fn views(batches: Bytes, check: Check) -> Views {
     Views { rest: batches, check }
 }
 
-/// The iterator of [`views`]; ends after the first damage.
+/// The iterator that [`views`] returns. It stops after the first error.
 #[derive(Clone, Debug)]
 pub struct Views {
     rest: Bytes,
@@ -124,7 +125,7 @@ impl StoredView {
         &self.header
     }
 
-    /// The offset of the first record (of the first one ever, if compaction took it).
+    /// The base offset. Compaction may have removed the record at this offset.
     pub fn base_offset(&self) -> Offset {
         Offset(self.header.base_offset)
     }
@@ -134,7 +135,7 @@ impl StoredView {
         Offset(self.header.last_offset())
     }
 
-    /// The term whose leader proposed it.
+    /// The Raft term in which the batch was proposed.
     pub fn leader_epoch(&self) -> i32 {
         self.header.leader_epoch
     }
@@ -149,7 +150,7 @@ impl StoredView {
         (self.header.producer_id >= 0).then_some(ProducerId(self.header.producer_id))
     }
 
-    /// The same batch as it was when its place was given, cut in two.
+    /// Splits the batch into header and payload, without copying the payload.
     pub fn to_stored(&self) -> Stored {
         Stored::new(&self.header, self.bytes.slice(HEADER_BYTES..))
     }
@@ -169,8 +170,8 @@ impl StoredView {
         Records::new(payload, self.header.record_count)
     }
 
-    /// The place and time of one of its records.
-    pub(super) fn place(&self, record: &RawRecord<'_>) -> Result<(Offset, Timestamp), Damage> {
+    /// Returns the absolute offset and timestamp of one of the batch's records.
+    pub(super) fn offset_and_timestamp(&self, record: &RawRecord<'_>) -> Result<(Offset, Timestamp), Damage> {
         let offset = self.header.base_offset.checked_add(record.offset_delta.into());
         let offset = offset.ok_or(Damage::Record("its offset is out of range"))?;
         let timestamp = if self.header.is_log_append_time() {
@@ -182,17 +183,16 @@ impl StoredView {
         Ok((Offset(offset), Timestamp(timestamp)))
     }
 
-    /// All records, decompressing the payload if it is compressed (to at most [`DECOMPRESSED_BYTES_MAX`] bytes).
+    /// Decodes all records. A compressed payload may expand to at most [`DECOMPRESSED_BYTES_MAX`] bytes.
     ///
     /// # Errors
-    /// If the payload cannot be decompressed or a record cannot be read. Brokers do not look into compressed batches, so the fault
-    /// may be the producer's.
+    /// If the payload cannot be decompressed or a record is malformed.
     pub fn records(&self) -> Result<Vec<Record>, Damage> {
         let payload = self.payload()?;
         let mut records = Vec::new();
         for raw in self.walk(&payload) {
             let raw = raw?;
-            let (offset, timestamp) = self.place(&raw)?;
+            let (offset, timestamp) = self.offset_and_timestamp(&raw)?;
             records.push(Record {
                 offset,
                 timestamp,

@@ -1,4 +1,4 @@
-//! From bytes a producer sent to a batch that later code trusts.
+//! Validates the bytes that a producer sent, and turns them into a [`Batch`].
 
 use bytes::{Bytes, BytesMut};
 
@@ -6,25 +6,25 @@ use super::header::{Damage, HEADER_BYTES, Header, LENGTH_AT, MAGIC_AT, NO_PRODUC
 use super::record::{RawRecord, Records};
 use super::stored::Stored;
 use crate::id::{Offset, ProducerId};
-use crate::kafka::compress::{Compression, unfold};
+use crate::kafka::compress::{Compression, decompress_strict};
 use crate::kafka::errors::ErrorCode;
 use crate::limits::DECOMPRESSED_BYTES_MAX;
 use crate::time::Timestamp;
 
-/// One v2 batch without a place in a log yet.
+/// A v2 batch that has not been assigned offsets yet.
 ///
-/// - The header was parsed, and its length is the length of the bytes.
-/// - `last_offset_delta + 1 == record_count`, which is above zero.
-/// - The CRC fits, unless it was never looked at ([`Batch::parse`]).
+/// - The header is valid, and its length matches the bytes.
+/// - `record_count` is positive and equals `last_offset_delta + 1`.
+/// - The CRC is correct, unless the batch came from [`Batch::parse`], which does not check it.
 ///
-/// Two are equal if their bytes are: the rest follows from those, or was not looked at.
+/// Batches are equal if their bytes are equal.
 #[derive(Clone, Eq, Debug)]
 pub struct Batch {
     header: Header,
     bytes: Bytes,
-    /// The smallest timestamp of its records that have one; the largest possible if none has, or if the records were not read.
+    /// The smallest record timestamp. `i64::MAX` if no record has one, or if the records were not read.
     earliest: i64,
-    /// Whether a record has no key, as far as they were read.
+    /// Whether a record has no key. False if the records were not read.
     lacks_keys: bool,
 }
 
@@ -34,44 +34,47 @@ impl PartialEq for Batch {
     }
 }
 
-/// What walking the records of a batch shows.
-struct Walked {
-    /// The smallest of the records that have one.
+struct RecordSummary {
+    /// Ignores records without a timestamp.
     earliest: i64,
     latest: i64,
     lacks_keys: bool,
 }
 
-/// Checks what a client wants appended to one partition.
+/// Validates the records that a Produce request carries for one partition.
 ///
-/// The records of an uncompressed batch are walked, and the largest timestamp is set right if the client left it unset or wrong.
-/// So are those of a compressed batch, decompressed up to [`DECOMPRESSED_BYTES_MAX`] bytes: otherwise every consumer would run
-/// into a batch that is unreadable or lies about its records. The batch is kept as it was sent.
+/// Every record is parsed, so that a malformed batch cannot block the partition's consumers. A compressed batch is
+/// decompressed for this, up to [`DECOMPRESSED_BYTES_MAX`] bytes, but its payload is stored as it was sent. A missing
+/// or wrong maximum timestamp in the header is corrected.
 ///
 /// # Errors
-/// The code a Kafka broker answers: `InvalidRecord` for no batch at all, `CorruptMessage` for an impossible length or a wrong
-/// CRC; `UnsupportedForMessageFormat` for magic 0 and 1; `UnsupportedCompressionType` for an unknown codec; `InvalidTimestamp` if
-/// the client claims the broker's timestamp; `InvalidRecord` for everything else, a second batch included.
+/// The error code that a Kafka broker would return:
+///
+/// - `CorruptMessage` for an invalid length or CRC.
+/// - `UnsupportedForMessageFormat` for magic 0 and 1.
+/// - `UnsupportedCompressionType` for an unknown codec.
+/// - `InvalidTimestamp` if the client set `LogAppendTime`.
+/// - `InvalidRecord` for everything else, including no batch or more than one.
 pub fn validate(records: Option<Bytes>) -> Result<Batch, ErrorCode> {
     let bytes = records.ok_or(ErrorCode::InvalidRecord)?;
-    begins(&bytes)?;
+    check_prefix(&bytes)?;
     let header = Header::read(&bytes).map_err(|damage| error_of(&damage))?;
-    // KIP-98: from Produce 3 on exactly one batch for each partition.
+    // From Produce version 3, each partition has exactly one batch (KIP-98).
     if header.total_bytes() < bytes.len() {
         return Err(ErrorCode::InvalidRecord);
     }
     let batch = Batch { header, bytes, earliest: i64::MAX, lacks_keys: false };
     batch.check_crc().map_err(|damage| error_of(&damage))?;
     batch.check_client_header()?;
-    let walked = match header.compression {
-        Compression::None => walk(&header, batch.payload()),
+    let summary = match header.compression {
+        Compression::None => check_records(&header, batch.payload()),
         codec @ (Compression::Gzip | Compression::Snappy | Compression::Lz4 | Compression::Zstd) => {
-            let payload = unfold(codec, batch.payload(), DECOMPRESSED_BYTES_MAX)
+            let payload = decompress_strict(codec, batch.payload(), DECOMPRESSED_BYTES_MAX)
                 .map_err(|error| error_of(&Damage::Compressed(error)))?;
-            walk(&header, &payload)
+            check_records(&header, &payload)
         }
     };
-    let Walked { earliest, latest, lacks_keys } = walked.map_err(|damage| error_of(&damage))?;
+    let RecordSummary { earliest, latest, lacks_keys } = summary.map_err(|damage| error_of(&damage))?;
     let batch = Batch { earliest, lacks_keys, ..batch };
     if latest == header.max_timestamp {
         Ok(batch)
@@ -80,10 +83,10 @@ pub fn validate(records: Option<Bytes>) -> Result<Batch, ErrorCode> {
     }
 }
 
-/// Whether there is a batch of the current format at all. Looks as Kafka's `ByteBufferLogInputStream` does, and in its order: at the
-/// length, which is that of something; at the magic; then whether there is so much.
-fn begins(bytes: &[u8]) -> Result<(), ErrorCode> {
-    /// The least that a batch of any format claims behind its offset and length.
+/// Checks that `bytes` starts with a complete v2 batch. To return the same errors as Kafka, it follows the order of
+/// `ByteBufferLogInputStream`: the length field, the magic, then the available bytes.
+fn check_prefix(bytes: &[u8]) -> Result<(), ErrorCode> {
+    /// The smallest valid length field in any message format.
     const BATCH_LENGTH_MIN: i32 = 14;
     let Some(length) = bytes.get(LENGTH_AT..).and_then(|rest| rest.first_chunk()) else {
         return Err(ErrorCode::InvalidRecord);
@@ -92,10 +95,10 @@ fn begins(bytes: &[u8]) -> Result<(), ErrorCode> {
     if length < BATCH_LENGTH_MIN {
         return Err(ErrorCode::CorruptMessage);
     }
-    let there = bytes.len() - LENGTH_AT - 4 >= length.unsigned_abs() as usize;
+    let complete = bytes.len() - LENGTH_AT - 4 >= length.unsigned_abs() as usize;
     match bytes.get(MAGIC_AT) {
-        Some(0 | 1) if there => Err(ErrorCode::UnsupportedForMessageFormat),
-        Some(2) if there => Ok(()),
+        Some(0 | 1) if complete => Err(ErrorCode::UnsupportedForMessageFormat),
+        Some(2) if complete => Ok(()),
         Some(0..=2) | None => Err(ErrorCode::InvalidRecord),
         Some(_) => Err(ErrorCode::CorruptMessage),
     }
@@ -109,12 +112,11 @@ fn error_of(damage: &Damage) -> ErrorCode {
     }
 }
 
-/// kafka-python reads the attributes of a record as a varint: beyond this, everything behind them would be something else to it.
+/// kafka-python reads the record attributes as a varint, so it would misparse a record with a larger value.
 const ATTRIBUTES_MAX: u8 = 127;
 
-/// Walks every record.
-fn walk(header: &Header, payload: &[u8]) -> Result<Walked, Damage> {
-    let mut walked = Walked { earliest: i64::MAX, latest: i64::MIN, lacks_keys: false };
+fn check_records(header: &Header, payload: &[u8]) -> Result<RecordSummary, Damage> {
+    let mut summary = RecordSummary { earliest: i64::MAX, latest: i64::MIN, lacks_keys: false };
     for (expected_delta, record) in (0..).zip(Records::new(payload, header.record_count)) {
         let record = record?;
         if record.attributes > ATTRIBUTES_MAX {
@@ -127,21 +129,21 @@ fn walk(header: &Header, payload: &[u8]) -> Result<Walked, Damage> {
             .base_timestamp
             .checked_add(record.timestamp_delta)
             .ok_or(Damage::Record("its timestamp is out of range"))?;
-        walked.latest = walked.latest.max(timestamp);
+        summary.latest = summary.latest.max(timestamp);
         if timestamp != NO_TIMESTAMP {
-            walked.earliest = walked.earliest.min(timestamp);
+            summary.earliest = summary.earliest.min(timestamp);
         }
-        walked.lacks_keys |= record.key.is_none();
+        summary.lacks_keys |= record.key.is_none();
     }
-    Ok(walked)
+    Ok(summary)
 }
 
 impl Batch {
-    /// Reads one batch that was validated before it was proposed. Only the header is looked at: entries of the replicated log
-    /// are under checksums of their own.
+    /// Parses a batch that was validated before it was proposed. Only the header is checked, because Raft entries have
+    /// their own checksums.
     ///
     /// # Errors
-    /// If the bytes are not exactly one batch, or its counts do not fit.
+    /// If the bytes are not exactly one batch, or the record count does not match the last offset delta.
     pub fn parse(bytes: Bytes) -> Result<Self, Damage> {
         let header = Header::read(&bytes)?;
         if header.total_bytes() != bytes.len() {
@@ -167,13 +169,13 @@ impl Batch {
         if header.is_log_append_time() {
             return Err(ErrorCode::InvalidTimestamp);
         }
-        // Idempotent means all three (KIP-98); a transaction is idempotent.
+        // An idempotent batch needs all three fields (KIP-98), and a transactional batch must be idempotent.
         let idempotent = header.producer_id >= 0 && header.producer_epoch >= 0 && header.base_sequence >= 0;
         let anonymous = header.producer_id == NO_PRODUCER && !header.is_transactional();
         if idempotent || anonymous { Ok(()) } else { Err(ErrorCode::InvalidRecord) }
     }
 
-    /// The same records under another header: the CRC is computed anew and the bytes are copied.
+    /// Copies the batch with a new header and recomputes the CRC.
     fn rebuilt(&self, mut header: Header) -> Self {
         header.seal(self.payload());
         let mut bytes = BytesMut::with_capacity(self.bytes.len());
@@ -182,22 +184,23 @@ impl Batch {
         Self { header, bytes: bytes.freeze(), ..*self }
     }
 
-    /// The batch stamped with the broker's time: what a topic with `message.timestamp.type=LogAppendTime` keeps. Its readers
-    /// ignore the records' own timestamps.
+    /// Returns a copy with the broker's timestamp, for a topic with `message.timestamp.type=LogAppendTime`. Consumers
+    /// then ignore the records' own timestamps.
     pub fn with_log_append_time(&self, at: Timestamp) -> Self {
         let mut header = self.header;
         header.set_log_append_time(at.0);
         self.rebuilt(header)
     }
 
-    /// The same records with another base sequence: for a simulated producer that skips sequence numbers.
+    /// Returns a copy with another base sequence. The simulator uses this to skip sequence numbers.
     pub fn with_base_sequence(&self, base_sequence: i32) -> Self {
         self.rebuilt(Header { base_sequence, ..self.header })
     }
 
-    /// Gives the batch its place: the header is rebuilt beside the shared payload. The CRC covers neither field.
+    /// Assigns the base offset and leader epoch. The CRC covers neither, so the payload is shared and not copied.
     ///
-    /// Panics if the offsets leave the range of an `i64` or `base` is negative.
+    /// # Panics
+    /// If `base` is negative or the last offset overflows an `i64`.
     pub fn assign(&self, base: Offset, leader_epoch: i32) -> Stored {
         let header = Header { base_offset: base.0, leader_epoch, ..self.header };
         Stored::new(&header, self.bytes.slice(HEADER_BYTES..))
@@ -212,7 +215,7 @@ impl Batch {
         self.bytes.clone()
     }
 
-    /// How many bytes the whole batch has.
+    /// Returns the size of the whole batch, in bytes.
     #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
         self.bytes.len()
@@ -228,27 +231,27 @@ impl Batch {
         (self.header.producer_id >= 0).then_some(ProducerId(self.header.producer_id))
     }
 
-    /// The epoch of the producer id; meaningless without one.
+    /// The producer epoch. Meaningless without a producer id.
     pub fn producer_epoch(&self) -> i16 {
         self.header.producer_epoch
     }
 
-    /// The sequence number of the first record; meaningless without an id.
+    /// The sequence number of the first record. Meaningless without a producer id.
     pub fn base_sequence(&self) -> i32 {
         self.header.base_sequence
     }
 
-    /// The sequence number of the last record, which follows 2^31-1 with 0; meaningless without an id.
+    /// The sequence number of the last record, wrapping from 2^31-1 to 0. Meaningless without a producer id.
     pub fn last_sequence(&self) -> i32 {
         self.header.base_sequence.wrapping_add(self.header.last_offset_delta) & i32::MAX
     }
 
-    /// Whether it is part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.header.is_transactional()
     }
 
-    /// How many records there are; above zero.
+    /// The number of records, which is at least 1.
     pub fn record_count(&self) -> i32 {
         self.header.record_count
     }
@@ -258,7 +261,7 @@ impl Batch {
         self.header.last_offset_delta
     }
 
-    /// What timestamp deltas are added to.
+    /// The timestamp that the records' deltas are relative to.
     pub fn base_timestamp(&self) -> Timestamp {
         Timestamp(self.header.base_timestamp)
     }
@@ -268,19 +271,23 @@ impl Batch {
         Timestamp(self.header.max_timestamp)
     }
 
-    /// The smallest and the largest timestamp of records as their producer gave them, those without one (-1) left out: the first
-    /// is above the second if all are. Of a batch that was [`validate`]d; otherwise nothing is known of the smallest.
+    /// Returns the smallest and largest producer timestamp, ignoring records that have none (-1).
+    ///
+    /// If no record has one, the first value is greater than the second. The smallest is known only for a batch
+    /// returned by [`validate`].
     pub fn timestamp_range(&self) -> (Timestamp, Timestamp) {
         (Timestamp(self.earliest), Timestamp(self.header.max_timestamp))
     }
 
-    /// The records with a timestamp before `first` or after `last`, each by its place in the batch: at most `count_max`, and none
-    /// at all if a compressed payload decompresses to more than `unfolded_bytes_max`. Costs a walk over the records.
+    /// Returns the index and timestamp of up to `count_max` records whose timestamp is outside `first..=last`.
+    ///
+    /// This parses the records. It returns nothing if a compressed payload expands to more than
+    /// `decompressed_bytes_max`.
     pub fn records_outside(
         &self,
         first: Timestamp,
         last: Timestamp,
-        unfolded_bytes_max: usize,
+        decompressed_bytes_max: usize,
         count_max: usize,
     ) -> Vec<(i32, Timestamp)> {
         let timestamp = |record: &RawRecord<'_>| self.header.base_timestamp.saturating_add(record.timestamp_delta);
@@ -289,42 +296,42 @@ impl Batch {
                 .filter(|time| *time != NO_TIMESTAMP && !(first.0..=last.0).contains(time))
                 .map(Timestamp)
         };
-        self.records_with(outside, unfolded_bytes_max, count_max)
+        self.records_with(outside, decompressed_bytes_max, count_max)
     }
 
-    /// Whether one of its records has no key. Of a batch that was [`validate`]d; otherwise nothing is known of that.
+    /// Whether a record has no key. Known only for a batch returned by [`validate`].
     pub fn lacks_keys(&self) -> bool {
         self.lacks_keys
     }
 
-    /// The records without a key, each by its place in the batch, within the limits of [`Self::records_outside`].
-    pub fn records_without_key(&self, unfolded_bytes_max: usize, count_max: usize) -> Vec<i32> {
+    /// Returns the indexes of the records without a key, with the same limits as [`Self::records_outside`].
+    pub fn records_without_key(&self, decompressed_bytes_max: usize, count_max: usize) -> Vec<i32> {
         let keyless = |record: &RawRecord<'_>| record.key.is_none().then_some(());
-        self.records_with(keyless, unfolded_bytes_max, count_max).into_iter().map(|(at, ())| at).collect()
+        self.records_with(keyless, decompressed_bytes_max, count_max).into_iter().map(|(at, ())| at).collect()
     }
 
-    /// The records of which `judge` says something, each by its place in the batch.
+    /// Returns the index and result of each record for which `select` returns `Some`.
     fn records_with<T>(
         &self,
-        judge: impl Fn(&RawRecord<'_>) -> Option<T>,
-        unfolded_bytes_max: usize,
+        select: impl Fn(&RawRecord<'_>) -> Option<T>,
+        decompressed_bytes_max: usize,
         count_max: usize,
     ) -> Vec<(i32, T)> {
-        let unfolded = match self.header.compression {
+        let decompressed = match self.header.compression {
             Compression::None => Vec::new(),
             codec @ (Compression::Gzip | Compression::Snappy | Compression::Lz4 | Compression::Zstd) => {
-                match unfold(codec, self.payload(), unfolded_bytes_max) {
+                match decompress_strict(codec, self.payload(), decompressed_bytes_max) {
                     Ok(payload) => payload,
                     Err(_) => return Vec::new(),
                 }
             }
         };
-        let payload = if self.header.compression == Compression::None { self.payload() } else { &unfolded };
+        let payload = if self.header.compression == Compression::None { self.payload() } else { &decompressed };
         let records = Records::new(payload, self.header.record_count).map_while(Result::ok);
-        (0..).zip(records).filter_map(|(at, record)| Some((at, judge(&record)?))).take(count_max).collect()
+        (0..).zip(records).filter_map(|(at, record)| Some((at, select(&record)?))).take(count_max).collect()
     }
 
-    /// How the records are compressed.
+    /// The compression codec.
     pub fn compression(&self) -> Compression {
         self.header.compression
     }

@@ -1,7 +1,4 @@
-//! Reading a message from a frame.
-//!
-//! Promises that nothing outside the frame is touched, and that lists take no more memory than the frame's budget. Does not know
-//! which fields a message has.
+//! Decodes a message from a frame, with bounds checks and a memory budget for arrays.
 
 use std::ops::Range;
 
@@ -9,11 +6,11 @@ use bytes::Bytes;
 
 use super::{Flaw, Wire};
 
-/// How many times its own size a frame may take in memory as array elements, over [`UNFOLDING_BYTES_FREE`]. The tightest honest
-/// messages, lists of topics with names of a few letters, need ten.
-const UNFOLDING_MAX: usize = 16;
-/// What array elements may take in memory however small the frame.
-const UNFOLDING_BYTES_FREE: usize = 64 * 1024;
+/// The array memory allowed per byte of the frame, in addition to [`BUDGET_BYTES_MIN`]. The densest legitimate
+/// messages, lists of very short topic names, need a factor of ten.
+const EXPANSION_MAX: usize = 16;
+/// The array memory allowed for a frame of any size.
+const BUDGET_BYTES_MIN: usize = 64 * 1024;
 
 /// Reads one message from a frame.
 pub struct Reader {
@@ -27,10 +24,10 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader of a message of this version; `flexible` ones have compact lengths and tagged fields.
+    /// Creates a reader for this version. `flexible` versions have compact lengths and tagged fields.
     pub fn new(frame: Bytes, version: i16, flexible: bool) -> Self {
         let end = frame.len();
-        let budget = end.saturating_mul(UNFOLDING_MAX).saturating_add(UNFOLDING_BYTES_FREE);
+        let budget = end.saturating_mul(EXPANSION_MAX).saturating_add(BUDGET_BYTES_MIN);
         Self { frame, at: 0, end, version, flexible, budget }
     }
 
@@ -39,7 +36,7 @@ impl Reader {
         self.version
     }
 
-    /// Changes the version, once the header has told it.
+    /// Sets the version after it has been read from the header.
     pub fn set_version(&mut self, version: i16, flexible: bool) {
         self.version = version;
         self.flexible = flexible;
@@ -58,13 +55,13 @@ impl Reader {
         if nullable { self.get() } else { self.get().map(Some) }
     }
 
-    /// Reads a value if the version has it, else gives the default.
+    /// Reads a value if `present`, and otherwise returns `default`.
     pub fn get_if<T: Wire>(&mut self, present: bool, default: T) -> Result<T, Flaw> {
         if present { self.get() } else { Ok(default) }
     }
 
-    /// Ends a struct: in flexible versions reads its tagged fields. The closure reads those it knows, says whether it knew,
-    /// and unknown ones are skipped by their size.
+    /// Reads the tagged fields that end a struct in flexible versions. `known` reads a field and returns true, or
+    /// returns false to skip it.
     pub fn tags(&mut self, mut known: impl FnMut(u32, &mut Self) -> Result<bool, Flaw>) -> Result<(), Flaw> {
         if !self.flexible {
             return Ok(());
@@ -91,7 +88,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Ends a struct of which we know no tagged fields.
+    /// Skips the tagged fields that end a struct.
     pub fn no_tags(&mut self) -> Result<(), Flaw> {
         self.tags(|_, _| Ok(false))
     }
@@ -101,7 +98,7 @@ impl Reader {
         if self.at == self.end { Ok(()) } else { Err(Flaw::Trailing) }
     }
 
-    /// The integer that comes next, left in place.
+    /// Returns the next `i16` without consuming it.
     pub fn peek_i16(&self) -> Option<i16> {
         self.frame[self.at..self.end].first_chunk().copied().map(i16::from_be_bytes)
     }
@@ -143,7 +140,7 @@ impl Reader {
         Err(Flaw::Varint)
     }
 
-    /// A length or count; `None` is null. In versions that are not flexible it is an `L`, and -1 is null.
+    /// Reads a length or count, or `None` for null. Non-flexible versions encode it as an `L`, with -1 for null.
     pub(super) fn length<L: Wire + Into<i32>>(&mut self) -> Result<Option<usize>, Flaw> {
         if self.flexible {
             return Ok(self.uvarint()?.checked_sub(1).map(|length| length as usize));
@@ -166,9 +163,9 @@ impl Reader {
         Ok(self.frame.slice(range))
     }
 
-    /// An empty list with room for `count` elements, taken from the budget. Every element takes a byte at least, so a count above
-    /// the bytes left is refused, too.
-    pub(super) fn room<T>(&mut self, count: usize) -> Result<Vec<T>, Flaw> {
+    /// Allocates a vector for `count` elements and charges it to the budget. Each element takes at least one byte, so a
+    /// count above the remaining bytes is rejected too.
+    pub(super) fn allocate<T>(&mut self, count: usize) -> Result<Vec<T>, Flaw> {
         let cost = count.checked_mul(size_of::<T>()).filter(|cost| count <= self.left() && *cost <= self.budget);
         self.budget -= cost.ok_or(Flaw::Count(u32::try_from(count).unwrap_or(u32::MAX)))?;
         Ok(Vec::with_capacity(count))

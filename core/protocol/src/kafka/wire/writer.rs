@@ -1,23 +1,21 @@
-//! Writing a message into chunks, around the slices that it shares.
-//!
-//! Promises that slices go out uncopied and in their place, and that the frame's length is that of what follows. Does not know
-//! which fields a message has.
+//! Encodes a message as a list of buffers, so that record data is shared and not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Wire;
 
-/// Writes one message: small things into chunks of its own, records as the slices they are.
+/// Writes one message. Small fields are copied into the writer's buffers, and records remain shared slices.
 pub struct Writer {
     version: i16,
     flexible: bool,
-    /// What was closed by a slice: own chunks and slices in order, but for the first own chunk, whose length is patched late.
+    /// The first buffer, once a shared slice follows it. It stays mutable so that the frame length can be filled in.
+    /// The output is `head`, then `done`, then `open`.
     head: Option<BytesMut>,
     done: Vec<Bytes>,
     open: BytesMut,
 }
 
-/// The tagged fields of one struct, gathered before their number is known.
+/// The tagged fields of one struct. They are buffered because their count is written first.
 pub struct Tags {
     version: i16,
     count: u32,
@@ -25,7 +23,7 @@ pub struct Tags {
 }
 
 impl Writer {
-    /// A writer of messages of this version; `flexible` ones have compact lengths and tagged fields.
+    /// Creates a writer for this version. `flexible` versions have compact lengths and tagged fields.
     pub fn new(version: i16, flexible: bool) -> Self {
         Self { version, flexible, head: None, done: Vec::new(), open: BytesMut::new() }
     }
@@ -40,7 +38,7 @@ impl Writer {
         self.flexible
     }
 
-    /// Changes between the header's and the body's way of writing.
+    /// Switches the encoding, which can differ between the header and the body.
     pub fn set_flexible(&mut self, flexible: bool) {
         self.flexible = flexible;
     }
@@ -50,7 +48,7 @@ impl Writer {
         value.write(self);
     }
 
-    /// Appends a value that may be null if `nullable`; else null is written as empty.
+    /// Appends an optional value. Unless `nullable` is set, `None` is written as an empty value.
     pub fn put_nullable<T: Wire + Default>(&mut self, nullable: bool, value: &Option<T>)
     where
         Option<T>: Wire,
@@ -61,7 +59,7 @@ impl Writer {
         }
     }
 
-    /// Ends a struct: in flexible versions its tagged fields follow, in the order the closure adds them.
+    /// Writes the tagged fields that end a struct in flexible versions, in the order that `add` adds them.
     pub fn tags(&mut self, add: impl FnOnce(&mut Tags)) {
         if self.flexible {
             let mut tags = Tags { version: self.version, count: 0, bytes: BytesMut::new() };
@@ -81,7 +79,8 @@ impl Writer {
         self.open.extend_from_slice(bytes);
     }
 
-    /// Appends a length or count; `None` is null. Strings of versions that are not flexible have lengths of their own.
+    /// Appends a length or count, or null for `None`. Not for strings in non-flexible versions, which have a 16-bit
+    /// length.
     pub(super) fn length(&mut self, length: Option<usize>) {
         let length = length.map(|length| i32::try_from(length).expect("no message holds 2 GiB"));
         if self.flexible {
@@ -105,14 +104,14 @@ impl Writer {
         self.done.push(slice.clone());
     }
 
-    /// Leaves room for the length of the frame, which [`Writer::into_frame`] fills in. To be called first.
+    /// Reserves the length prefix that [`Writer::into_frame`] fills in. Must be called before anything is written.
     pub fn begin_frame(&mut self) {
         assert!(self.head.is_none() && self.open.is_empty(), "the length of a frame comes first");
         self.open.reserve(256);
         self.open.put_i32(0);
     }
 
-    /// What was written, where no frame is around it.
+    /// Returns the output as one buffer. Use this for data that is not a frame.
     pub fn into_bytes(mut self) -> Bytes {
         let mut bytes = self.head.take().unwrap_or_default();
         self.done.iter().for_each(|chunk| bytes.put_slice(chunk));
@@ -120,7 +119,7 @@ impl Writer {
         bytes.freeze()
     }
 
-    /// The frame: its length and everything written, in chunks.
+    /// Fills in the length prefix and returns the frame's buffers.
     pub fn into_frame(mut self) -> Vec<Bytes> {
         let (mut head, tail) = match self.head.take() {
             None => (self.open, BytesMut::new()),
@@ -140,7 +139,8 @@ impl Writer {
 }
 
 impl Tags {
-    /// Adds a tagged field; tags ascend. Kafka leaves out those that hold their default, and so must the caller.
+    /// Adds a tagged field. The caller must add tags in ascending order, and omit fields that have their default value,
+    /// as Kafka does.
     pub fn put<T: Wire>(&mut self, tag: u32, value: &T) {
         let mut field = Writer::new(self.version, true);
         field.put(value);
