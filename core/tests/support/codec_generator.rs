@@ -1,16 +1,16 @@
-//! Turns `core/protocol/src/kafka/schema.txt` into Rust: the message types with their reading and writing, the list of APIs, and the
-//! drawing of random messages for tests. Promises the same bytes for the same schema, in the form rustfmt leaves alone.
+//! Generates Rust code from `core/protocol/src/kafka/schema.txt`: the message types with their codecs, the list of
+//! APIs, and random message generators for tests. The output depends only on the schema.
 //!
-//! Run by `cargo run -p tidelog-core --example generate_codec`, and checked by `codec_generated_is_current.rs`.
+//! Run it with `cargo run -p tidelog-core --example generate_codec`. `protocol/generated_code_is_current.rs` checks
+//! that the committed files match.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// Where generated files and their schema are, from the directory of the crate.
+/// The path of the schema, relative to the crate directory.
 pub(crate) const SCHEMA: &str = "protocol/src/kafka/schema.txt";
 
-const NOTE: &str =
-    "Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.";
+const NOTE: &str = "Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.";
 
 /// An inclusive range of versions.
 type Versions = (i16, i16);
@@ -41,7 +41,7 @@ struct Field {
     doc: String,
 }
 
-/// The files made of a schema: paths from the directory of the crate, and texts.
+/// Returns the path and contents of each generated file. Paths are relative to the crate directory.
 pub(crate) fn generate(schema: &str) -> Vec<(String, String)> {
     let apis = parse(schema);
     let mut files = vec![
@@ -55,15 +55,15 @@ pub(crate) fn generate(schema: &str) -> Vec<(String, String)> {
     files
 }
 
-// Reading the schema.
+// Schema parsing.
 
 fn parse(schema: &str) -> Vec<Api> {
     let mut apis: Vec<Api> = Vec::new();
     for line in schema.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let (facts, doc) = line.split_once(" ; ").unwrap_or((line, ""));
-        let words: Vec<&str> = facts.split_whitespace().collect();
+        let (attributes, doc) = line.split_once(" ; ").unwrap_or((line, ""));
+        let words: Vec<&str> = attributes.split_whitespace().collect();
         match words.as_slice() {
-            ["api", name, facts @ ..] => apis.push(api(name, facts)),
+            ["api", name, attributes @ ..] => apis.push(api(name, attributes)),
             ["struct", name] => {
                 let api = apis.last_mut().expect("a struct belongs to an api");
                 api.structs.push(Struct { name: (*name).to_owned(), doc: doc.to_owned(), fields: Vec::new() });
@@ -73,9 +73,9 @@ fn parse(schema: &str) -> Vec<Api> {
                     name: (*name).to_owned(),
                     kind: (*kind).to_owned(),
                     present: versions(present),
-                    nullable: given(null).map(versions),
-                    tag: given(tag).map(|tag| tag.parse().expect("a tag is a number")),
-                    default: given(default).map(str::to_owned),
+                    nullable: optional(null).map(versions),
+                    tag: optional(tag).map(|tag| tag.parse().expect("a tag is a number")),
+                    default: optional(default).map(str::to_owned),
                     doc: doc.to_owned(),
                 };
                 let owner =
@@ -86,42 +86,42 @@ fn parse(schema: &str) -> Vec<Api> {
                 );
                 owner.fields.push(field);
             }
-            _ => panic!("not a line of a schema: {line}"),
+            _ => panic!("invalid schema line: {line}"),
         }
     }
     apis
 }
 
-fn api(name: &str, facts: &[&str]) -> Api {
-    let fact = |key: &str| {
-        let found = facts.iter().find_map(|fact| fact.strip_prefix(key)?.strip_prefix('='));
+fn api(name: &str, attributes: &[&str]) -> Api {
+    let attribute = |key: &str| {
+        let found = attributes.iter().find_map(|attribute| attribute.strip_prefix(key)?.strip_prefix('='));
         found.unwrap_or_else(|| panic!("api {name} lacks {key}"))
     };
     Api {
         name: name.to_owned(),
-        key: fact("key").parse().expect("a key is a number"),
-        advertised: versions(fact("advertised")),
-        served: versions(fact("served")),
-        flexible: fact("flexible").parse().expect("a version is a number"),
+        key: attribute("key").parse().expect("a key is a number"),
+        advertised: versions(attribute("advertised")),
+        served: versions(attribute("served")),
+        flexible: attribute("flexible").parse().expect("a version is a number"),
         structs: Vec::new(),
     }
 }
 
-fn given(word: &str) -> Option<&str> {
+fn optional(word: &str) -> Option<&str> {
     (word != "-").then_some(word)
 }
 
 fn versions(word: &str) -> Versions {
-    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("not a range of versions: {word}"));
+    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("invalid version range: {word}"));
     match (word, word.strip_suffix('+'), word.split_once('-')) {
         ("*", _, _) => ALL,
         (_, Some(from), _) => (number(from), i16::MAX),
         (_, None, Some((from, to))) => (number(from), number(to)),
-        (_, None, None) => panic!("not a range of versions: {word}"),
+        (_, None, None) => panic!("invalid version range: {word}"),
     }
 }
 
-// Facts about a field.
+// Field properties.
 
 impl Field {
     fn element(&self) -> Option<&str> {
@@ -154,7 +154,7 @@ impl Field {
     }
 
     /// An expression that is true if the field does not hold its default.
-    fn set(&self) -> String {
+    fn is_set(&self) -> String {
         let (name, default) = (&self.name, self.default_value());
         match default.as_str() {
             "None" => format!("self.{name}.is_some()"),
@@ -164,11 +164,12 @@ impl Field {
         }
     }
 
-    /// The condition on `v` for null to be legal, where it is not legal in all versions that have the field.
+    /// Returns the condition on `v` under which the field is nullable, unless it is nullable in all or none of its
+    /// versions.
     fn sometimes_null(&self, served: Versions) -> Option<String> {
         let nullable = self.nullable.filter(|nullable| *nullable != self.present)?;
         let condition = condition(nullable, served)?;
-        assert!(self.tag.is_none(), "a tagged field that may be null in some versions: {}", self.name);
+        assert!(self.tag.is_none(), "tagged field {} must be nullable in all or none of its versions", self.name);
         Some(condition)
     }
 }
@@ -183,7 +184,7 @@ fn scalar(kind: &str) -> &str {
     }
 }
 
-/// The condition on `v` for it to be in the range, if any version served is not.
+/// Returns the condition for `v` to be in `range`, or `None` if that holds for every served version.
 fn condition(range: Versions, served: Versions) -> Option<String> {
     match (range.0 > served.0, range.1 < served.1) {
         (false, false) => None,
@@ -204,7 +205,7 @@ fn snake(name: &str) -> String {
     snake
 }
 
-fn described(range: Versions, served: Versions) -> String {
+fn version_note(range: Versions, served: Versions) -> String {
     match (range.0 > served.0, range.1 < served.1) {
         (false, false) => String::new(),
         (true, false) => format!(" From version {}.", range.0),
@@ -213,15 +214,15 @@ fn described(range: Versions, served: Versions) -> String {
     }
 }
 
-// Writing the messages.
+// Message types.
 
 macro_rules! line {
-    ($out:expr $(, $($arg:tt)*)?) => { writeln!($out $(, $($arg)*)?).expect("a string takes anything") };
+    ($out:expr $(, $($arg:tt)*)?) => { writeln!($out $(, $($arg)*)?).expect("writing to a String cannot fail") };
 }
 
 fn message_file(api: &Api) -> String {
     let out = &mut String::new();
-    line!(out, "//! {}: the request, the answer, and what they hold.", api.name);
+    line!(out, "//! The {} request and response, and their nested types.", api.name);
     line!(out, "//!");
     line!(out, "//! {NOTE}");
     line!(out);
@@ -235,7 +236,7 @@ fn message_file(api: &Api) -> String {
         line!(out, "use crate::id::TopicId;");
     }
     let records = if uses("records") { "Records, " } else { "" };
-    let foreign = text.clone().filter(|field| !own(api, field));
+    let foreign = text.clone().filter(|field| !is_local(api, field));
     let foreign: BTreeSet<&str> = foreign.map(|field| field.element().unwrap_or(&field.kind)).collect();
     match foreign.into_iter().collect::<Vec<_>>()[..] {
         [] => {}
@@ -266,8 +267,8 @@ fn message_file(api: &Api) -> String {
     std::mem::take(out)
 }
 
-/// Whether the field's type is declared in the file of the API, or everywhere.
-fn own(api: &Api, field: &Field) -> bool {
+/// Whether the field's type is a primitive or is declared in this API's file, and so needs no import.
+fn is_local(api: &Api, field: &Field) -> bool {
     let kind = field.element().unwrap_or(&field.kind);
     !kind.starts_with(char::is_uppercase) || api.structs.iter().any(|item| item.name == kind)
 }
@@ -278,7 +279,7 @@ fn declare(out: &mut String, item: &Struct, served: Versions) {
     line!(out, "#[derive(Clone, Debug, PartialEq{default})]");
     line!(out, "pub struct {} {{", item.name);
     for field in &item.fields {
-        line!(out, "    /// {}{}", field.doc, described(field.present, served));
+        line!(out, "    /// {}{}", field.doc, version_note(field.present, served));
         line!(out, "    pub {}: {},", field.name, field.rust());
     }
     line!(out, "}}");
@@ -309,7 +310,8 @@ fn write_fn(out: &mut String, item: &Struct, served: Versions) {
     } else {
         line!(out, "        w.tags(|tags| {{");
         for (tag, field) in item.fields.iter().filter_map(|field| Some((field.tag?, field))) {
-            let conditions: Vec<String> = condition(field.present, served).into_iter().chain([field.set()]).collect();
+            let conditions: Vec<String> =
+                condition(field.present, served).into_iter().chain([field.is_set()]).collect();
             line!(out, "            if {} {{", conditions.join(" && "));
             line!(out, "                tags.put({tag}, &self.{});", field.name);
             line!(out, "            }}");
@@ -364,9 +366,9 @@ fn conditional(item: &Struct, served: Versions) -> bool {
 
 fn mod_file(apis: &[Api]) -> String {
     let out = &mut String::new();
-    line!(out, "//! The messages of the protocol, one type per request and answer whatever the version.");
+    line!(out, "//! Kafka's request and response types. Each type covers all versions of its message.");
     line!(out, "//!");
-    line!(out, "//! Writing drops fields that the version lacks; reading gives them Kafka's defaults.");
+    line!(out, "//! Encoding omits the fields that a version lacks, and decoding gives them Kafka's defaults.");
     line!(out, "//! {NOTE}");
     line!(out);
     let mut names: Vec<String> = apis.iter().map(|api| snake(&api.name)).collect();
@@ -381,11 +383,11 @@ fn mod_file(apis: &[Api]) -> String {
     std::mem::take(out)
 }
 
-// Writing the list of APIs.
+// The list of APIs.
 
 fn api_file(apis: &[Api]) -> String {
     let out = &mut String::new();
-    line!(out, "//! Which APIs there are, in which versions, and the request and the answer of each.");
+    line!(out, "//! The supported APIs, their versions, and their request and response bodies.");
     line!(out, "//!");
     line!(out, "//! {NOTE}");
     line!(out);
@@ -394,7 +396,7 @@ fn api_file(apis: &[Api]) -> String {
     line!(out, "use crate::kafka::messages::*;");
     line!(out, "use crate::kafka::wire::{{Flaw, Reader, Writer}};");
     line!(out);
-    line!(out, "/// An API that we know, under Kafka's key.");
+    line!(out, "/// A supported Kafka API. The discriminant is its API key.");
     line!(out, "#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]");
     line!(out, "#[repr(i16)]");
     line!(out, "pub enum ApiKey {{");
@@ -404,7 +406,7 @@ fn api_file(apis: &[Api]) -> String {
     }
     line!(out, "}}");
     line!(out);
-    line!(out, "/// What we advertise, in key order: API, lowest and highest version.");
+    line!(out, "/// The APIs advertised in ApiVersions, in key order, with their lowest and highest versions.");
     line!(out, "pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[");
     for api in apis {
         line!(out, "    (ApiKey::{}, {}, {}),", api.name, api.advertised.0, api.advertised.1);
@@ -412,7 +414,7 @@ fn api_file(apis: &[Api]) -> String {
     line!(out, "];");
     line!(out);
     line!(out, "impl ApiKey {{");
-    line!(out, "    /// The API with this key, if we know it.");
+    line!(out, "    /// Returns the API with this key, if it is supported.");
     line!(out, "    pub const fn from_code(code: i16) -> Option<Self> {{");
     line!(out, "        match code {{");
     for api in apis {
@@ -422,7 +424,7 @@ fn api_file(apis: &[Api]) -> String {
     line!(out, "        }}");
     line!(out, "    }}");
     line!(out);
-    line!(out, "    /// The versions that are served: those advertised, but for Produce below 3 (KAFKA-18659).");
+    line!(out, "    /// The accepted versions. Produce also advertises versions below 3 (KAFKA-18659).");
     line!(out, "    pub const fn served(self) -> RangeInclusive<i16> {{");
     line!(out, "        match self {{");
     for api in apis {
@@ -441,9 +443,9 @@ fn api_file(apis: &[Api]) -> String {
     line!(out, "    }}");
     line!(out, "}}");
     line!(out);
-    body(out, apis, "Request", "What is asked.");
+    body(out, apis, "Request", "The body of a request.");
     line!(out);
-    body(out, apis, "Response", "What is answered.");
+    body(out, apis, "Response", "The body of a response.");
     std::mem::take(out)
 }
 
@@ -457,13 +459,13 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
         line!(out, "    {}({}{side}),", api.name, api.name);
     }
     if let Some(name) = unsupported {
-        line!(out, "    /// ApiVersions at a version we lack: answered in version 0 with error 35 (KIP-511).");
+        line!(out, "    /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).");
         line!(out, "    {name},");
     }
     line!(out, "}}");
     line!(out);
     line!(out, "impl {side}Body {{");
-    line!(out, "    /// The API it belongs to.");
+    line!(out, "    /// Returns the API of this message.");
     line!(out, "    pub const fn api_key(&self) -> ApiKey {{");
     line!(out, "        match self {{");
     for api in apis {
@@ -504,11 +506,11 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     }
 }
 
-// Writing the drawing of random messages.
+// Random message generators.
 
 fn draw_file(apis: &[Api]) -> String {
     let out = &mut String::new();
-    line!(out, "//! Random messages that their version can carry, for tests.");
+    line!(out, "//! Generates random messages that are valid in a given version, for tests.");
     line!(out, "//!");
     line!(out, "//! {NOTE}");
     line!(out);
@@ -519,7 +521,7 @@ fn draw_file(apis: &[Api]) -> String {
     line!(out, "use super::draw::{{Draw, Drawer}};");
     for side in ["Request", "Response"] {
         line!(out);
-        line!(out, "/// A {} of the API, as the drawer's version has it.", side.to_lowercase());
+        line!(out, "/// Generates a random {} for this API in the drawer's version.", side.to_lowercase());
         line!(out, "pub(crate) fn draw_{}(api_key: ApiKey, d: &mut Drawer) -> {side}Body {{", side.to_lowercase());
         line!(out, "    match api_key {{");
         for api in apis {

@@ -1,6 +1,6 @@
-//! Random messages that their version can carry, for tests.
+//! Generates random messages that are valid in a given version, for tests.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
@@ -8,7 +8,7 @@ use tidelog_core::kafka::{ApiKey, RequestBody, ResponseBody};
 
 use super::draw::{Draw, Drawer};
 
-/// A request of the API, as the drawer's version has it.
+/// Generates a random request for this API in the drawer's version.
 pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
     match api_key {
         ApiKey::Produce => RequestBody::Produce(d.draw()),
@@ -49,7 +49,7 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
     }
 }
 
-/// A response of the API, as the drawer's version has it.
+/// Generates a random response for this API in the drawer's version.
 pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
     match api_key {
         ApiKey::Produce => ResponseBody::Produce(d.draw()),

@@ -1,13 +1,13 @@
-//! Which APIs there are, in which versions, and the request and the answer of each.
+//! The supported APIs, their versions, and their request and response bodies.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use std::ops::RangeInclusive;
 
 use crate::kafka::messages::*;
 use crate::kafka::wire::{Flaw, Reader, Writer};
 
-/// An API that we know, under Kafka's key.
+/// A supported Kafka API. The discriminant is its API key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i16)]
 pub enum ApiKey {
@@ -83,7 +83,7 @@ pub enum ApiKey {
     AddRaftVoter = 80,
 }
 
-/// What we advertise, in key order: API, lowest and highest version.
+/// The APIs advertised in ApiVersions, in key order, with their lowest and highest versions.
 pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Produce, 0, 13),
     (ApiKey::Fetch, 4, 16),
@@ -123,7 +123,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
 ];
 
 impl ApiKey {
-    /// The API with this key, if we know it.
+    /// Returns the API with this key, if it is supported.
     pub const fn from_code(code: i16) -> Option<Self> {
         match code {
             0 => Some(Self::Produce),
@@ -165,7 +165,7 @@ impl ApiKey {
         }
     }
 
-    /// The versions that are served: those advertised, but for Produce below 3 (KAFKA-18659).
+    /// The accepted versions. Produce also advertises versions below 3 (KAFKA-18659).
     pub const fn served(self) -> RangeInclusive<i16> {
         match self {
             Self::Produce => 3..=13,
@@ -248,7 +248,7 @@ impl ApiKey {
     }
 }
 
-/// What is asked.
+/// The body of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RequestBody {
     /// Produce (0).
@@ -321,12 +321,12 @@ pub enum RequestBody {
     DescribeProducers(DescribeProducersRequest),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterRequest),
-    /// ApiVersions at a version we lack: answered in version 0 with error 35 (KIP-511).
+    /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).
     ApiVersionsUnsupported,
 }
 
 impl RequestBody {
-    /// The API it belongs to.
+    /// Returns the API of this message.
     pub const fn api_key(&self) -> ApiKey {
         match self {
             Self::Produce(_) => ApiKey::Produce,
@@ -660,7 +660,7 @@ impl From<AddRaftVoterRequest> for RequestBody {
     }
 }
 
-/// What is answered.
+/// The body of a response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ResponseBody {
     /// Produce (0).
@@ -736,7 +736,7 @@ pub enum ResponseBody {
 }
 
 impl ResponseBody {
-    /// The API it belongs to.
+    /// Returns the API of this message.
     pub const fn api_key(&self) -> ApiKey {
         match self {
             Self::Produce(_) => ApiKey::Produce,

@@ -1,22 +1,22 @@
-//! AddRaftVoter: the request, the answer, and what they hold.
+//! The AddRaftVoter request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// A broker on this data directory shall be a member (KIP-853).
+/// Admits a broker and its data directory to the cluster (KIP-853).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddRaftVoterRequest {
-    /// The cluster it is meant for, if the client says so.
+    /// The id of the cluster that the client expects, if any.
     pub cluster_id: Option<String>,
-    /// How long to wait, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
-    /// The broker.
+    /// The broker id.
     pub voter_id: i32,
-    /// Its data directory.
+    /// The id of the broker's data directory.
     pub voter_directory_id: TopicId,
-    /// Where it listens for its peers.
+    /// The broker's listeners.
     pub listeners: Vec<AddRaftVoterListener>,
 }
 
@@ -43,14 +43,14 @@ impl Wire for AddRaftVoterRequest {
     }
 }
 
-/// Where a broker listens for its peers.
+/// A listener for traffic between brokers.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddRaftVoterListener {
-    /// The name of the listener.
+    /// The listener name.
     pub name: String,
-    /// Its host.
+    /// The host name.
     pub host: String,
-    /// Its port, an unsigned number.
+    /// The port, as an unsigned 16-bit number.
     pub port: i16,
 }
 
@@ -73,14 +73,14 @@ impl Wire for AddRaftVoterListener {
     }
 }
 
-/// Whether it is a member.
+/// The response to [`AddRaftVoterRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddRaftVoterResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
 }
 

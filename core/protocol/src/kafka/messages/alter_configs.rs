@@ -1,15 +1,15 @@
-//! AlterConfigs: the request, the answer, and what they hold.
+//! The AlterConfigs request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Whole configurations that replace others.
+/// Replaces all configs of the given resources.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsRequest {
-    /// Whose configurations.
+    /// The resources.
     pub resources: Vec<AlterConfigsResource>,
-    /// Whether they are only to be judged.
+    /// Whether to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -30,14 +30,14 @@ impl Wire for AlterConfigsRequest {
     }
 }
 
-/// A whole configuration.
+/// The new configs for one resource.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResource {
-    /// Whose it is: 2 a topic's, 4 a broker's.
+    /// The resource type: 2 for a topic, 4 for a broker.
     pub resource_type: i8,
-    /// Its name; a broker's is its id.
+    /// The topic name or broker id.
     pub resource_name: String,
-    /// The settings. What is not there gets its default.
+    /// The configs. Any that are omitted revert to their defaults.
     pub configs: Vec<AlterableConfig>,
 }
 
@@ -60,12 +60,12 @@ impl Wire for AlterConfigsResource {
     }
 }
 
-/// One setting.
+/// One config.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterableConfig {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value.
+    /// The config value.
     pub value: Option<String>,
 }
 
@@ -86,12 +86,12 @@ impl Wire for AlterableConfig {
     }
 }
 
-/// What came of the changes.
+/// The response to [`AlterConfigsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// One for each configuration.
+    /// The results, by resource.
     pub responses: Vec<AlterConfigsResourceResponse>,
 }
 
@@ -112,16 +112,16 @@ impl Wire for AlterConfigsResponse {
     }
 }
 
-/// What came of the change of one configuration.
+/// The result for one resource.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResourceResponse {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
-    /// Whose configuration it is: 2 a topic's, 4 a broker's.
+    /// The resource type: 2 for a topic, 4 for a broker.
     pub resource_type: i8,
-    /// Its name.
+    /// The topic name or broker id.
     pub resource_name: String,
 }
 

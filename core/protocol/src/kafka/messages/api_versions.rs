@@ -1,10 +1,10 @@
-//! ApiVersions: the request, the answer, and what they hold.
+//! The ApiVersions request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Which APIs does the broker serve?
+/// Lists the API versions and features that a broker supports.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ApiVersionsRequest {
     /// The client's name. From version 3.
@@ -36,22 +36,22 @@ impl Wire for ApiVersionsRequest {
     }
 }
 
-/// The APIs that the broker serves.
+/// The response to [`ApiVersionsRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsResponse {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The APIs.
     pub api_keys: Vec<ApiVersion>,
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// The features the broker could serve (KIP-584). From version 3.
+    /// The features that the broker supports (KIP-584). From version 3.
     pub supported_features: Vec<SupportedFeatureKey>,
     /// The epoch of the finalized features, or -1. From version 3.
     pub finalized_features_epoch: i64,
-    /// The features that the cluster has agreed on. From version 3.
+    /// The features that are finalized for the cluster. From version 3.
     pub finalized_features: Vec<FinalizedFeatureKey>,
-    /// Whether a migration from ZooKeeper can go on; never, here. From version 3.
+    /// Whether a migration from ZooKeeper can start. Always false in tidelog. From version 3.
     pub zk_migration_ready: bool,
 }
 
@@ -118,7 +118,7 @@ impl Wire for ApiVersionsResponse {
     }
 }
 
-/// The versions served of one API.
+/// The supported versions of one API.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ApiVersion {
     /// The API.
@@ -148,10 +148,10 @@ impl Wire for ApiVersion {
     }
 }
 
-/// A feature the broker could serve.
+/// A feature that the broker supports.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SupportedFeatureKey {
-    /// Its name.
+    /// The feature name.
     pub name: String,
     /// The lowest level.
     pub min_version: i16,
@@ -178,10 +178,10 @@ impl Wire for SupportedFeatureKey {
     }
 }
 
-/// A feature that the cluster has agreed on.
+/// A feature that is finalized for the cluster.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FinalizedFeatureKey {
-    /// Its name.
+    /// The feature name.
     pub name: String,
     /// The highest level.
     pub max_version_level: i16,

@@ -1,17 +1,17 @@
-//! CreatePartitions: the request, the answer, and what they hold.
+//! The CreatePartitions request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Topics that are to have more partitions.
+/// Adds partitions to topics.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsRequest {
     /// The topics.
     pub topics: Vec<CreatePartitionsTopic>,
-    /// How long to wait for them, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
-    /// Whether that is only to be judged.
+    /// Whether to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -34,14 +34,14 @@ impl Wire for CreatePartitionsRequest {
     }
 }
 
-/// A topic that is to have more partitions.
+/// A topic to add partitions to.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// How many partitions it is to have in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// Where the new ones go; null leaves it to the brokers.
+    /// The replica assignments for the new partitions, or null to let the controller choose.
     pub assignments: Option<Vec<CreatePartitionsAssignment>>,
 }
 
@@ -64,10 +64,10 @@ impl Wire for CreatePartitionsTopic {
     }
 }
 
-/// Where one new partition goes.
+/// The replica assignment for one new partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsAssignment {
-    /// The brokers that hold it, the preferred leader first.
+    /// The brokers to place the replicas on, with the preferred leader first.
     pub broker_ids: Vec<i32>,
 }
 
@@ -86,12 +86,12 @@ impl Wire for CreatePartitionsAssignment {
     }
 }
 
-/// Which topics have them.
+/// The response to [`CreatePartitionsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// One for each topic.
+    /// The results, by topic.
     pub results: Vec<CreatePartitionsTopicResult>,
 }
 
@@ -112,14 +112,14 @@ impl Wire for CreatePartitionsResponse {
     }
 }
 
-/// What came of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsTopicResult {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
 }
 

@@ -1,18 +1,18 @@
-//! CreateTopics: the request, the answer, and what they hold.
+//! The CreateTopics request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Topics to make.
+/// Creates topics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateTopicsRequest {
     /// The topics.
     pub topics: Vec<CreatableTopic>,
-    /// How long to wait for them, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
-    /// Whether to check only, and make nothing.
+    /// Whether to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -45,16 +45,16 @@ impl Wire for CreateTopicsRequest {
     }
 }
 
-/// A topic to make.
+/// A topic to create.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; -1 for the default, or if they are assigned.
+    /// The number of partitions, or -1 to use the default or `assignments`.
     pub num_partitions: i32,
-    /// How many replicas of each; -1 for the default, or if they are assigned.
+    /// The replication factor, or -1 to use the default or `assignments`.
     pub replication_factor: i16,
-    /// Which brokers to put which partition on; empty lets the broker choose.
+    /// The replica assignment, or empty to let the controller choose.
     pub assignments: Vec<CreatableReplicaAssignment>,
     /// The topic's configuration.
     pub configs: Vec<CreatableTopicConfig>,
@@ -83,12 +83,12 @@ impl Wire for CreatableTopic {
     }
 }
 
-/// Which brokers to put a partition on.
+/// The replica assignment for one new partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableReplicaAssignment {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// The brokers.
+    /// The brokers to place the replicas on, with the preferred leader first.
     pub broker_ids: Vec<i32>,
 }
 
@@ -109,12 +109,12 @@ impl Wire for CreatableReplicaAssignment {
     }
 }
 
-/// One setting of a topic to make.
+/// A config for a new topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableTopicConfig {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value.
+    /// The config value.
     pub value: Option<String>,
 }
 
@@ -135,7 +135,7 @@ impl Wire for CreatableTopicConfig {
     }
 }
 
-/// How the making of topics went.
+/// The response to [`CreateTopicsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreateTopicsResponse {
     /// How long the client is throttled, in milliseconds.
@@ -161,24 +161,24 @@ impl Wire for CreateTopicsResponse {
     }
 }
 
-/// How the making of one topic went.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatableTopicResult {
-    /// The topic's name.
+    /// The topic name.
     pub name: String,
-    /// The id it got. From version 7.
+    /// The topic id. From version 7.
     pub topic_id: TopicId,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
-    /// How many partitions it has. From version 5.
+    /// The number of partitions. From version 5.
     pub num_partitions: i32,
-    /// How many replicas each has. From version 5.
+    /// The replication factor. From version 5.
     pub replication_factor: i16,
-    /// The configuration it got; null if it may not be told. From version 5.
+    /// The topic's configs, or null if they cannot be returned. From version 5.
     pub configs: Option<Vec<CreatableTopicConfigs>>,
-    /// Why the configuration is not told, or 0. From version 5.
+    /// The reason why the configs were not returned, or 0. From version 5.
     pub topic_config_error_code: i16,
 }
 
@@ -245,16 +245,16 @@ impl Wire for CreatableTopicResult {
     }
 }
 
-/// One setting that a topic got.
+/// A config of the created topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatableTopicConfigs {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value.
+    /// The config value.
     pub value: Option<String>,
-    /// Whether it cannot be changed.
+    /// Whether the config is read-only.
     pub read_only: bool,
-    /// Where the value comes from: 1 the topic, 4 the broker's file, 5 the default.
+    /// The source of the value: 1 for the topic, 4 for the static broker config, 5 for the default.
     pub config_source: i8,
     /// Whether the value is a secret.
     pub is_sensitive: bool,

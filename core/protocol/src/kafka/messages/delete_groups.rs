@@ -1,13 +1,13 @@
-//! DeleteGroups: the request, the answer, and what they hold.
+//! The DeleteGroups request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Consumer groups to forget, with their positions.
+/// Deletes consumer groups and their committed offsets.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsRequest {
-    /// The groups.
+    /// The group ids.
     pub groups_names: Vec<String>,
 }
 
@@ -26,12 +26,12 @@ impl Wire for DeleteGroupsRequest {
     }
 }
 
-/// Which are forgotten.
+/// The response to [`DeleteGroupsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// One for each group.
+    /// The results, by group.
     pub results: Vec<DeletableGroupResult>,
 }
 
@@ -52,12 +52,12 @@ impl Wire for DeleteGroupsResponse {
     }
 }
 
-/// What came of one group.
+/// The result for one consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeletableGroupResult {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 

@@ -1,15 +1,15 @@
-//! DeleteRecords: the request, the answer, and what they hold.
+//! The DeleteRecords request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Below which offsets records are to be deleted (KIP-107).
+/// Deletes the records below given offsets (KIP-107).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsRequest {
     /// The topics.
     pub topics: Vec<DeleteRecordsTopic>,
-    /// How long to wait for the deletion, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -30,12 +30,12 @@ impl Wire for DeleteRecordsRequest {
     }
 }
 
-/// Of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// Its partitions.
+    /// The partitions.
     pub partitions: Vec<DeleteRecordsPartition>,
 }
 
@@ -56,12 +56,12 @@ impl Wire for DeleteRecordsTopic {
     }
 }
 
-/// Of one partition.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsPartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// The first offset that stays; -1 is the high watermark.
+    /// The new log start offset, or -1 for the high watermark.
     pub offset: i64,
 }
 
@@ -82,7 +82,7 @@ impl Wire for DeleteRecordsPartition {
     }
 }
 
-/// Where the partitions begin now.
+/// The response to [`DeleteRecordsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsResponse {
     /// How long the client is throttled, in milliseconds.
@@ -108,12 +108,12 @@ impl Wire for DeleteRecordsResponse {
     }
 }
 
-/// One topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsTopicResult {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// Its partitions.
+    /// The partitions.
     pub partitions: Vec<DeleteRecordsPartitionResult>,
 }
 
@@ -134,14 +134,14 @@ impl Wire for DeleteRecordsTopicResult {
     }
 }
 
-/// One partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsPartitionResult {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// The first offset that is left, or -1.
+    /// The resulting log start offset, or -1.
     pub low_watermark: i64,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 

@@ -1,18 +1,18 @@
-//! DeleteTopics: the request, the answer, and what they hold.
+//! The DeleteTopics request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Topics to delete.
+/// Deletes topics.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicsRequest {
     /// The topics, by name or id. From version 6.
     pub topics: Vec<DeleteTopicState>,
     /// The topics, by name. Up to version 5.
     pub topic_names: Vec<String>,
-    /// How long to wait for it, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
 }
 
@@ -44,9 +44,9 @@ impl Wire for DeleteTopicsRequest {
 /// A topic to delete.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicState {
-    /// Its name, or null to go by the id.
+    /// The topic name, or null to use the id.
     pub name: Option<String>,
-    /// Its id, or zero to go by the name.
+    /// The topic id, or zero to use the name.
     pub topic_id: TopicId,
 }
 
@@ -67,7 +67,7 @@ impl Wire for DeleteTopicState {
     }
 }
 
-/// How the deleting of topics went.
+/// The response to [`DeleteTopicsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicsResponse {
     /// How long the client is throttled, in milliseconds.
@@ -93,16 +93,16 @@ impl Wire for DeleteTopicsResponse {
     }
 }
 
-/// How the deleting of one topic went.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeletableTopicResult {
-    /// The topic's name, if known.
+    /// The topic name, if known.
     pub name: Option<String>,
-    /// The topic's id. From version 6.
+    /// The topic id. From version 6.
     pub topic_id: TopicId,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words. From version 5.
+    /// The error message, if any. From version 5.
     pub error_message: Option<String>,
 }
 

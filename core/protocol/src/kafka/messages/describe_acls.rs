@@ -1,25 +1,25 @@
-//! DescribeAcls: the request, the answer, and what they hold.
+//! The DescribeAcls request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks who may do what.
+/// Lists the ACLs that match a filter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsRequest {
-    /// The kind of resource.
+    /// The resource type.
     pub resource_type_filter: i8,
-    /// The name of the resource; null is any.
+    /// The resource name, or null for any.
     pub resource_name_filter: Option<String>,
-    /// How names are compared.
+    /// The resource pattern type, such as literal or prefixed.
     pub pattern_type_filter: i8,
-    /// The principal; null is any.
+    /// The principal, or null for any.
     pub principal_filter: Option<String>,
-    /// The host; null is any.
+    /// The host, or null for any.
     pub host_filter: Option<String>,
-    /// The operation.
+    /// The ACL operation.
     pub operation: i8,
-    /// Whether it is allowed or denied.
+    /// Whether the ACL allows or denies the operation.
     pub permission_type: i8,
 }
 
@@ -64,14 +64,14 @@ impl Wire for DescribeAclsRequest {
     }
 }
 
-/// Who may do what.
+/// The response to [`DescribeAclsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeAclsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The resources.
     pub resources: Vec<DescribeAclsResource>,
@@ -98,16 +98,16 @@ impl Wire for DescribeAclsResponse {
     }
 }
 
-/// Who may do what with one resource.
+/// The ACLs of one resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsResource {
-    /// What kind of resource it is.
+    /// The resource type.
     pub resource_type: i8,
-    /// Its name.
+    /// The resource name.
     pub resource_name: String,
-    /// How the name is compared.
+    /// The resource pattern type, such as literal or prefixed.
     pub pattern_type: i8,
-    /// The rules.
+    /// The ACLs.
     pub acls: Vec<AclDescription>,
 }
 
@@ -143,16 +143,16 @@ impl Wire for DescribeAclsResource {
     }
 }
 
-/// One rule.
+/// One ACL.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AclDescription {
-    /// Whom it is about.
+    /// The principal that the ACL applies to.
     pub principal: String,
-    /// From which host.
+    /// The host that the ACL applies to.
     pub host: String,
-    /// What is done.
+    /// The ACL operation.
     pub operation: i8,
-    /// Whether it is allowed or denied.
+    /// Whether the ACL allows or denies the operation.
     pub permission_type: i8,
 }
 

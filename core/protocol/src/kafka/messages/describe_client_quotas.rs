@@ -1,15 +1,15 @@
-//! DescribeClientQuotas: the request, the answer, and what they hold.
+//! The DescribeClientQuotas request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks for the quotas of clients (KIP-546).
+/// Lists the client quotas that match a filter (KIP-546).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeClientQuotasRequest {
-    /// Of whom.
+    /// The components of the filter.
     pub components: Vec<ComponentData>,
-    /// Whether nothing else may be named.
+    /// Whether to exclude entities that have components not in the filter.
     pub strict: bool,
 }
 
@@ -30,14 +30,14 @@ impl Wire for DescribeClientQuotasRequest {
     }
 }
 
-/// A part of the name of an entity.
+/// One component of a quota filter.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ComponentData {
-    /// What kind it is.
+    /// The entity type.
     pub entity_type: String,
-    /// How it is compared.
+    /// The kind of match: exact name, default, or any name.
     pub match_type: i8,
-    /// With what.
+    /// The name to match.
     pub match_name: Option<String>,
 }
 
@@ -60,14 +60,14 @@ impl Wire for ComponentData {
     }
 }
 
-/// The quotas.
+/// The response to [`DescribeClientQuotasRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeClientQuotasResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The quotas, or null after an error.
     pub entries: Option<Vec<EntryData>>,
@@ -97,9 +97,9 @@ impl Wire for DescribeClientQuotasResponse {
 /// The quotas of one entity.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EntryData {
-    /// Its name.
+    /// The components that identify the entity.
     pub entity: Vec<EntityData>,
-    /// Its quotas.
+    /// The quota values.
     pub values: Vec<ValueData>,
 }
 
@@ -120,12 +120,12 @@ impl Wire for EntryData {
     }
 }
 
-/// A part of the name of an entity.
+/// One component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EntityData {
-    /// What kind it is.
+    /// The entity type.
     pub entity_type: String,
-    /// Its name; null is the default.
+    /// The entity name, or null for the default.
     pub entity_name: Option<String>,
 }
 
@@ -149,9 +149,9 @@ impl Wire for EntityData {
 /// A quota.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ValueData {
-    /// Its name.
+    /// The quota name.
     pub key: String,
-    /// Its value, as the bits of a 64-bit float.
+    /// The quota value, as the bits of a 64-bit float.
     pub value: i64,
 }
 

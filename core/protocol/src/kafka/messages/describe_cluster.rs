@@ -1,15 +1,15 @@
-//! DescribeCluster: the request, the answer, and what they hold.
+//! The DescribeCluster request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Which brokers are there?
+/// Describes the cluster and its brokers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterRequest {
-    /// Whether to tell what the client may do to the cluster.
+    /// Whether to return the client's authorized operations on the cluster.
     pub include_cluster_authorized_operations: bool,
-    /// Which endpoints to tell: 1 the brokers', 2 the controllers'. From version 1.
+    /// The endpoint type: 1 for brokers, 2 for controllers. From version 1.
     pub endpoint_type: i8,
 }
 
@@ -43,24 +43,24 @@ impl Wire for DescribeClusterRequest {
     }
 }
 
-/// The brokers.
+/// The response to [`DescribeClusterRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
-    /// Which endpoints these are: 1 the brokers', 2 the controllers'. From version 1.
+    /// The endpoint type: 1 for brokers, 2 for controllers. From version 1.
     pub endpoint_type: i8,
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: String,
-    /// The controller, one of the brokers, or -1.
+    /// The broker id of the controller, or -1.
     pub controller_id: i32,
     /// The brokers.
     pub brokers: Vec<DescribeClusterBroker>,
-    /// What the client may do to the cluster, as bits; the least number if not asked.
+    /// A bit set of the authorized operations, or `i32::MIN` if they were not requested.
     pub cluster_authorized_operations: i32,
 }
 
@@ -115,13 +115,13 @@ impl Wire for DescribeClusterResponse {
 /// A broker.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeClusterBroker {
-    /// Its id.
+    /// The broker id.
     pub broker_id: i32,
-    /// Its host.
+    /// The host name.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: i32,
-    /// Its rack.
+    /// The broker's rack, if any.
     pub rack: Option<String>,
 }
 

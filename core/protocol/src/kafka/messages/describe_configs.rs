@@ -1,17 +1,17 @@
-//! DescribeConfigs: the request, the answer, and what they hold.
+//! The DescribeConfigs request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Configurations to describe.
+/// Reads the configs of topics and brokers.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsRequest {
-    /// Whose configurations.
+    /// The resources.
     pub resources: Vec<DescribeConfigsResource>,
-    /// Whether to tell all the places a value could come from.
+    /// Whether to return every source of each value.
     pub include_synonyms: bool,
-    /// Whether to tell what the settings mean. From version 3.
+    /// Whether to return each config's documentation. From version 3.
     pub include_documentation: bool,
 }
 
@@ -38,14 +38,14 @@ impl Wire for DescribeConfigsRequest {
     }
 }
 
-/// Something with a configuration.
+/// A resource whose configs are requested.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsResource {
-    /// What it is: 2 a topic, 4 a broker.
+    /// The resource type: 2 for a topic, 4 for a broker.
     pub resource_type: i8,
-    /// Its name; a broker's is its id.
+    /// The topic name or broker id.
     pub resource_name: String,
-    /// Which settings; null is all.
+    /// The config names, or null for all.
     pub configuration_keys: Option<Vec<String>>,
 }
 
@@ -68,12 +68,12 @@ impl Wire for DescribeConfigsResource {
     }
 }
 
-/// Configurations.
+/// The response to [`DescribeConfigsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// The configurations.
+    /// The results, by resource.
     pub results: Vec<DescribeConfigsResult>,
 }
 
@@ -94,18 +94,18 @@ impl Wire for DescribeConfigsResponse {
     }
 }
 
-/// The configuration of one thing.
+/// The configs of one resource.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsResult {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
-    /// What it is: 2 a topic, 4 a broker.
+    /// The resource type: 2 for a topic, 4 for a broker.
     pub resource_type: i8,
-    /// Its name.
+    /// The topic name or broker id.
     pub resource_name: String,
-    /// Its settings.
+    /// The configs.
     pub configs: Vec<DescribeConfigsResourceResult>,
 }
 
@@ -132,24 +132,24 @@ impl Wire for DescribeConfigsResult {
     }
 }
 
-/// One setting.
+/// One config.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsResourceResult {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// Its value; null if it is a secret or there is none.
+    /// The config value, or null if it is sensitive or unset.
     pub value: Option<String>,
-    /// Whether it cannot be changed.
+    /// Whether the config is read-only.
     pub read_only: bool,
-    /// Where the value comes from: 1 the topic, 4 the broker's file, 5 the default.
+    /// The source of the value: 1 for the topic, 4 for the static broker config, 5 for the default.
     pub config_source: i8,
     /// Whether the value is a secret.
     pub is_sensitive: bool,
-    /// All the places the value could come from, the strongest first.
+    /// The sources of the value, in order of precedence.
     pub synonyms: Vec<DescribeConfigsSynonym>,
     /// The type of the value: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password. From version 3.
     pub config_type: i8,
-    /// What the setting means. From version 3.
+    /// The config's documentation. From version 3.
     pub documentation: Option<String>,
 }
 
@@ -203,14 +203,14 @@ impl Wire for DescribeConfigsResourceResult {
     }
 }
 
-/// A place that a value could come from.
+/// One source that can provide a config's value.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsSynonym {
-    /// The name of the setting there.
+    /// The config name in this source.
     pub name: String,
-    /// The value there.
+    /// The value in this source.
     pub value: Option<String>,
-    /// What place it is, as in `config_source`.
+    /// The source of the value: 1 for the topic, 4 for the static broker config, 5 for the default.
     pub source: i8,
 }
 

@@ -1,17 +1,17 @@
-//! DescribeGroups: the request, the answer, and what they hold.
+//! The DescribeGroups request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use bytes::Bytes;
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks for the members of consumer groups.
+/// Describes consumer groups and their members.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeGroupsRequest {
-    /// The groups.
+    /// The group ids.
     pub groups: Vec<String>,
-    /// Whether to say what the client may do with them. From version 3.
+    /// Whether to return the client's authorized operations on each group. From version 3.
     pub include_authorized_operations: bool,
 }
 
@@ -36,12 +36,12 @@ impl Wire for DescribeGroupsRequest {
     }
 }
 
-/// The groups.
+/// The response to [`DescribeGroupsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeGroupsResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// One for each that was asked for.
+    /// The results, by group.
     pub groups: Vec<DescribedGroup>,
 }
 
@@ -66,24 +66,24 @@ impl Wire for DescribeGroupsResponse {
     }
 }
 
-/// A group.
+/// A consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedGroup {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words. From version 6.
+    /// The error message, if any. From version 6.
     pub error_message: Option<String>,
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// Its state: Stable, PreparingRebalance, CompletingRebalance, Empty or Dead.
+    /// The group state: Stable, PreparingRebalance, CompletingRebalance, Empty or Dead.
     pub group_state: String,
-    /// What kind of group it is.
+    /// The protocol type, such as "consumer" or "connect".
     pub protocol_type: String,
-    /// The way to assign that was chosen, or empty.
+    /// The selected protocol, or empty if there is none.
     pub protocol_data: String,
-    /// Its members.
+    /// The members.
     pub members: Vec<DescribedGroupMember>,
-    /// A bit for each operation that the client may do, or the default if it was not asked for. From version 3.
+    /// A bit set of the authorized operations, or `i32::MIN` if they were not requested. From version 3.
     pub authorized_operations: i32,
 }
 
@@ -137,20 +137,20 @@ impl Wire for DescribedGroup {
     }
 }
 
-/// A member.
+/// A member of a consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribedGroupMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 4.
+    /// The instance id of a static member (KIP-345). From version 4.
     pub group_instance_id: Option<String>,
-    /// The name of its client.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// The host it came from.
+    /// The host that the member connected from.
     pub client_host: String,
-    /// What it says to the leader, in the way to assign that was chosen.
+    /// The member's metadata for the protocol, such as its subscription.
     pub member_metadata: Bytes,
-    /// Its assignment.
+    /// The member's assignment, which is opaque to the broker.
     pub member_assignment: Bytes,
 }
 

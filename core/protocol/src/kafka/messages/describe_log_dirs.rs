@@ -1,13 +1,13 @@
-//! DescribeLogDirs: the request, the answer, and what they hold.
+//! The DescribeLogDirs request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks for the size of partitions on the disk.
+/// Reads the size of partitions on a broker's disk.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsRequest {
-    /// Which; null is all.
+    /// The requested partitions by topic, or null for all.
     pub topics: Option<Vec<DescribableLogDirTopic>>,
 }
 
@@ -26,12 +26,12 @@ impl Wire for DescribeLogDirsRequest {
     }
 }
 
-/// Partitions of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribableLogDirTopic {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partitions.
+    /// The partition indexes.
     pub partitions: Vec<i32>,
 }
 
@@ -52,12 +52,12 @@ impl Wire for DescribableLogDirTopic {
     }
 }
 
-/// The data directories of a broker.
+/// The response to [`DescribeLogDirsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0. From version 3.
+    /// The error code, or 0 on success. From version 3.
     pub error_code: i16,
     /// The directories.
     pub results: Vec<DescribeLogDirsResult>,
@@ -89,17 +89,17 @@ impl Wire for DescribeLogDirsResponse {
 /// A data directory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeLogDirsResult {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Its path.
+    /// The path of the directory.
     pub log_dir: String,
-    /// The topics in it.
+    /// The topics in the directory.
     pub topics: Vec<DescribeLogDirsTopic>,
-    /// How large its disk is; -1 is unknown. From version 4.
+    /// The size of the volume in bytes, or -1 if it is unknown. From version 4.
     pub total_bytes: i64,
-    /// How much of that is free; -1 is unknown. From version 4.
+    /// The free space on the volume in bytes, or -1 if it is unknown. From version 4.
     pub usable_bytes: i64,
-    /// Whether it gets no new partitions (KIP-1066). From version 5.
+    /// Whether the directory is closed to new partitions (KIP-1066). From version 5.
     pub is_cordoned: bool,
 }
 
@@ -152,9 +152,9 @@ impl Wire for DescribeLogDirsResult {
 /// A topic in a data directory.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// Its partitions there.
+    /// The partitions.
     pub partitions: Vec<DescribeLogDirsPartition>,
 }
 
@@ -178,17 +178,17 @@ impl Wire for DescribeLogDirsTopic {
 /// A partition in a data directory.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsPartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// How many bytes its records take.
+    /// The size of the partition's records, in bytes.
     pub partition_size: i64,
-    /// How many offsets it lacks of what is committed.
+    /// The number of offsets by which this replica trails the high watermark.
     pub offset_lag: i64,
-    /// Whether it is about to replace another of the same broker.
+    /// Whether this replica will replace another on the same broker.
     pub is_future_key: bool,
-    /// Up to which offset it is compacted. Kafka has no such field: only brokers of tidelog say it, and other clients skip it. From version 2.
+    /// The offset up to which the log is compacted. This is a tidelog extension, which other clients skip. From version 2.
     pub compacted_to: i64,
-    /// How many of its bytes stand before that. From version 2.
+    /// The size of the records below `compacted_to`. This is a tidelog extension. From version 2.
     pub compacted_bytes: i64,
 }
 

@@ -1,10 +1,10 @@
-//! DescribeProducers: the request, the answer, and what they hold.
+//! The DescribeProducers request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks which producers partitions remember (KIP-664).
+/// Lists the active producers of partitions (KIP-664).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeProducersRequest {
     /// The topics.
@@ -26,12 +26,12 @@ impl Wire for DescribeProducersRequest {
     }
 }
 
-/// Partitions of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicRequest {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// The partitions.
+    /// The partition indexes.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -52,7 +52,7 @@ impl Wire for TopicRequest {
     }
 }
 
-/// The producers.
+/// The response to [`DescribeProducersRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeProducersResponse {
     /// How long the client is throttled, in milliseconds.
@@ -78,10 +78,10 @@ impl Wire for DescribeProducersResponse {
     }
 }
 
-/// Partitions of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicResponse {
-    /// The topic.
+    /// The topic name.
     pub name: String,
     /// The partitions.
     pub partitions: Vec<PartitionResponse>,
@@ -107,11 +107,11 @@ impl Wire for TopicResponse {
 /// The producers of one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResponse {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The producers.
     pub active_producers: Vec<ProducerState>,
@@ -138,20 +138,20 @@ impl Wire for PartitionResponse {
     }
 }
 
-/// What a partition remembers of a producer.
+/// The state of one producer in a partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProducerState {
-    /// Its id.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i32,
-    /// The sequence of its last record.
+    /// The sequence number of the producer's last record.
     pub last_sequence: i32,
-    /// When its last batch was appended, in milliseconds.
+    /// The time when the producer's last batch was appended, in milliseconds.
     pub last_timestamp: i64,
     /// The epoch of the coordinator that ended its last transaction.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction, or -1.
     pub current_txn_start_offset: i64,
 }
 

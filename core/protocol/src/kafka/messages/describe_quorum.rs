@@ -1,14 +1,14 @@
-//! DescribeQuorum: the request, the answer, and what they hold.
+//! The DescribeQuorum request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Which replicas vote in the controller, and how far has each replicated (KIP-595, KIP-853)?
+/// Describes the controller quorum and its replication progress (KIP-595, KIP-853).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumRequest {
-    /// The one topic that is asked about: `__cluster_metadata`.
+    /// The topics. The only valid one is `__cluster_metadata`.
     pub topics: Vec<DescribeQuorumTopic>,
 }
 
@@ -27,12 +27,12 @@ impl Wire for DescribeQuorumRequest {
     }
 }
 
-/// A topic asked about.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumTopic {
-    /// Its name.
+    /// The topic name.
     pub topic_name: String,
-    /// Its partitions.
+    /// The partitions.
     pub partitions: Vec<DescribeQuorumPartition>,
 }
 
@@ -53,10 +53,10 @@ impl Wire for DescribeQuorumTopic {
     }
 }
 
-/// A partition asked about.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumPartition {
-    /// Its number.
+    /// The partition index.
     pub partition_index: i32,
 }
 
@@ -75,16 +75,16 @@ impl Wire for DescribeQuorumPartition {
     }
 }
 
-/// The members of the controller.
+/// The response to [`DescribeQuorumRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumResponse {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words. From version 2.
+    /// The error message, if any. From version 2.
     pub error_message: Option<String>,
     /// The topics.
     pub topics: Vec<DescribeQuorumTopicState>,
-    /// Where the members listen. From version 2.
+    /// The listeners of the quorum's members. From version 2.
     pub nodes: Vec<DescribeQuorumNode>,
 }
 
@@ -115,12 +115,12 @@ impl Wire for DescribeQuorumResponse {
     }
 }
 
-/// A topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumTopicState {
-    /// Its name.
+    /// The topic name.
     pub topic_name: String,
-    /// Its partitions.
+    /// The partitions.
     pub partitions: Vec<DescribeQuorumPartitionState>,
 }
 
@@ -141,24 +141,24 @@ impl Wire for DescribeQuorumTopicState {
     }
 }
 
-/// A partition.
+/// The state of one partition's quorum.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumPartitionState {
-    /// Its number.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words. From version 2.
+    /// The error message, if any. From version 2.
     pub error_message: Option<String>,
-    /// The leader, or -1.
+    /// The broker id of the leader, or -1 if it is unknown.
     pub leader_id: i32,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
-    /// What is committed.
+    /// The high watermark.
     pub high_watermark: i64,
     /// The voters.
     pub current_voters: Vec<DescribeQuorumReplica>,
-    /// Those that only listen.
+    /// The members that do not vote.
     pub observers: Vec<DescribeQuorumReplica>,
 }
 
@@ -195,18 +195,18 @@ impl Wire for DescribeQuorumPartitionState {
     }
 }
 
-/// A member.
+/// The state of one voter or observer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeQuorumReplica {
-    /// The broker.
+    /// The broker id.
     pub replica_id: i32,
-    /// The data directory it runs on. From version 2.
+    /// The id of the broker's data directory. From version 2.
     pub replica_directory_id: TopicId,
-    /// How far its log reaches, or -1 if not known.
+    /// The log end offset, or -1 if it is unknown.
     pub log_end_offset: i64,
-    /// When it asked last, or -1 if not known. From version 1.
+    /// The time of the last fetch, or -1 if it is unknown. From version 1.
     pub last_fetch_timestamp: i64,
-    /// When it was level with the leader, or -1 if not known. From version 1.
+    /// The time when the replica was last caught up with the leader, or -1 if it is unknown. From version 1.
     pub last_caught_up_timestamp: i64,
 }
 
@@ -253,12 +253,12 @@ impl Wire for DescribeQuorumReplica {
     }
 }
 
-/// Where a member listens.
+/// The listeners of one quorum member.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumNode {
-    /// The broker.
+    /// The broker id.
     pub node_id: i32,
-    /// Its listeners.
+    /// The broker's listeners.
     pub listeners: Vec<DescribeQuorumListener>,
 }
 
@@ -282,11 +282,11 @@ impl Wire for DescribeQuorumNode {
 /// A listener.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumListener {
-    /// Its name.
+    /// The listener name.
     pub name: String,
-    /// Its host.
+    /// The host name.
     pub host: String,
-    /// Its port, an unsigned number.
+    /// The port, as an unsigned 16-bit number.
     pub port: i16,
 }
 

@@ -1,13 +1,13 @@
-//! DescribeUserScramCredentials: the request, the answer, and what they hold.
+//! The DescribeUserScramCredentials request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks for credentials (KIP-554).
+/// Describes the SCRAM credentials of users (KIP-554).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeUserScramCredentialsRequest {
-    /// Whose; null is all.
+    /// The users, or null for all.
     pub users: Option<Vec<UserName>>,
 }
 
@@ -29,7 +29,7 @@ impl Wire for DescribeUserScramCredentialsRequest {
 /// A user.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UserName {
-    /// The name.
+    /// The user name.
     pub name: String,
 }
 
@@ -48,16 +48,16 @@ impl Wire for UserName {
     }
 }
 
-/// The credentials, without what is secret of them.
+/// The response to [`DescribeUserScramCredentialsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeUserScramCredentialsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
-    /// One for each user.
+    /// The results, by user.
     pub results: Vec<DescribeUserScramCredentialsResult>,
 }
 
@@ -85,11 +85,11 @@ impl Wire for DescribeUserScramCredentialsResponse {
 /// The credentials of one user.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeUserScramCredentialsResult {
-    /// The user.
+    /// The user name.
     pub user: String,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The credentials.
     pub credential_infos: Vec<CredentialInfo>,
@@ -119,9 +119,9 @@ impl Wire for DescribeUserScramCredentialsResult {
 /// One credential.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CredentialInfo {
-    /// Its mechanism.
+    /// The SCRAM mechanism.
     pub mechanism: i8,
-    /// How often it is hashed.
+    /// The number of hash iterations.
     pub iterations: i32,
 }
 

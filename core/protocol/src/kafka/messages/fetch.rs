@@ -1,37 +1,37 @@
-//! Fetch: the request, the answer, and what they hold.
+//! The Fetch request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::kafka::wire::{Flaw, Reader, Records, Wire, Writer};
 
-/// Where to read records from.
+/// Reads records from partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchRequest {
-    /// The follower that asks; -1 for a consumer. Up to version 14.
+    /// The broker id of the follower, or -1 for a consumer. Up to version 14.
     pub replica_id: i32,
     /// How long to wait for `min_bytes`, in milliseconds.
     pub max_wait_ms: i32,
-    /// How many bytes to wait for.
+    /// The number of bytes to wait for.
     pub min_bytes: i32,
-    /// How many bytes to answer at most; the first batch comes whole all the same (KIP-74).
+    /// The maximum size of the response. The first batch is returned even if it is larger (KIP-74).
     pub max_bytes: i32,
-    /// 0 reads up to the high watermark, 1 only what is committed.
+    /// 0 for `read_uncommitted`, 1 for `read_committed`.
     pub isolation_level: i8,
     /// The fetch session (KIP-227). From version 7.
     pub session_id: i32,
-    /// The epoch of the fetch session; -1 is none. From version 7.
+    /// The epoch of the fetch session, or -1 for no session. From version 7.
     pub session_epoch: i32,
-    /// What to read.
+    /// The requested topics.
     pub topics: Vec<FetchTopic>,
-    /// What to take out of the fetch session. From version 7.
+    /// The partitions to remove from the fetch session. From version 7.
     pub forgotten_topics_data: Vec<ForgottenTopic>,
     /// The rack of the consumer (KIP-392). From version 11.
     pub rack_id: String,
-    /// The cluster the asker believes to talk to. From version 12.
+    /// The id of the cluster that the sender expects. From version 12.
     pub cluster_id: Option<String>,
-    /// The follower that asks. From version 15.
+    /// The follower that sent the request. From version 15.
     pub replica_state: ReplicaState,
 }
 
@@ -115,10 +115,10 @@ impl Wire for FetchRequest {
     }
 }
 
-/// A follower that fetches.
+/// The follower that sent a fetch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicaState {
-    /// The follower; -1 for a consumer.
+    /// The broker id of the follower, or -1 for a consumer.
     pub replica_id: i32,
     /// The epoch of the follower's broker.
     pub replica_epoch: i64,
@@ -150,14 +150,14 @@ impl Wire for ReplicaState {
     }
 }
 
-/// What to read of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchTopic {
-    /// The topic's name. Up to version 12.
+    /// The topic name. Up to version 12.
     pub topic: String,
-    /// The topic's id. From version 13.
+    /// The topic id. From version 13.
     pub topic_id: TopicId,
-    /// What to read, by partition.
+    /// The requested partitions.
     pub partitions: Vec<FetchPartition>,
 }
 
@@ -186,20 +186,20 @@ impl Wire for FetchTopic {
     }
 }
 
-/// What to read of one partition.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchPartition {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The leader epoch the client knows; -1 skips the check (KIP-320). From version 9.
+    /// The leader epoch known to the client, or -1 to skip fencing (KIP-320). From version 9.
     pub current_leader_epoch: i32,
-    /// The first offset wanted.
+    /// The first offset to read.
     pub fetch_offset: i64,
-    /// The epoch of the last record the asker has, or -1 (KIP-595). From version 12.
+    /// The epoch of the last record that the sender has, or -1 (KIP-595). From version 12.
     pub last_fetched_epoch: i32,
-    /// The first offset of the follower's log; -1 for a consumer. From version 5.
+    /// The follower's log start offset, or -1 for a consumer. From version 5.
     pub log_start_offset: i64,
-    /// How many bytes to answer at most for this partition.
+    /// The maximum number of bytes to return for this partition.
     pub partition_max_bytes: i32,
 }
 
@@ -249,14 +249,14 @@ impl Wire for FetchPartition {
     }
 }
 
-/// What to take out of a fetch session.
+/// Partitions to remove from a fetch session.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ForgottenTopic {
-    /// The topic's name. Versions 7 to 12.
+    /// The topic name. Versions 7 to 12.
     pub topic: String,
-    /// The topic's id. From version 13.
+    /// The topic id. From version 13.
     pub topic_id: TopicId,
-    /// The partitions.
+    /// The partition indexes.
     pub partitions: Vec<i32>,
 }
 
@@ -285,18 +285,18 @@ impl Wire for ForgottenTopic {
     }
 }
 
-/// Records.
+/// The response to [`FetchRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong with the whole request, or 0. From version 7.
+    /// The top-level error code, or 0 on success. From version 7.
     pub error_code: i16,
     /// The fetch session, or 0 if there is none. From version 7.
     pub session_id: i32,
     /// The records, by topic.
     pub responses: Vec<FetchableTopicResponse>,
-    /// Where the leaders named in the results listen (KIP-951). From version 16.
+    /// The addresses of the leaders named in the results (KIP-951). From version 16.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -338,12 +338,12 @@ impl Wire for FetchResponse {
     }
 }
 
-/// Records of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchableTopicResponse {
-    /// The topic's name. Up to version 12.
+    /// The topic name. Up to version 12.
     pub topic: String,
-    /// The topic's id. From version 13.
+    /// The topic id. From version 13.
     pub topic_id: TopicId,
     /// The records, by partition.
     pub partitions: Vec<PartitionData>,
@@ -374,18 +374,18 @@ impl Wire for FetchableTopicResponse {
     }
 }
 
-/// Records of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionData {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The offset after the last record that can be read.
     pub high_watermark: i64,
     /// The offset after the last record that belongs to no open transaction.
     pub last_stable_offset: i64,
-    /// The first offset of the log. From version 5.
+    /// The log start offset. From version 5.
     pub log_start_offset: i64,
     /// The aborted transactions in the range; null for a consumer that reads uncommitted records.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
@@ -393,9 +393,9 @@ pub struct PartitionData {
     pub preferred_read_replica: i32,
     /// Whole record batches.
     pub records: Option<Records>,
-    /// Where the asker's log parts from this one (KIP-595). From version 12.
+    /// The point at which the follower's log diverges from the leader's (KIP-595). From version 12.
     pub diverging_epoch: EpochEndOffset,
-    /// The leader of the partition, for a client that asked the wrong broker. From version 12.
+    /// The current leader, if the request went to another broker (KIP-951). From version 12.
     pub current_leader: LeaderIdAndEpoch,
     /// The snapshot to load instead (KIP-630). From version 12.
     pub snapshot_id: SnapshotId,
@@ -475,12 +475,12 @@ impl Wire for PartitionData {
     }
 }
 
-/// An aborted transaction whose records a committed read must skip.
+/// An aborted transaction, whose records a `read_committed` consumer must skip.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AbortedTransaction {
-    /// Its producer.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its first offset.
+    /// The first offset of the transaction.
     pub first_offset: i64,
 }
 
@@ -501,12 +501,12 @@ impl Wire for AbortedTransaction {
     }
 }
 
-/// Where a leader epoch ends.
+/// The end offset of a leader epoch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EpochEndOffset {
     /// The epoch.
     pub epoch: i32,
-    /// The offset after its last record.
+    /// The offset after the last record of the epoch.
     pub end_offset: i64,
 }
 
@@ -536,7 +536,7 @@ impl Wire for EpochEndOffset {
     }
 }
 
-/// A snapshot.
+/// Identifies a snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotId {
     /// The offset after the last record it covers.

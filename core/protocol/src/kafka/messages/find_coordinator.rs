@@ -1,17 +1,17 @@
-//! FindCoordinator: the request, the answer, and what they hold.
+//! The FindCoordinator request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks which brokers coordinate groups or transactions.
+/// Finds the coordinators of consumer groups or transactions.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FindCoordinatorRequest {
-    /// The group or the transactional id. Up to version 3.
+    /// The group id or transactional id. Up to version 3.
     pub key: String,
-    /// What it is: 0 a group, 1 a transactional id, 2 a share group. From version 1.
+    /// The key type: 0 for a consumer group, 1 for a transactional id, 2 for a share group. From version 1.
     pub key_type: i8,
-    /// The groups or transactional ids. From version 4.
+    /// The group ids or transactional ids. From version 4.
     pub coordinator_keys: Vec<String>,
 }
 
@@ -42,22 +42,22 @@ impl Wire for FindCoordinatorRequest {
     }
 }
 
-/// The coordinators.
+/// The response to [`FindCoordinatorRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FindCoordinatorResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0. Up to version 3.
+    /// The error code, or 0 on success. Up to version 3.
     pub error_code: i16,
-    /// The error in words. Versions 1 to 3.
+    /// The error message, if any. Versions 1 to 3.
     pub error_message: Option<String>,
-    /// The broker. Up to version 3.
+    /// The broker id. Up to version 3.
     pub node_id: i32,
-    /// Its host. Up to version 3.
+    /// The host name. Up to version 3.
     pub host: String,
-    /// Its port. Up to version 3.
+    /// The port. Up to version 3.
     pub port: i32,
-    /// One for each key. From version 4.
+    /// The coordinator of each key. From version 4.
     pub coordinators: Vec<Coordinator>,
 }
 
@@ -107,17 +107,17 @@ impl Wire for FindCoordinatorResponse {
 /// The coordinator of one key.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Coordinator {
-    /// The group or the transactional id. From version 4.
+    /// The group id or transactional id. From version 4.
     pub key: String,
-    /// The broker. From version 4.
+    /// The broker id. From version 4.
     pub node_id: i32,
-    /// Its host. From version 4.
+    /// The host name. From version 4.
     pub host: String,
-    /// Its port. From version 4.
+    /// The port. From version 4.
     pub port: i32,
-    /// What went wrong, or 0. From version 4.
+    /// The error code, or 0 on success. From version 4.
     pub error_code: i16,
-    /// The error in words. From version 4.
+    /// The error message, if any. From version 4.
     pub error_message: Option<String>,
 }
 

@@ -1,19 +1,19 @@
-//! Heartbeat: the request, the answer, and what they hold.
+//! The Heartbeat request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// A member lives, and wants to know whether its generation does.
+/// Keeps a member's session alive and detects rebalances.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct HeartbeatRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The generation that the member knows.
+    /// The generation id.
     pub generation_id: i32,
-    /// The member.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 3.
+    /// The instance id of a static member (KIP-345). From version 3.
     pub group_instance_id: Option<String>,
 }
 
@@ -42,12 +42,12 @@ impl Wire for HeartbeatRequest {
     }
 }
 
-/// Whether the generation is current.
+/// The response to [`HeartbeatRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct HeartbeatResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 

@@ -1,16 +1,16 @@
-//! IncrementalAlterConfigs: the request, the answer, and what they hold.
+//! The IncrementalAlterConfigs request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::messages::AlterConfigsResourceResponse;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Changes of single settings (KIP-339).
+/// Changes individual configs (KIP-339).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterConfigsRequest {
-    /// Whose settings.
+    /// The resources.
     pub resources: Vec<IncrementalAlterConfigsResource>,
-    /// Whether the changes are only to be judged.
+    /// Whether to validate the request without applying it.
     pub validate_only: bool,
 }
 
@@ -31,12 +31,12 @@ impl Wire for IncrementalAlterConfigsRequest {
     }
 }
 
-/// Changes of one configuration.
+/// The changes for one resource.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterConfigsResource {
-    /// Whose it is: 2 a topic's, 4 a broker's.
+    /// The resource type: 2 for a topic, 4 for a broker.
     pub resource_type: i8,
-    /// Its name; a broker's is its id.
+    /// The topic name or broker id.
     pub resource_name: String,
     /// The changes.
     pub configs: Vec<IncrementalAlterableConfig>,
@@ -61,14 +61,14 @@ impl Wire for IncrementalAlterConfigsResource {
     }
 }
 
-/// The change of one setting.
+/// A change to one config.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterableConfig {
-    /// Its name.
+    /// The config name.
     pub name: String,
-    /// What happens to it: 0 it is set, 1 deleted, 2 appended to, 3 subtracted from.
+    /// The operation: 0 to set, 1 to delete, 2 to append, 3 to subtract.
     pub config_operation: i8,
-    /// With which value.
+    /// The config value.
     pub value: Option<String>,
 }
 
@@ -91,12 +91,12 @@ impl Wire for IncrementalAlterableConfig {
     }
 }
 
-/// What came of the changes.
+/// The response to [`IncrementalAlterConfigsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterConfigsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// One for each configuration.
+    /// The results, by resource.
     pub responses: Vec<AlterConfigsResourceResponse>,
 }
 

@@ -1,19 +1,19 @@
-//! InitProducerId: the request, the answer, and what they hold.
+//! The InitProducerId request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// A producer that wants an id.
+/// Obtains a producer id and epoch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdRequest {
-    /// Its transactional id; null if it is only idempotent.
+    /// The transactional id, or null for a producer that is only idempotent.
     pub transactional_id: Option<String>,
     /// How long its transactions may stay open, in milliseconds.
     pub transaction_timeout_ms: i32,
-    /// The id it has, or -1 (KIP-360). From version 3.
+    /// The current producer id, or -1 (KIP-360). From version 3.
     pub producer_id: i64,
-    /// The epoch it has, or -1. From version 3.
+    /// The current producer epoch, or -1. From version 3.
     pub producer_epoch: i16,
 }
 
@@ -55,16 +55,16 @@ impl Wire for InitProducerIdRequest {
     }
 }
 
-/// A producer's id.
+/// The response to [`InitProducerIdRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The id.
+    /// The producer id.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i16,
 }
 

@@ -1,29 +1,29 @@
-//! JoinGroup: the request, the answer, and what they hold.
+//! The JoinGroup request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use bytes::Bytes;
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// A consumer wants to be a member of a group, or still is and takes part in the next generation.
+/// Joins a consumer group, or rejoins it during a rebalance.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// After so many milliseconds without a word the member is removed.
+    /// The time without a heartbeat after which the member is removed, in milliseconds.
     pub session_timeout_ms: i32,
-    /// How long the others wait for it to join again, in milliseconds. From version 1.
+    /// How long a rebalance waits for this member to rejoin, in milliseconds. From version 1.
     pub rebalance_timeout_ms: i32,
-    /// The id that the coordinator gave it, or empty.
+    /// The member id that the coordinator assigned, or empty on the first join.
     pub member_id: String,
     /// The instance id of a static member (KIP-345). From version 5.
     pub group_instance_id: Option<String>,
-    /// What kind of group it is: "consumer", "connect".
+    /// The protocol type, such as "consumer" or "connect".
     pub protocol_type: String,
-    /// The ways to assign that the member knows, the preferred one first.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// Why it joins (KIP-800). From version 8.
+    /// The reason for joining (KIP-800). From version 8.
     pub reason: Option<String>,
 }
 
@@ -79,12 +79,12 @@ impl Wire for JoinGroupRequest {
     }
 }
 
-/// A way to assign work to members.
+/// A protocol, such as an assignor, that the member supports.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct JoinGroupRequestProtocol {
-    /// Its name.
+    /// The protocol name.
     pub name: String,
-    /// What the member says to the one that assigns.
+    /// The member's metadata for the protocol, such as its subscription.
     pub metadata: Bytes,
 }
 
@@ -105,26 +105,26 @@ impl Wire for JoinGroupRequestProtocol {
     }
 }
 
-/// The generation that a member belongs to.
+/// The response to [`JoinGroupRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupResponse {
     /// How long the client is throttled, in milliseconds. From version 2.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The number of the generation.
+    /// The generation id.
     pub generation_id: i32,
-    /// What kind of group it is. From version 7.
+    /// The protocol type, such as "consumer" or "connect". From version 7.
     pub protocol_type: Option<String>,
-    /// The way to assign that all members know.
+    /// The selected protocol, such as an assignor.
     pub protocol_name: Option<String>,
-    /// The member that assigns.
+    /// The member id of the group leader.
     pub leader: String,
-    /// Whether the leader has nothing to assign (KIP-814). From version 9.
+    /// Whether the leader must skip computing an assignment (KIP-814). From version 9.
     pub skip_assignment: bool,
-    /// The id of the member.
+    /// The member id.
     pub member_id: String,
-    /// For the leader, all members.
+    /// All members if the recipient is the leader, and otherwise empty.
     pub members: Vec<JoinGroupResponseMember>,
 }
 
@@ -183,14 +183,14 @@ impl Wire for JoinGroupResponse {
     }
 }
 
-/// A member, as the leader is told of it.
+/// A group member, as reported to the group leader.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct JoinGroupResponseMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 5.
+    /// The instance id of a static member (KIP-345). From version 5.
     pub group_instance_id: Option<String>,
-    /// What it says to the leader.
+    /// The member's metadata for the protocol, such as its subscription.
     pub metadata: Bytes,
 }
 

@@ -1,15 +1,15 @@
-//! LeaveGroup: the request, the answer, and what they hold.
+//! The LeaveGroup request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Members leave their group.
+/// Removes members from a consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaveGroupRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The member. Up to version 2.
+    /// The member id. Up to version 2.
     pub member_id: String,
     /// The members. From version 3.
     pub members: Vec<MemberIdentity>,
@@ -40,14 +40,14 @@ impl Wire for LeaveGroupRequest {
     }
 }
 
-/// A member that leaves.
+/// A member to remove.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MemberIdentity {
-    /// Its id. From version 3.
+    /// The member id. From version 3.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 3.
+    /// The instance id of a static member (KIP-345). From version 3.
     pub group_instance_id: Option<String>,
-    /// Why it leaves (KIP-800). From version 5.
+    /// The reason for leaving (KIP-800). From version 5.
     pub reason: Option<String>,
 }
 
@@ -78,12 +78,12 @@ impl Wire for MemberIdentity {
     }
 }
 
-/// Whether they left.
+/// The response to [`LeaveGroupRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaveGroupResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The members. From version 3.
     pub members: Vec<MemberResponse>,
@@ -114,14 +114,14 @@ impl Wire for LeaveGroupResponse {
     }
 }
 
-/// Whether a member left.
+/// The result for one member.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MemberResponse {
-    /// Its id. From version 3.
+    /// The member id. From version 3.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 3.
+    /// The instance id of a static member (KIP-345). From version 3.
     pub group_instance_id: Option<String>,
-    /// What went wrong, or 0. From version 3.
+    /// The error code, or 0 on success. From version 3.
     pub error_code: i16,
 }
 

@@ -1,15 +1,15 @@
-//! ListGroups: the request, the answer, and what they hold.
+//! The ListGroups request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks for the consumer groups that a broker coordinates.
+/// Lists the consumer groups that a broker coordinates.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListGroupsRequest {
-    /// Only those in these states; empty for all. From version 4.
+    /// The group states to list, or empty for all. From version 4.
     pub states_filter: Vec<String>,
-    /// Only those of these types; empty for all. From version 5.
+    /// The group types to list, or empty for all. From version 5.
     pub types_filter: Vec<String>,
 }
 
@@ -36,12 +36,12 @@ impl Wire for ListGroupsRequest {
     }
 }
 
-/// The groups.
+/// The response to [`ListGroupsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListGroupsResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The groups.
     pub groups: Vec<ListedGroup>,
@@ -70,16 +70,16 @@ impl Wire for ListGroupsResponse {
     }
 }
 
-/// A group.
+/// A consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListedGroup {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// What kind of group it is.
+    /// The protocol type, such as "consumer" or "connect".
     pub protocol_type: String,
-    /// Its state. From version 4.
+    /// The group state: Stable, PreparingRebalance, CompletingRebalance, Empty or Dead. From version 4.
     pub group_state: String,
-    /// Its type: "classic". From version 5.
+    /// The group type, such as "classic". From version 5.
     pub group_type: String,
 }
 

@@ -1,17 +1,17 @@
-//! ListOffsets: the request, the answer, and what they hold.
+//! The ListOffsets request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Time stamps to find offsets for.
+/// Looks up offsets by timestamp.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsRequest {
-    /// The follower that asks; -1 for a consumer.
+    /// The broker id of the follower, or -1 for a consumer.
     pub replica_id: i32,
-    /// 0 sees up to the high watermark, 1 only what is committed. From version 2.
+    /// 0 for `read_uncommitted`, 1 for `read_committed`. From version 2.
     pub isolation_level: i8,
-    /// What to find, by topic.
+    /// The requested topics.
     pub topics: Vec<ListOffsetsTopic>,
 }
 
@@ -38,12 +38,12 @@ impl Wire for ListOffsetsRequest {
     }
 }
 
-/// What to find in one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// What to find, by partition.
+    /// The requested partitions.
     pub partitions: Vec<ListOffsetsPartition>,
 }
 
@@ -64,14 +64,14 @@ impl Wire for ListOffsetsTopic {
     }
 }
 
-/// What to find in one partition.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListOffsetsPartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// The leader epoch the client knows; -1 skips the check (KIP-320). From version 4.
+    /// The leader epoch known to the client, or -1 to skip fencing (KIP-320). From version 4.
     pub current_leader_epoch: i32,
-    /// A time stamp in milliseconds, or -1 latest, -2 earliest, -3 greatest time stamp, -4 and -5 for tiered logs.
+    /// A timestamp in milliseconds, or -1 for latest, -2 for earliest, -3 for the maximum timestamp, -4 and -5 for tiered storage.
     pub timestamp: i64,
 }
 
@@ -108,12 +108,12 @@ impl Wire for ListOffsetsPartition {
     }
 }
 
-/// The offsets found.
+/// The response to [`ListOffsetsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsResponse {
     /// How long the client is throttled, in milliseconds. From version 2.
     pub throttle_time_ms: i32,
-    /// What was found, by topic.
+    /// The results, by topic.
     pub topics: Vec<ListOffsetsTopicResponse>,
 }
 
@@ -138,12 +138,12 @@ impl Wire for ListOffsetsResponse {
     }
 }
 
-/// What was found in one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsTopicResponse {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// What was found, by partition.
+    /// The results, by partition.
     pub partitions: Vec<ListOffsetsPartitionResponse>,
 }
 
@@ -164,14 +164,14 @@ impl Wire for ListOffsetsTopicResponse {
     }
 }
 
-/// What was found in one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListOffsetsPartitionResponse {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The time stamp of the record found, or -1.
+    /// The timestamp of the record found, or -1.
     pub timestamp: i64,
     /// The offset found, or -1.
     pub offset: i64,

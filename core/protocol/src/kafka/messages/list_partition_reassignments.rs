@@ -1,15 +1,15 @@
-//! ListPartitionReassignments: the request, the answer, and what they hold.
+//! The ListPartitionReassignments request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks which partitions are moving to other brokers (KIP-455).
+/// Lists the partition reassignments in progress (KIP-455).
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListPartitionReassignmentsRequest {
-    /// How long to wait, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
-    /// Which; null is all.
+    /// The requested partitions by topic, or null for all.
     pub topics: Option<Vec<ListPartitionReassignmentsTopics>>,
 }
 
@@ -39,12 +39,12 @@ impl Wire for ListPartitionReassignmentsRequest {
     }
 }
 
-/// Partitions of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListPartitionReassignmentsTopics {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// The partitions.
+    /// The partition indexes.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -65,14 +65,14 @@ impl Wire for ListPartitionReassignmentsTopics {
     }
 }
 
-/// The partitions that are moving.
+/// The response to [`ListPartitionReassignmentsRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListPartitionReassignmentsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The topics.
     pub topics: Vec<OngoingTopicReassignment>,
@@ -99,10 +99,10 @@ impl Wire for ListPartitionReassignmentsResponse {
     }
 }
 
-/// Partitions of a topic that are moving.
+/// The reassignments in progress for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OngoingTopicReassignment {
-    /// The topic.
+    /// The topic name.
     pub name: String,
     /// The partitions.
     pub partitions: Vec<OngoingPartitionReassignment>,
@@ -125,16 +125,16 @@ impl Wire for OngoingTopicReassignment {
     }
 }
 
-/// A partition that is moving.
+/// The reassignment in progress for one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OngoingPartitionReassignment {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// The brokers that hold it.
+    /// The brokers that have a replica.
     pub replicas: Vec<i32>,
-    /// Those that are to hold it.
+    /// The replicas being added.
     pub adding_replicas: Vec<i32>,
-    /// Those that are not to hold it any more.
+    /// The replicas being removed.
     pub removing_replicas: Vec<i32>,
 }
 

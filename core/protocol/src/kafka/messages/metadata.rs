@@ -1,20 +1,20 @@
-//! Metadata: the request, the answer, and what they hold.
+//! The Metadata request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Topics to describe, with the brokers.
+/// Describes the brokers and topics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataRequest {
-    /// The topics; null is all. Version 0 says all by an empty list: it is read as null.
+    /// The topics, or null for all. In version 0 an empty list means all, and is decoded as null.
     pub topics: Option<Vec<MetadataRequestTopic>>,
-    /// Whether to make topics that are not there, if the broker does that. From version 4.
+    /// Whether the broker may create missing topics. From version 4.
     pub allow_auto_topic_creation: bool,
-    /// Whether to tell what the client may do to the cluster. Versions 8 to 10.
+    /// Whether to return the client's authorized operations on the cluster. Versions 8 to 10.
     pub include_cluster_authorized_operations: bool,
-    /// Whether to tell what the client may do to the topics. From version 8.
+    /// Whether to return the client's authorized operations on each topic. From version 8.
     pub include_topic_authorized_operations: bool,
 }
 
@@ -61,9 +61,9 @@ impl Wire for MetadataRequest {
 /// A topic to describe.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MetadataRequestTopic {
-    /// Its id, or zero to go by the name. From version 10.
+    /// The topic id, or zero to use the name. From version 10.
     pub topic_id: TopicId,
-    /// Its name, or null to go by the id.
+    /// The topic name, or null to use the id.
     pub name: Option<String>,
 }
 
@@ -88,22 +88,22 @@ impl Wire for MetadataRequestTopic {
     }
 }
 
-/// The brokers, and the topics asked for.
+/// The response to [`MetadataRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponse {
     /// How long the client is throttled, in milliseconds. From version 3.
     pub throttle_time_ms: i32,
     /// The brokers.
     pub brokers: Vec<MetadataResponseBroker>,
-    /// The cluster. From version 2.
+    /// The cluster id. From version 2.
     pub cluster_id: Option<String>,
-    /// The controller, one of the brokers, or -1. From version 1.
+    /// The broker id of the controller, or -1. From version 1.
     pub controller_id: i32,
     /// The topics.
     pub topics: Vec<MetadataResponseTopic>,
-    /// What the client may do to the cluster, as bits; the least number if not asked. Versions 8 to 10.
+    /// A bit set of the authorized operations, or `i32::MIN` if they were not requested. Versions 8 to 10.
     pub cluster_authorized_operations: i32,
-    /// What went wrong with the whole request, or 0. From version 13.
+    /// The top-level error code, or 0 on success. From version 13.
     pub error_code: i16,
 }
 
@@ -163,13 +163,13 @@ impl Wire for MetadataResponse {
 /// A broker.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MetadataResponseBroker {
-    /// Its id.
+    /// The broker id.
     pub node_id: i32,
-    /// Its host.
+    /// The host name.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: i32,
-    /// Its rack. From version 1.
+    /// The broker's rack, if any. From version 1.
     pub rack: Option<String>,
 }
 
@@ -201,17 +201,17 @@ impl Wire for MetadataResponseBroker {
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponseTopic {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Its name.
+    /// The topic name.
     pub name: Option<String>,
-    /// Its id. From version 10.
+    /// The topic id. From version 10.
     pub topic_id: TopicId,
-    /// Whether it belongs to the broker itself. From version 1.
+    /// Whether the topic is internal. From version 1.
     pub is_internal: bool,
-    /// Its partitions.
+    /// The partitions.
     pub partitions: Vec<MetadataResponsePartition>,
-    /// What the client may do to the topic, as bits; the least number if not asked. From version 8.
+    /// A bit set of the authorized operations, or `i32::MIN` if they were not requested. From version 8.
     pub topic_authorized_operations: i32,
 }
 
@@ -264,19 +264,19 @@ impl Wire for MetadataResponseTopic {
 /// A partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponsePartition {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Its number.
+    /// The partition index.
     pub partition_index: i32,
-    /// The broker that leads it, or -1.
+    /// The broker id of the leader, or -1 if it is unknown.
     pub leader_id: i32,
-    /// The epoch of that leader. From version 7.
+    /// The leader epoch. From version 7.
     pub leader_epoch: i32,
-    /// The brokers that hold it.
+    /// The brokers that have a replica.
     pub replica_nodes: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The brokers whose replicas are in sync.
     pub isr_nodes: Vec<i32>,
-    /// Those of them that are down. From version 5.
+    /// The brokers whose replicas are offline. From version 5.
     pub offline_replicas: Vec<i32>,
 }
 

@@ -1,7 +1,7 @@
-//! The messages of the protocol, one type per request and answer whatever the version.
+//! Kafka's request and response types. Each type covers all versions of its message.
 //!
-//! Writing drops fields that the version lacks; reading gives them Kafka's defaults.
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Encoding omits the fields that a version lacks, and decoding gives them Kafka's defaults.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 mod add_raft_voter;
 mod alter_configs;

@@ -1,24 +1,24 @@
-//! OffsetCommit: the request, the answer, and what they hold.
+//! The OffsetCommit request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Positions of a consumer group to remember.
+/// Commits offsets for a consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The generation that the member knows; -1 for a consumer that is no member.
+    /// The generation id, or -1 for a consumer outside the group.
     pub generation_id: i32,
-    /// The member; empty for a consumer that is none.
+    /// The member id, or empty for a consumer outside the group.
     pub member_id: String,
     /// The instance id of a static member (KIP-345). From version 7.
     pub group_instance_id: Option<String>,
-    /// How long to remember them, in milliseconds; -1 for the broker's setting. Up to version 4.
+    /// How long to retain the offsets in milliseconds, or -1 for the broker's setting. Up to version 4.
     pub retention_time_ms: i64,
-    /// The positions, by topic.
+    /// The offsets, by topic.
     pub topics: Vec<OffsetCommitRequestTopic>,
 }
 
@@ -66,14 +66,14 @@ impl Wire for OffsetCommitRequest {
     }
 }
 
-/// Positions in one topic.
+/// The offsets to commit for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitRequestTopic {
-    /// The topic. Up to version 9.
+    /// The topic name. Up to version 9.
     pub name: String,
-    /// Its id. From version 10.
+    /// The topic id. From version 10.
     pub topic_id: TopicId,
-    /// The positions, by partition.
+    /// The offsets, by partition.
     pub partitions: Vec<OffsetCommitRequestPartition>,
 }
 
@@ -102,16 +102,16 @@ impl Wire for OffsetCommitRequestTopic {
     }
 }
 
-/// The position in one partition.
+/// The offset to commit for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitRequestPartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
     /// The offset of the next record to read.
     pub committed_offset: i64,
     /// The leader epoch of the last record that was read, or -1. From version 6.
     pub committed_leader_epoch: i32,
-    /// What the client wants to find beside it.
+    /// The client's metadata for this offset.
     pub committed_metadata: Option<String>,
 }
 
@@ -151,7 +151,7 @@ impl Wire for OffsetCommitRequestPartition {
     }
 }
 
-/// Which positions are remembered.
+/// The response to [`OffsetCommitRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponse {
     /// How long the client is throttled, in milliseconds. From version 3.
@@ -181,12 +181,12 @@ impl Wire for OffsetCommitResponse {
     }
 }
 
-/// The results of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponseTopic {
-    /// The topic. Up to version 9.
+    /// The topic name. Up to version 9.
     pub name: String,
-    /// Its id. From version 10.
+    /// The topic id. From version 10.
     pub topic_id: TopicId,
     /// The results, by partition.
     pub partitions: Vec<OffsetCommitResponsePartition>,
@@ -217,12 +217,12 @@ impl Wire for OffsetCommitResponseTopic {
     }
 }
 
-/// The result of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponsePartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 

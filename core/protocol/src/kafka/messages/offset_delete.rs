@@ -1,15 +1,15 @@
-//! OffsetDelete: the request, the answer, and what they hold.
+//! The OffsetDelete request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Positions of a consumer group to forget.
+/// Deletes committed offsets of a consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The positions, by topic.
+    /// The requested topics.
     pub topics: Vec<OffsetDeleteRequestTopic>,
 }
 
@@ -30,12 +30,12 @@ impl Wire for OffsetDeleteRequest {
     }
 }
 
-/// Positions in one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequestTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// The positions, by partition.
+    /// The requested partitions.
     pub partitions: Vec<OffsetDeleteRequestPartition>,
 }
 
@@ -56,10 +56,10 @@ impl Wire for OffsetDeleteRequestTopic {
     }
 }
 
-/// The position in one partition.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequestPartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
 }
 
@@ -78,10 +78,10 @@ impl Wire for OffsetDeleteRequestPartition {
     }
 }
 
-/// Which are forgotten.
+/// The response to [`OffsetDeleteRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteResponse {
-    /// What went wrong with all of it, or 0.
+    /// The top-level error code, or 0 on success.
     pub error_code: i16,
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
@@ -108,10 +108,10 @@ impl Wire for OffsetDeleteResponse {
     }
 }
 
-/// The results of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteResponseTopic {
-    /// The topic.
+    /// The topic name.
     pub name: String,
     /// The results, by partition.
     pub partitions: Vec<OffsetDeleteResponsePartition>,
@@ -134,12 +134,12 @@ impl Wire for OffsetDeleteResponseTopic {
     }
 }
 
-/// The result of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteResponsePartition {
-    /// The partition.
+    /// The partition index.
     pub partition_index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 

@@ -1,20 +1,20 @@
-//! OffsetFetch: the request, the answer, and what they hold.
+//! The OffsetFetch request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Asks where consumer groups stand.
+/// Reads the committed offsets of consumer groups.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchRequest {
-    /// The group. Up to version 7.
+    /// The group id. Up to version 7.
     pub group_id: String,
-    /// Which partitions; null for all. Up to version 7.
+    /// The requested partitions by topic, or null for all. Up to version 7.
     pub topics: Option<Vec<OffsetFetchRequestTopic>>,
     /// The groups. From version 8.
     pub groups: Vec<OffsetFetchRequestGroup>,
-    /// Whether to wait for transactions that are to move them. From version 7.
+    /// Whether to wait for pending transactional offset commits. From version 7.
     pub require_stable: bool,
 }
 
@@ -49,12 +49,12 @@ impl Wire for OffsetFetchRequest {
     }
 }
 
-/// Partitions of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchRequestTopic {
-    /// The topic. Up to version 7.
+    /// The topic name. Up to version 7.
     pub name: String,
-    /// The partitions. Up to version 7.
+    /// The partition indexes. Up to version 7.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -81,16 +81,16 @@ impl Wire for OffsetFetchRequestTopic {
     }
 }
 
-/// Asks where one group stands.
+/// The requested partitions of one consumer group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchRequestGroup {
-    /// The group. From version 8.
+    /// The group id. From version 8.
     pub group_id: String,
-    /// The member that asks, in the protocol of KIP-848. From version 9.
+    /// The member id in the KIP-848 protocol. From version 9.
     pub member_id: Option<String>,
-    /// Its epoch, or -1. From version 9.
+    /// The member epoch, or -1. From version 9.
     pub member_epoch: i32,
-    /// Which partitions; null for all. From version 8.
+    /// The requested partitions by topic, or null for all. From version 8.
     pub topics: Option<Vec<OffsetFetchRequestTopics>>,
 }
 
@@ -136,14 +136,14 @@ impl Wire for OffsetFetchRequestGroup {
     }
 }
 
-/// Partitions of one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchRequestTopics {
-    /// The topic. Versions 8 to 9.
+    /// The topic name. Versions 8 to 9.
     pub name: String,
-    /// Its id. From version 10.
+    /// The topic id. From version 10.
     pub topic_id: TopicId,
-    /// The partitions. From version 8.
+    /// The partition indexes. From version 8.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -174,14 +174,14 @@ impl Wire for OffsetFetchRequestTopics {
     }
 }
 
-/// Where consumer groups stand.
+/// The response to [`OffsetFetchRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponse {
     /// How long the client is throttled, in milliseconds. From version 3.
     pub throttle_time_ms: i32,
-    /// The positions, by topic. Up to version 7.
+    /// The offsets, by topic. Up to version 7.
     pub topics: Vec<OffsetFetchResponseTopic>,
-    /// What went wrong, or 0. Versions 2 to 7.
+    /// The error code, or 0 on success. Versions 2 to 7.
     pub error_code: i16,
     /// The groups. From version 8.
     pub groups: Vec<OffsetFetchResponseGroup>,
@@ -218,12 +218,12 @@ impl Wire for OffsetFetchResponse {
     }
 }
 
-/// Positions in one topic.
+/// The committed offsets for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseTopic {
-    /// The topic. Up to version 7.
+    /// The topic name. Up to version 7.
     pub name: String,
-    /// The positions, by partition. Up to version 7.
+    /// The offsets, by partition. Up to version 7.
     pub partitions: Vec<OffsetFetchResponsePartition>,
 }
 
@@ -250,18 +250,18 @@ impl Wire for OffsetFetchResponseTopic {
     }
 }
 
-/// The position in one partition.
+/// The committed offset for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchResponsePartition {
-    /// The partition. Up to version 7.
+    /// The partition index. Up to version 7.
     pub partition_index: i32,
     /// The offset of the next record to read, or -1. Up to version 7.
     pub committed_offset: i64,
     /// The leader epoch of the last record that was read, or -1. Versions 5 to 7.
     pub committed_leader_epoch: i32,
-    /// What the client left beside it. Up to version 7.
+    /// The client's metadata for this offset. Up to version 7.
     pub metadata: Option<String>,
-    /// What went wrong, or 0. Up to version 7.
+    /// The error code, or 0 on success. Up to version 7.
     pub error_code: i16,
 }
 
@@ -312,14 +312,14 @@ impl Wire for OffsetFetchResponsePartition {
     }
 }
 
-/// Where one group stands.
+/// The committed offsets of one consumer group.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseGroup {
-    /// The group. From version 8.
+    /// The group id. From version 8.
     pub group_id: String,
-    /// The positions, by topic. From version 8.
+    /// The offsets, by topic. From version 8.
     pub topics: Vec<OffsetFetchResponseTopics>,
-    /// What went wrong, or 0. From version 8.
+    /// The error code, or 0 on success. From version 8.
     pub error_code: i16,
 }
 
@@ -350,14 +350,14 @@ impl Wire for OffsetFetchResponseGroup {
     }
 }
 
-/// Positions in one topic.
+/// The committed offsets for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseTopics {
-    /// The topic. Versions 8 to 9.
+    /// The topic name. Versions 8 to 9.
     pub name: String,
-    /// Its id. From version 10.
+    /// The topic id. From version 10.
     pub topic_id: TopicId,
-    /// The positions, by partition. From version 8.
+    /// The offsets, by partition. From version 8.
     pub partitions: Vec<OffsetFetchResponsePartitions>,
 }
 
@@ -388,18 +388,18 @@ impl Wire for OffsetFetchResponseTopics {
     }
 }
 
-/// The position in one partition.
+/// The committed offset for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchResponsePartitions {
-    /// The partition. From version 8.
+    /// The partition index. From version 8.
     pub partition_index: i32,
     /// The offset of the next record to read, or -1. From version 8.
     pub committed_offset: i64,
     /// The leader epoch of the last record that was read, or -1. From version 8.
     pub committed_leader_epoch: i32,
-    /// What the client left beside it. From version 8.
+    /// The client's metadata for this offset. From version 8.
     pub metadata: Option<String>,
-    /// What went wrong, or 0. From version 8.
+    /// The error code, or 0 on success. From version 8.
     pub error_code: i16,
 }
 

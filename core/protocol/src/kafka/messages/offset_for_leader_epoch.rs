@@ -1,15 +1,15 @@
-//! OffsetForLeaderEpoch: the request, the answer, and what they hold.
+//! The OffsetForLeaderEpoch request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Leader epochs to find the ends of.
+/// Looks up the end offsets of leader epochs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderEpochRequest {
-    /// The follower that asks; -1 for a consumer, -2 for a debug consumer. From version 3.
+    /// The broker id of the follower, -1 for a consumer, or -2 for a debugging consumer. From version 3.
     pub replica_id: i32,
-    /// What to find, by topic.
+    /// The requested topics.
     pub topics: Vec<OffsetForLeaderTopic>,
 }
 
@@ -43,12 +43,12 @@ impl Wire for OffsetForLeaderEpochRequest {
     }
 }
 
-/// What to find in one topic.
+/// The requested partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderTopic {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// What to find, by partition.
+    /// The requested partitions.
     pub partitions: Vec<OffsetForLeaderPartition>,
 }
 
@@ -69,14 +69,14 @@ impl Wire for OffsetForLeaderTopic {
     }
 }
 
-/// What to find in one partition.
+/// One requested partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderPartition {
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The leader epoch the client knows; -1 skips the check (KIP-320).
+    /// The leader epoch known to the client, or -1 to skip fencing (KIP-320).
     pub current_leader_epoch: i32,
-    /// The epoch to find the end of.
+    /// The epoch whose end offset is requested.
     pub leader_epoch: i32,
 }
 
@@ -109,12 +109,12 @@ impl Wire for OffsetForLeaderPartition {
     }
 }
 
-/// The ends of leader epochs.
+/// The response to [`OffsetForLeaderEpochRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderEpochResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What was found, by topic.
+    /// The results, by topic.
     pub topics: Vec<OffsetForLeaderTopicResult>,
 }
 
@@ -135,12 +135,12 @@ impl Wire for OffsetForLeaderEpochResponse {
     }
 }
 
-/// What was found in one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderTopicResult {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// What was found, by partition.
+    /// The results, by partition.
     pub partitions: Vec<OffsetForLeaderPartitionResult>,
 }
 
@@ -161,14 +161,14 @@ impl Wire for OffsetForLeaderTopicResult {
     }
 }
 
-/// What was found in one partition (Kafka's schema calls it EpochEndOffset too).
+/// The result for one partition. Kafka's schema calls it `EpochEndOffset`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderPartitionResult {
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The largest epoch up to the one asked for, or -1.
+    /// The largest epoch up to the requested one, or -1.
     pub leader_epoch: i32,
     /// The offset after its last record, or -1.
     pub end_offset: i64,

@@ -1,20 +1,20 @@
-//! Produce: the request, the answer, and what they hold.
+//! The Produce request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Records, Wire, Writer};
 
-/// Batches of records to append to partitions.
+/// Appends record batches to partitions.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProduceRequest {
     /// The transactional id of the producer, if it has one.
     pub transactional_id: Option<String>,
-    /// Which replicas must have the records before the answer: 0 none (and no answer), 1 the leader, -1 all in-sync replicas.
+    /// The acknowledgement to wait for: 0 for none (no response is sent), 1 for the leader, -1 for all in-sync replicas.
     pub acks: i16,
-    /// How long to wait for replicas, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
-    /// What to append, by topic.
+    /// The batches, by topic.
     pub topic_data: Vec<TopicProduceData>,
 }
 
@@ -39,14 +39,14 @@ impl Wire for ProduceRequest {
     }
 }
 
-/// What to append to one topic.
+/// The batches for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicProduceData {
-    /// The topic. Up to version 12.
+    /// The topic name. Up to version 12.
     pub name: String,
-    /// Its id. From version 13.
+    /// The topic id. From version 13.
     pub topic_id: TopicId,
-    /// What to append, by partition.
+    /// The batches, by partition.
     pub partition_data: Vec<PartitionProduceData>,
 }
 
@@ -75,10 +75,10 @@ impl Wire for TopicProduceData {
     }
 }
 
-/// What to append to one partition.
+/// The batch for one partition.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionProduceData {
-    /// The partition.
+    /// The partition index.
     pub index: i32,
     /// One record batch.
     pub records: Option<Records>,
@@ -101,14 +101,14 @@ impl Wire for PartitionProduceData {
     }
 }
 
-/// How the appends went.
+/// The response to [`ProduceRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProduceResponse {
     /// The results, by topic.
     pub responses: Vec<TopicProduceResponse>,
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// Where the leaders named in the results listen (KIP-951). From version 10.
+    /// The addresses of the leaders named in the results (KIP-951). From version 10.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -142,12 +142,12 @@ impl Wire for ProduceResponse {
     }
 }
 
-/// How the appends to one topic went.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicProduceResponse {
-    /// The topic. Up to version 12.
+    /// The topic name. Up to version 12.
     pub name: String,
-    /// Its id. From version 13.
+    /// The topic id. From version 13.
     pub topic_id: TopicId,
     /// The results, by partition.
     pub partition_responses: Vec<PartitionProduceResponse>,
@@ -178,24 +178,24 @@ impl Wire for TopicProduceResponse {
     }
 }
 
-/// How the append to one partition went.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionProduceResponse {
-    /// The partition.
+    /// The partition index.
     pub index: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The offset of the first record.
     pub base_offset: i64,
-    /// The broker's time stamp if the topic uses LogAppendTime, else -1.
+    /// The broker's timestamp if the topic uses `LogAppendTime`, or -1.
     pub log_append_time_ms: i64,
-    /// The first offset of the log. From version 5.
+    /// The log start offset. From version 5.
     pub log_start_offset: i64,
-    /// The records that made the batch be refused (KIP-467). From version 8.
+    /// The records that caused the batch to be rejected (KIP-467). From version 8.
     pub record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// The error in words. From version 8.
+    /// The error message, if any. From version 8.
     pub error_message: Option<String>,
-    /// The leader of the partition, for a client that asked the wrong broker (KIP-951). From version 10.
+    /// The current leader, if the request went to another broker (KIP-951). From version 10.
     pub current_leader: LeaderIdAndEpoch,
 }
 
@@ -260,12 +260,12 @@ impl Wire for PartitionProduceResponse {
     }
 }
 
-/// One record that made a batch be refused.
+/// A record that caused its batch to be rejected.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct BatchIndexAndErrorMessage {
-    /// The place of the record in the batch.
+    /// The index of the record in the batch.
     pub batch_index: i32,
-    /// Why it was refused.
+    /// The error message, if any.
     pub batch_index_error_message: Option<String>,
 }
 
@@ -286,12 +286,12 @@ impl Wire for BatchIndexAndErrorMessage {
     }
 }
 
-/// The leader of a partition, in Produce and Fetch answers (KIP-951).
+/// A partition's current leader, in Produce and Fetch responses (KIP-951).
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaderIdAndEpoch {
-    /// The leader, or -1 if unknown.
+    /// The broker id of the leader, or -1 if it is unknown.
     pub leader_id: i32,
-    /// Its epoch, or -1 if unknown.
+    /// The leader epoch, or -1 if it is unknown.
     pub leader_epoch: i32,
 }
 
@@ -321,16 +321,16 @@ impl Wire for LeaderIdAndEpoch {
     }
 }
 
-/// Where a broker listens, in Produce and Fetch answers (KIP-951).
+/// A broker's address, in Produce and Fetch responses (KIP-951).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// The broker.
+    /// The broker id.
     pub node_id: i32,
-    /// Its host.
+    /// The host name.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: i32,
-    /// Its rack.
+    /// The broker's rack, if any.
     pub rack: Option<String>,
 }
 

@@ -1,27 +1,27 @@
-//! SyncGroup: the request, the answer, and what they hold.
+//! The SyncGroup request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use bytes::Bytes;
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// A member wants its assignment; the leader brings those of all.
+/// Fetches a member's assignment. The group leader also submits all assignments.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The generation that the member knows.
+    /// The generation id.
     pub generation_id: i32,
-    /// The member.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is static. From version 3.
+    /// The instance id of a static member (KIP-345). From version 3.
     pub group_instance_id: Option<String>,
-    /// What kind of group it takes it for. From version 5.
+    /// The protocol type, such as "consumer" or "connect". From version 5.
     pub protocol_type: Option<String>,
-    /// The way to assign that it was told. From version 5.
+    /// The selected protocol, such as an assignor. From version 5.
     pub protocol_name: Option<String>,
-    /// Of the leader, the assignments.
+    /// The assignment for each member. Only the leader sends them.
     pub assignments: Vec<SyncGroupRequestAssignment>,
 }
 
@@ -60,12 +60,12 @@ impl Wire for SyncGroupRequest {
     }
 }
 
-/// What one member is to do.
+/// The assignment for one member.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupRequestAssignment {
-    /// The member.
+    /// The member id.
     pub member_id: String,
-    /// Its assignment, which only clients understand.
+    /// The member's assignment, which is opaque to the broker.
     pub assignment: Bytes,
 }
 
@@ -86,18 +86,18 @@ impl Wire for SyncGroupRequestAssignment {
     }
 }
 
-/// The assignment of a member.
+/// The response to [`SyncGroupRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupResponse {
     /// How long the client is throttled, in milliseconds. From version 1.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What kind of group it is. From version 5.
+    /// The protocol type, such as "consumer" or "connect". From version 5.
     pub protocol_type: Option<String>,
-    /// The way to assign. From version 5.
+    /// The selected protocol, such as an assignor. From version 5.
     pub protocol_name: Option<String>,
-    /// The assignment.
+    /// The member's assignment, which is opaque to the broker.
     pub assignment: Bytes,
 }
 

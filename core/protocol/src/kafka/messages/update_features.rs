@@ -1,17 +1,17 @@
-//! UpdateFeatures: the request, the answer, and what they hold.
+//! The UpdateFeatures request and response, and their nested types.
 //!
-//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`: change that, not this.
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
 
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Levels of features that the cluster shall agree on (KIP-584).
+/// Changes the cluster's finalized feature levels (KIP-584).
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateFeaturesRequest {
-    /// How long to wait for it, in milliseconds.
+    /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
     /// The features.
     pub feature_updates: Vec<FeatureUpdateKey>,
-    /// Whether to check only, and update nothing. From version 1.
+    /// Whether to validate the request without applying it. From version 1.
     pub validate_only: bool,
 }
 
@@ -51,13 +51,13 @@ impl Wire for UpdateFeaturesRequest {
 /// A feature to update.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FeatureUpdateKey {
-    /// Its name.
+    /// The feature name.
     pub feature: String,
     /// The new level.
     pub max_version_level: i16,
-    /// Whether a lower level is meant. Up to version 0.
+    /// Whether the level may be lowered. Up to version 0.
     pub allow_downgrade: bool,
-    /// 1 raises the level, 2 and 3 lower it. From version 1.
+    /// 1 for an upgrade, 2 for a safe downgrade, 3 for an unsafe downgrade. From version 1.
     pub upgrade_type: i8,
 }
 
@@ -99,14 +99,14 @@ impl Wire for FeatureUpdateKey {
     }
 }
 
-/// How the update went.
+/// The response to [`UpdateFeaturesRequest`].
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UpdateFeaturesResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
     /// The results, by feature. Up to version 1.
     pub results: Vec<UpdatableFeatureResult>,
@@ -137,14 +137,14 @@ impl Wire for UpdateFeaturesResponse {
     }
 }
 
-/// How the update of one feature went.
+/// The result for one feature.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UpdatableFeatureResult {
-    /// Its name.
+    /// The feature name.
     pub feature: String,
-    /// What went wrong, or 0.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, if any.
     pub error_message: Option<String>,
 }
 
