@@ -1,38 +1,82 @@
-//! What the docs say of topic configs is what the table of the code says.
+//! Renders two pages of `docs/reference` from the code and compares them with the committed files.
+//!
+//! To rewrite the pages, run `TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core --test core docs_are_current`.
 
-#![allow(clippy::disallowed_methods, reason = "it compares files of the repository")]
+#![allow(clippy::disallowed_methods, reason = "it reads and writes files of the repository")]
 
-use std::fmt::Write as _;
+use std::fs;
 use std::path::Path;
 
 use tidelog_core::controller::configs::{DEFINITIONS, Support};
+use tidelog_core::kafka::{ApiKey, ErrorCode, api_versions_response};
 
-const FILE: &str = "../docs/topic-configs.md";
-
-fn table() -> String {
-    let mut text = "# Settings of a topic\n\nAll that Apache Kafka 4.3 has. **Effective** ones do what Kafka says. Those **accepted** may be set to \
-                    anything that Kafka allows: it does no harm that they do nothing here, for the reason that stands beside. Of the others only the \
-                    default is taken, as anything else would be a promise that is not kept.\n\n| setting | default | here | |\n|---|---|---|---|\n"
-        .to_owned();
-    for config in DEFINITIONS {
-        let here = match config.standing {
-            Support::Effective => "effective",
-            Support::Given => "accepted",
-            Support::Fixed => "default only",
-        };
-        let default = if config.default.is_empty() { "(none)" } else { config.default };
-        writeln!(text, "| `{}` | {default} | {here} | {} |", config.name, config.doc).expect("a string takes anything");
-    }
-    text
-}
+const UPDATE_COMMAND: &str = "TIDELOG_UPDATE_DOCS=1 cargo test -p tidelog-core --test core docs_are_current";
 
 #[test]
 fn topic_configs() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE);
-    let (now, there) = (table(), std::fs::read_to_string(path).unwrap_or_default());
-    if now != there {
-        let new = Path::new(env!("CARGO_TARGET_TMPDIR")).join("topic-configs.md");
-        std::fs::write(&new, now).expect("the target folder can be written");
-        panic!("docs/topic-configs.md is not current; it should be {}", new.display());
+    let intro = "tidelog recognises every topic config of Apache Kafka 4.3, with one of three levels of support:\n\n\
+        - **supported**: the config behaves as it does in Kafka.\n\
+        - **ignored**: any value that Kafka allows is accepted and has no effect. The description says why that is \
+        safe.\n\
+        - **default only**: tidelog does not implement the feature, so it rejects every value except the default.";
+    let rows = DEFINITIONS.iter().map(|config| {
+        let support = match config.standing {
+            Support::Effective => "supported",
+            Support::Given => "ignored",
+            Support::Fixed => "default only",
+        };
+        let default = if config.default.is_empty() { "(none)".to_owned() } else { format!("`{}`", config.default) };
+        [format!("`{}`", config.name), default, support.to_owned(), config.doc.to_owned()]
+    });
+    let table = table(["Config", "Default", "Support", "Description"], rows);
+    check("topic-configs.md", "Topic configs", "core/broker/src/controller/configs.rs", &[intro, &table]);
+}
+
+#[test]
+fn apis() {
+    let intro = "A broker lists these Kafka APIs in its ApiVersions response. It closes a connection that sends a \
+        request for any other API or version, except that an unsupported version of ApiVersions gets the error \
+        UNSUPPORTED_VERSION.";
+    let (mut rows, mut notes) = (Vec::new(), Vec::new());
+    for advertised in api_versions_response(0, ErrorCode::None).api_keys {
+        let api = ApiKey::from_code(advertised.api_key).expect("every advertised API is known");
+        let (min, max) = api.served().into_inner();
+        assert_eq!(advertised.max_version, max, "{api:?} advertises its highest supported version");
+        if advertised.min_version < min {
+            notes.push(format!(
+                "Like Apache Kafka, a broker advertises {api:?} from version {} for compatibility with older clients, \
+                 but rejects versions below {min} (KAFKA-18659).",
+                advertised.min_version
+            ));
+        }
+        let versions = if min == max { min.to_string() } else { format!("{min}-{max}") };
+        rows.push([format!("{api:?}"), advertised.api_key.to_string(), versions]);
     }
+    let table = table(["API", "Key", "Versions"], rows);
+    let blocks: Vec<&str> = [intro, table.as_str()].into_iter().chain(notes.iter().map(String::as_str)).collect();
+    check("apis.md", "Supported Kafka APIs", "core/protocol/src/kafka/schema.txt", &blocks);
+}
+
+fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let line = |cells: [String; N]| format!("| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
+    let rows: Vec<String> = rows.into_iter().map(line).collect();
+    format!("{}\n|{}\n{}", line(header.map(str::to_owned)), "---|".repeat(N), rows.join("\n"))
+}
+
+/// Compares a page with `docs/reference/<file>`, or writes that file if `TIDELOG_UPDATE_DOCS` is 1. `source` is the
+/// file that a contributor must edit to change the page.
+fn check(file: &str, title: &str, source: &str, blocks: &[&str]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(file);
+    let body = blocks.join("\n\n");
+    let rendered = format!("# {title}\n\n<!-- Generated from {source}. To update: {UPDATE_COMMAND} -->\n\n{body}\n");
+    if std::env::var_os("TIDELOG_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        fs::write(path, rendered).expect("the page can be written");
+        return;
+    }
+    let committed = fs::read_to_string(path).unwrap_or_default();
+    let line = 1 + rendered.lines().zip(committed.lines()).take_while(|(new, old)| new == old).count();
+    assert!(
+        rendered == committed,
+        "docs/reference/{file} is missing or differs from the code at line {line}. To write it, run: {UPDATE_COMMAND}"
+    );
 }
