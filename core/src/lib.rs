@@ -9,7 +9,8 @@
 //!
 //! Depend on one of those crates directly if you need only that part.
 //!
-//! This example encodes a record batch as a producer would, then validates it and assigns its offsets as a broker would.
+//! This example encodes a record batch as a producer does. It then validates the batch and assigns its offsets, as a
+//! broker does.
 //!
 //! ```
 //! use tidelog_core::id::Offset;

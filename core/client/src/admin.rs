@@ -87,7 +87,7 @@ impl AdminRequest {
             | Operation::Poll { .. }
             | Operation::Subscribe { .. }
             | Operation::Commit { .. }
-            | Operation::Unsubscribe { .. } => unreachable!("producers and consumers ask several brokers"),
+            | Operation::Unsubscribe { .. } => unreachable!("producer and consumer operations are not admin requests"),
         }
     }
 
@@ -329,7 +329,7 @@ fn interpret_offset(topic: &str, partition: i32, at: OffsetSpec, response: &List
     let Some(found) = found.find(|entry| entry.partition_index == partition) else {
         return incomplete_response();
     };
-    classify_error(found.error_code, None, &format!("{topic}/{partition}"), false).unwrap_or_else(|| {
+    classify_error(found.error_code, None, &format!("{topic}-{partition}"), false).unwrap_or_else(|| {
         let by_time = matches!(at, OffsetSpec::Timestamp(_) | OffsetSpec::MaxTimestamp);
         AdminReply::Done(Outcome::Offset {
             offset: Some(Offset(found.offset)).filter(|offset| offset.0 >= 0),

@@ -618,7 +618,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Definite { error, message } => write!(f, "{message} ({})", error.name()),
-            Self::Unknown { why } => write!(f, "{why}; it may or may not have happened"),
+            Self::Unknown { why } => write!(f, "{why}; the outcome is unknown"),
         }
     }
 }
@@ -640,9 +640,9 @@ impl fmt::Display for RetriableError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.error.name())?;
         if let Some((topic, partition)) = &self.place {
-            write!(f, " for {topic}/{partition}")?;
+            write!(f, " for {topic}-{partition}")?;
         }
         // Bootstrap addresses have negative placeholder ids.
-        self.broker.filter(|broker| *broker >= 0).map_or(Ok(()), |broker| write!(f, " by broker {broker}"))
+        self.broker.filter(|broker| *broker >= 0).map_or(Ok(()), |broker| write!(f, " from broker {broker}"))
     }
 }

@@ -33,7 +33,7 @@ fn put_partitions(w: &mut Writer, tps: &BTreeSet<TopicPartition>) {
     for (topic, partition) in tps {
         topics.entry(topic).or_default().push(*partition);
     }
-    w.put(&i32::try_from(topics.len()).expect("few topics"));
+    w.put(&i32::try_from(topics.len()).expect("the topic count fits an i32"));
     for (topic, partitions) in topics {
         w.put(topic);
         w.put(&partitions);
@@ -147,7 +147,7 @@ pub(super) fn assign(
     let mut assignments: BTreeMap<String, BTreeSet<TopicPartition>> =
         members.keys().map(|id| (id.clone(), BTreeSet::new())).collect();
     let mut give = |id: &String, tp: TopicPartition| {
-        assignments.get_mut(id).expect("it is a member").insert(tp);
+        assignments.get_mut(id).expect("every member has an assignment").insert(tp);
     };
     match assignor {
         Assignor::Range => {
@@ -210,19 +210,19 @@ fn assign_sticky(
     let (kept, free): (Vec<TopicPartition>, Vec<TopicPartition>) =
         all_partitions(counts).partition(|tp| owner(tp).is_some());
     for tp in kept {
-        let id = owner(&tp).expect("it has one");
-        assignments.get_mut(id).expect("it is a member").insert(tp);
+        let id = owner(&tp).expect("kept partitions have an owner");
+        assignments.get_mut(id).expect("every member has an assignment").insert(tp);
     }
     for tp in free {
         let least =
             assignments.iter().filter(|(id, _)| subscribes(id, &tp)).min_by_key(|(_, assignment)| assignment.len());
         if let Some(id) = least.map(|(id, _)| *id) {
-            assignments.get_mut(id).expect("it is a member").insert(tp);
+            assignments.get_mut(id).expect("every member has an assignment").insert(tp);
         }
     }
     while let Some((from, to, tp)) = find_move(&assignments, subscribes) {
-        assignments.get_mut(from).expect("it is a member").remove(&tp);
-        assignments.get_mut(to).expect("it is a member").insert(tp);
+        assignments.get_mut(from).expect("every member has an assignment").remove(&tp);
+        assignments.get_mut(to).expect("every member has an assignment").insert(tp);
     }
     for (id, assignment) in &mut assignments {
         if mutants.planted(Mutant::StaleOwner) {
@@ -286,7 +286,7 @@ mod tests {
                     let assignments = assign(assignor, &members, &counts, Mutants::NONE);
                     let given: Vec<&TopicPartition> = assignments.values().flatten().collect();
                     let once: BTreeSet<&TopicPartition> = given.iter().copied().collect();
-                    prop_assert_eq!(given.len(), once.len(), "nothing is given twice");
+                    prop_assert_eq!(given.len(), once.len(), "no partition is assigned twice");
                     let wanted = all_partitions(&counts).filter(|tp| members.values().any(|it| it.topics.contains(&tp.0)));
                     let wanted: BTreeSet<TopicPartition> = wanted.collect();
                     prop_assert!(!settled || once.iter().copied().eq(&wanted), "round {}: {:?}", round, assignments);

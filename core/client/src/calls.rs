@@ -231,8 +231,8 @@ impl Calls {
 impl Call {
     fn time_out(self) -> (Owner, Result<Outcome, Failure>) {
         let (error, why) = match self.last_error {
-            Some((error, why)) => (error, format!("no broker answered in time; the last reason was: {why}")),
-            None => (ErrorCode::RequestTimedOut, "no broker answered in time".to_owned()),
+            Some((error, why)) => (error, format!("the request timed out; last error: {why}")),
+            None => (ErrorCode::RequestTimedOut, "the request timed out: no broker responded".to_owned()),
         };
         let failure = if self.maybe_applied || (self.in_flight && self.request.is_mutation()) {
             Failure::unknown(why)

@@ -72,7 +72,8 @@ impl fmt::Display for Lost {
             Self::Unsupported(api) => {
                 write!(
                     f,
-                    "the broker serves no version of {api:?} that we speak: it may run an older version than this client"
+                    "the broker supports no {api:?} version that this client can use; it may run an older \
+                         version than this client"
                 )
             }
         }
@@ -159,7 +160,7 @@ impl Connections {
             .collect();
         for node in moved {
             for channel in [Channel::Main, Channel::Fetch, Channel::Group] {
-                self.drop_connection(now, (node, channel), "the broker moved", out);
+                self.drop_connection(now, (node, channel), "the broker was removed or changed its address", out);
                 self.connections.remove(&(node, channel));
             }
             self.addresses.remove(&node);
@@ -230,7 +231,7 @@ impl Connections {
         let api_key = request.body.api_key();
         let Some(Connection { state: State::Ready { conn, stream, versions }, .. }) = self.connections.get_mut(&to)
         else {
-            let reason = "the connection was gone before the request was sent".to_owned();
+            let reason = "the connection closed before the request was sent".to_owned();
             self.results.push_back(RequestResult { tag, result: Err(Lost::Connection(reason)) });
             return false;
         };
@@ -285,15 +286,15 @@ impl Connections {
     fn read(&mut self, now: Instant, key: (Node, Channel), out: &mut Vec<Effect>) -> Result<(), String> {
         while let Some(connection) = self.connections.get_mut(&key) {
             let (State::Negotiating { stream, .. } | State::Ready { stream, .. }) = &mut connection.state else {
-                return Err("bytes came before the connection stood".to_owned());
+                return Err("received bytes before the connection was established".to_owned());
             };
-            let frame = stream.reader.next_frame().map_err(|e| format!("the broker sent a frame we refuse: {e}"))?;
+            let frame = stream.reader.next_frame().map_err(|e| format!("the broker sent an invalid frame: {e}"))?;
             let Some(frame) = frame else { return Ok(()) };
-            let first = stream.in_flight.front().ok_or("the broker sent an answer to no question")?;
+            let first = stream.in_flight.front().ok_or("the broker sent a response with no request in flight")?;
             let response = decode_response(frame, first.api_key, first.api_version)
-                .map_err(|e| format!("the broker sent an answer we can not read: {e}"))?;
+                .map_err(|e| format!("cannot decode the broker's response: {e}"))?;
             if response.correlation_id != first.correlation_id {
-                return Err("the broker answered out of turn".to_owned());
+                return Err("the broker's response has an unexpected correlation id".to_owned());
             }
             let tag = stream.in_flight.pop_front().map(|sent| (sent.tag, sent.api_version));
             match (response.body, tag) {
@@ -329,7 +330,7 @@ impl Connections {
             .map(|(key, _)| *key)
             .collect();
         for key in late {
-            self.drop_connection(now, key, "the broker did not answer in time", out);
+            self.drop_connection(now, key, "the broker did not respond in time", out);
         }
     }
 
@@ -415,7 +416,7 @@ impl Connection {
         out: &mut Vec<Effect>,
     ) -> Result<(), String> {
         let State::Negotiating { conn, stream } = &mut self.state else {
-            return Err("the broker told its versions twice".to_owned());
+            return Err("the broker sent an unexpected ApiVersions response".to_owned());
         };
         let mut versions = BTreeMap::new();
         for (ours, ..) in SUPPORTED {
@@ -431,14 +432,14 @@ impl Connection {
             // KIP-511: the response lists the ApiVersions versions that the broker supports.
             let best = versions.get(&ApiKey::ApiVersions).map_or(0, |(_, high)| *high);
             if best >= requested_version {
-                return Err("the broker refuses every version of ApiVersions".to_owned());
+                return Err("the broker rejected every ApiVersions version".to_owned());
             }
             let bytes = stream.send_api_versions(client_id, best, deadline);
             out.push(Effect::Transmit { conn: *conn, bytes });
             return Ok(());
         }
         if response.error_code != 0 {
-            return Err(format!("the broker refused ApiVersions with error {}", response.error_code));
+            return Err(format!("the broker rejected ApiVersions with error code {}", response.error_code));
         }
         if let State::Negotiating { conn, stream } = std::mem::replace(&mut self.state, State::Idle) {
             self.state = State::Ready { conn, stream, versions };

@@ -121,7 +121,7 @@ impl Consumer {
 
     fn replace(&mut self, now: Instant, requester: Requester, partitions: Vec<Assignment>, done: &mut Vec<Completion>) {
         self.assigned.clear();
-        let failure = Failure::definite(ErrorCode::InvalidRequest, "another assignment took its place");
+        let failure = Failure::definite(ErrorCode::InvalidRequest, "superseded by a newer assignment");
         while let Some(lookup) = self.lookups.values().next() {
             self.abort_lookups(lookup.requester, &failure, done);
         }
@@ -133,15 +133,15 @@ impl Consumer {
         let tp = (to.topic.clone(), to.partition);
         if !self.assigned.contains_key(&tp) {
             let (error, message) = match self.lookups.contains_key(&tp) {
-                true => (ErrorCode::OffsetNotAvailable, "its offset is still looked for: seek again later"),
-                false => (ErrorCode::InvalidRequest, "it is not assigned: assign it first"),
+                true => (ErrorCode::OffsetNotAvailable, "the start offset is still being looked up; seek again later"),
+                false => (ErrorCode::InvalidRequest, "the partition is not assigned; assign it first"),
             };
-            let message = format!("{}/{}: {message}", to.topic, to.partition);
+            let message = format!("cannot seek in {}-{}: {message}", to.topic, to.partition);
             done.push((call, Err(Failure::definite(error, message))));
             return;
         }
         if let Some(lookup) = self.lookups.get(&tp) {
-            let failure = Failure::definite(ErrorCode::InvalidRequest, "another seek took its place");
+            let failure = Failure::definite(ErrorCode::InvalidRequest, "superseded by a newer seek");
             self.abort_lookups(lookup.requester, &failure, done);
         }
         self.begin(now, Requester::Seek(call), vec![to], done);
@@ -236,7 +236,7 @@ impl Consumer {
                 return;
             }
             Ok(_) => {
-                let message = format!("the leader of {}/{} tells no offset", tp.0, tp.1);
+                let message = format!("the leader of {}-{} returned no offset", tp.0, tp.1);
                 Failure::definite(ErrorCode::OffsetNotAvailable, message)
             }
             Err(failure) => failure,
@@ -286,7 +286,8 @@ impl Consumer {
         done: &mut Vec<Completion>,
     ) {
         if self.poll.is_some() {
-            let failure = Failure::definite(ErrorCode::InvalidRequest, "another poll waits: one at a time");
+            let failure =
+                Failure::definite(ErrorCode::InvalidRequest, "another poll is pending; wait for it to complete");
             done.push((call, Err(failure)));
             return;
         }
@@ -457,7 +458,7 @@ impl Consumer {
                         }
                     }
                     Err(damage) => {
-                        let message = format!("{topic}/{partition} can not be read at {}: {damage}", wanted.offset);
+                        let message = format!("cannot read {topic}-{partition} at offset {}: {damage}", wanted.offset);
                         state.error = Some(Failure::definite(ErrorCode::CorruptMessage, message));
                         state.retry_at = retry_at;
                     }
@@ -465,7 +466,8 @@ impl Consumer {
                 false
             }
             ErrorCode::OffsetOutOfRange => {
-                let message = format!("offset {} of {topic}/{partition} is out of range: seek first", wanted.offset);
+                let message =
+                    format!("offset {} of {topic}-{partition} is out of range; seek to a valid offset", wanted.offset);
                 state.error = Some(Failure::definite(ErrorCode::OffsetOutOfRange, message));
                 false
             }
@@ -475,7 +477,7 @@ impl Consumer {
                 true
             }
             error => {
-                let message = format!("{topic}/{partition} can not be read: {}", error.name());
+                let message = format!("cannot read {topic}-{partition}: {}", error.name());
                 state.error = Some(Failure::definite(error, message));
                 state.retry_at = retry_at;
                 false

@@ -35,7 +35,7 @@ pub(super) fn decode(
             break;
         }
         let records = view.and_then(|view| match view.last_offset().0.checked_add(1) {
-            None => Err(Damage::Record("its offset is the last there is")),
+            None => Err(Damage::Record("the offset overflows")),
             // Transaction markers take up an offset but are not returned to the caller.
             Some(end) if view.header().is_control() || end <= fetched.next => Ok((end, Vec::new())),
             Some(end) => view.records().map(|records| (end, records)),
@@ -50,7 +50,7 @@ pub(super) fn decode(
                 continue;
             }
             if record.offset.0 >= end {
-                return Err(Damage::Record("its offset is beyond its batch"));
+                return Err(Damage::Record("the offset is past the end of the batch"));
             }
             let part = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
             *budget = budget.saturating_sub(64 + part(&record.key) + part(&record.value));

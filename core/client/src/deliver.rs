@@ -188,8 +188,10 @@ impl Delivery {
             *load -= 1;
         }
         let fallback = match &result {
-            Ok(_) => Reply::Lost("the broker's answer does not mention it".to_owned()),
-            Err(Lost::Unsupported(_)) => Reply::Unsupported("the broker is too old".to_owned()),
+            Ok(_) => Reply::Lost("the broker's response omits the partition".to_owned()),
+            Err(Lost::Unsupported(_)) => {
+                Reply::Unsupported("the broker supports no Produce version that this client can use".to_owned())
+            }
             Err(lost @ Lost::Connection(_)) => Reply::Lost(lost.to_string()),
         };
         let mut by_partition: BTreeMap<(&str, i32), &PartitionProduceResponse> = BTreeMap::new();

@@ -130,7 +130,7 @@ impl GroupConsumer {
         match self.commit {
             Some(_) => {
                 let failure =
-                    Failure::definite(ErrorCode::InvalidRequest, "another commit is under way: one at a time");
+                    Failure::definite(ErrorCode::InvalidRequest, "another commit is pending; wait for it to complete");
                 done.push((call, Err(failure)));
             }
             None => self.commit = Some(Commit { call, until: now + self.timeout, at }),
@@ -140,10 +140,10 @@ impl GroupConsumer {
     /// Starts leaving the group, and fails any pending calls.
     pub(super) fn leave(&mut self, now: Instant, call: CallId, for_good: bool, done: &mut Vec<Completion>) {
         if let Some((before, _)) = self.call.replace((call, now + self.timeout)) {
-            done.push((before, Err(Failure::definite(ErrorCode::InvalidRequest, "the group was left"))));
+            done.push((before, Err(Failure::definite(ErrorCode::InvalidRequest, "the consumer left the group"))));
         }
         let commit = self.commit.take().map(|commit| commit.call);
-        done.extend(commit.map(|call| (call, Err(Failure::unknown("the group was left")))));
+        done.extend(commit.map(|call| (call, Err(Failure::unknown("the consumer left the group")))));
         self.end(for_good);
     }
 
@@ -263,7 +263,7 @@ impl GroupConsumer {
         }
         let why = self.member.last_error().unwrap_or(ErrorCode::RequestTimedOut);
         let message =
-            format!("group {}: no coordinator served in time, the last error was {}", self.config.group, why.name());
+            format!("group {}: timed out waiting for the coordinator; last error: {}", self.config.group, why.name());
         let message = match &self.member.find_error {
             Some(detail) => format!("{message}: {detail}"),
             None => message,
@@ -577,7 +577,7 @@ impl GroupConsumer {
                     Err(Failure::unknown(format!("group {}: {}", self.config.group, error.name())))
                 }
                 Err(error) => {
-                    let message = format!("group {}: the broker answered {}", self.config.group, error.name());
+                    let message = format!("group {}: the broker returned {}", self.config.group, error.name());
                     Err(Failure::definite(error, message))
                 }
             },

@@ -66,7 +66,7 @@ pub(super) fn coordinator_of(response: &FindCoordinatorResponse) -> Result<Node,
     let one = response.coordinators.first().map(|one| (one.error_code, one.error_message.as_ref(), one.node_id));
     let (error, message, node) =
         one.unwrap_or((response.error_code, response.error_message.as_ref(), response.node_id));
-    classify_error(error, message, "the coordinator of the group", false).map_or(Ok(node), Err)
+    classify_error(error, message, "the group coordinator", false).map_or(Ok(node), Err)
 }
 
 pub(super) fn to_body(request: &GroupRequest) -> RequestBody {
@@ -156,7 +156,7 @@ fn interpret_description(
     let Some(group) = response.groups.first() else { return incomplete_response() };
     if group.group_state == "Dead" {
         // Older versions report an unknown group as "Dead", without an error code.
-        let (error, message) = (ErrorCode::GroupIdNotFound, format!("there is no group {}", group.group_id));
+        let (error, message) = (ErrorCode::GroupIdNotFound, format!("group {} does not exist", group.group_id));
         return AdminReply::Rejected(error, message);
     }
     check_error(group.error_code, group.error_message.as_ref()).unwrap_or_else(|| {

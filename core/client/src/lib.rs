@@ -182,7 +182,7 @@ impl Client {
     }
 
     fn call(&mut self, now: Now, call: CallId, operation: Operation, done: &mut Vec<Completion>) {
-        assert!(self.open.insert(call), "{call:?} is still open");
+        assert!(self.open.insert(call), "{call:?} is already pending");
         if let Some(failure) = validate(&operation) {
             done.push((call, Err(failure)));
             return;
@@ -196,7 +196,7 @@ impl Client {
                 }
             }
             Operation::Subscribe { .. } if self.group.as_ref().is_some_and(|group| !group.is_leaving()) => {
-                let message = "the consumer is in a group already: unsubscribe first";
+                let message = "the consumer is already in a group; unsubscribe first";
                 done.push((call, Err(Failure::definite(ErrorCode::InvalidRequest, message))));
             }
             Operation::Subscribe { topics, group } => {
@@ -306,15 +306,17 @@ impl Client {
 }
 
 fn no_group() -> Failure {
-    Failure::definite(ErrorCode::InvalidRequest, "the consumer is in no group: subscribe first")
+    Failure::definite(ErrorCode::InvalidRequest, "the consumer is not in a group; subscribe first")
 }
 
 /// Returns a failure if the operation is invalid and must not be sent.
 fn validate(operation: &Operation) -> Option<Failure> {
     let check_name = |name: &str| {
         let fits = !name.is_empty() && name.len() <= tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
-        let message =
-            format!("{name:?} is no name for a topic: 1 to {} bytes", tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX);
+        let message = format!(
+            "invalid topic name {name:?}: must be 1 to {} bytes long",
+            tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX
+        );
         (!fits).then(|| Failure::definite(ErrorCode::InvalidTopicException, message))
     };
     match operation {
@@ -323,7 +325,8 @@ fn validate(operation: &Operation) -> Option<Failure> {
         Operation::DeleteRecords { topic, .. } => check_name(topic),
         Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
             let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
-            let message = format!("the configuration of {} is too long", long.0.chars().take(80).collect::<String>());
+            let message =
+                format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
             Some(Failure::definite(ErrorCode::InvalidConfig, message))
         }),
         Operation::DeleteTopic { name } => check_name(name),

@@ -370,7 +370,7 @@ impl Member {
                 return None;
             }
             error => {
-                let message = format!("group {}: the broker answered {}", self.config.group, error.name());
+                let message = format!("group {}: the broker returned {}", self.config.group, error.name());
                 self.state = State::Left;
                 return Some(Event::Failed(Failure::definite(error, message)));
             }

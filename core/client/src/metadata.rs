@@ -163,7 +163,7 @@ impl Metadata {
             self.topics.insert(topic.to_owned(), unknown);
             self.needed = true;
         }
-        let topic = self.topics.get_mut(topic).expect("it was just put there");
+        let topic = self.topics.get_mut(topic).expect("the topic was inserted above");
         topic.wanted_at = now;
         topic
     }
@@ -383,6 +383,6 @@ mod tests {
         metadata.on_result(Instant(0), Ok(ResponseBody::Metadata(response)), &mut net, &mut out);
         assert_eq!(metadata.leader(Instant(0), "t", 0), None);
         assert!(!metadata.is_refresh_pending());
-        assert_eq!(metadata.deadline(), Some(Instant(0) + config.retry_backoff), "it is looked for all the same");
+        assert_eq!(metadata.deadline(), Some(Instant(0) + config.retry_backoff), "a refresh is still scheduled");
     }
 }

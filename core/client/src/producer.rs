@@ -156,14 +156,18 @@ impl Producer {
         let entry = Entry { call, record, timestamp };
         let bytes = entry.bytes();
         if bytes > limits::RECORD_BYTES_MAX || entry.record.headers.len() > limits::STRING_BYTES_MAX {
-            let message = format!("a record of {bytes} bytes is larger than any request: send it in parts");
+            let message =
+                format!("a record of {bytes} bytes exceeds the maximum request size; split it into smaller records");
             return Err(Failure::definite(ErrorCode::MessageTooLarge, message));
         }
         if partition.is_some_and(|partition| partition < 0) {
-            return Err(Failure::definite(ErrorCode::UnknownTopicOrPartition, "partitions are numbered from 0"));
+            return Err(Failure::definite(
+                ErrorCode::UnknownTopicOrPartition,
+                "the partition index must not be negative",
+            ));
         }
         if self.buffered + bytes > self.config.buffer_bytes && self.buffered > 0 {
-            let message = "too many records wait to be acknowledged: wait for some of them";
+            let message = "the producer's buffer is full; wait for pending records to be acknowledged";
             return Err(Failure::definite(ErrorCode::ThrottlingQuotaExceeded, message));
         }
         self.buffered += bytes;
@@ -195,7 +199,7 @@ impl Producer {
     pub(super) fn fail_topic(&mut self, topic: &str, error: ErrorCode, done: &mut Vec<Completion>) {
         for (_, entry) in self.unassigned.remove(topic).into_iter().flatten() {
             self.buffered -= entry.bytes();
-            let message = format!("the cluster refuses topic {topic}: {}", error.name());
+            let message = format!("cannot produce to topic {topic}: {}", error.name());
             done.push((entry.call, Err(Failure::definite(error, message))));
         }
     }
@@ -239,7 +243,7 @@ impl Producer {
                 let Some((_, entry)) = entries.pop_front() else { break };
                 freed += entry.bytes();
                 let error = Some(topic_error(topic)).filter(|error| *error != ErrorCode::None);
-                let message = format!("the partitions of topic {topic} could not be found in time");
+                let message = format!("timed out waiting for the metadata of topic {topic}");
                 done.push((entry.call, Err(Failure::definite(error.unwrap_or(ErrorCode::RequestTimedOut), message))));
             }
         }
@@ -371,7 +375,7 @@ impl Producer {
         let mut freed = 0;
         if finished && let Some(mut batch) = queue.batches.remove(at) {
             freed += batch.bytes;
-            let failure = batch.failure(tp, "the broker refused it");
+            let failure = batch.failure(tp, "the broker rejected it");
             // Any remaining records have failed, so later batches may follow a sequence gap.
             queue.draining |= sequenced && !batch.entries.is_empty();
             done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
@@ -386,8 +390,8 @@ impl Producer {
         for (tp, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.identity.is_none()) {
             for mut batch in queue.batches.drain(..) {
                 self.buffered -= batch.bytes;
-                batch.last_error = Some((error, "the cluster gives this client no producer id".to_owned()));
-                let failure = batch.failure(tp, "the cluster gives this client no producer id");
+                batch.last_error = Some((error, "InitProducerId was rejected".to_owned()));
+                let failure = batch.failure(tp, "the client could not obtain a producer id");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
             }
         }
@@ -439,7 +443,7 @@ impl Queue {
         for batch in &mut self.batches {
             if batch.maybe_appended {
                 freed += batch.bytes;
-                let failure = batch.failure(tp, "its producer had to start over");
+                let failure = batch.failure(tp, "the producer had to restart its sequence");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
             }
             batch.sealed = None;
@@ -474,9 +478,9 @@ impl Batch {
             None => (ErrorCode::RequestTimedOut, String::new()),
         };
         if self.maybe_appended || self.in_flight {
-            Failure::unknown(format!("a record was sent to {topic}/{partition}, but {reason}{last}"))
+            Failure::unknown(format!("a record was sent to {topic}-{partition}, but {reason}{last}"))
         } else {
-            Failure::definite(error, format!("a record was not appended to {topic}/{partition}: {reason}{last}"))
+            Failure::definite(error, format!("a record was not appended to {topic}-{partition}: {reason}{last}"))
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum AdminReply {
 }
 
 pub(super) fn incomplete_response() -> AdminReply {
-    let message = "the broker's answer does not mention what was asked".to_owned();
+    let message = "the broker's response omits the requested resource".to_owned();
     AdminReply::Retry { error: ErrorCode::UnknownServerError, message, maybe_applied: true }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn classify_error(
     let name = known.map_or_else(|| format!("error {code}"), |error| error.name().to_owned());
     let message = match message {
         Some(message) => format!("{subject}: {message}"),
-        None => format!("{subject}: the broker answered {name}"),
+        None => format!("{subject}: the broker returned {name}"),
     };
     let missing = matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
     match error {

@@ -42,8 +42,8 @@ pub(super) enum Disposition {
 }
 
 /// Appended to INVALID_TIMESTAMP errors.
-const TIMESTAMP_HINT: &str = "give records a time that the topic allows, set the clock right that is wrong, this machine's or the broker's, or \
-    raise message.timestamp.after.max.ms or message.timestamp.before.max.ms of the topic";
+const TIMESTAMP_HINT: &str = "check the record timestamps and the clocks of this machine and the broker, or \
+    raise message.timestamp.after.max.ms or message.timestamp.before.max.ms on the topic";
 
 /// Classifies a reply. `preceded` means that an earlier batch of the partition is unfinished or was abandoned.
 pub(super) fn classify(reply: &Reply, sequenced: bool, preceded: bool) -> Disposition {
@@ -138,15 +138,9 @@ mod tests {
         let Disposition::Rejected { error: ErrorCode::InvalidTimestamp, message, maybe_appended: false } =
             classify(&reply, true, false)
         else {
-            panic!("it is refused for good")
+            panic!("expected a definite rejection")
         };
-        assert_eq!(
-            message,
-            format!(
-                "INVALID_TIMESTAMP, {why} (give records a time that the topic allows, set the clock right that is wrong, this machine's \
-                 or the broker's, or raise message.timestamp.after.max.ms or message.timestamp.before.max.ms of the topic)"
-            )
-        );
+        assert_eq!(message, format!("INVALID_TIMESTAMP, {why} ({TIMESTAMP_HINT})"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ pub(super) fn interpret(request: &TopicRequest, body: &ResponseBody) -> AdminRep
             // The response has no message field. A broker sends this code only if the feature level is too low.
             let message = (found.error_code == ErrorCode::UnsupportedVersion.code())
                 .then(|| format!("Deleting records needs feature level {}. {UPGRADE_HINT}", FeatureLevel::RETENTION));
-            classify_error(found.error_code, message.as_ref(), &format!("{topic}/{partition}"), false)
+            classify_error(found.error_code, message.as_ref(), &format!("{topic}-{partition}"), false)
                 .unwrap_or(AdminReply::Done(outcome))
         }
         (TopicRequest::Sizes { broker }, ResponseBody::DescribeLogDirs(response)) => {

@@ -108,7 +108,7 @@ impl FeatureLevel {
                 groups: true,
                 retention: true,
             },
-            _ => panic!("a level that this version knows"),
+            _ => panic!("unsupported feature level"),
         }
     }
 

@@ -173,7 +173,7 @@ mod tests {
         let clock = &mut WallClock::new(Duration::ZERO);
         at(clock, 0, 1_000);
         assert_eq!(at(clock, 10, 1_010 + 1_000 * HOUR), (None, 1_010));
-        assert_eq!(at(clock, 20, 1_020), (None, 1_020), "it is steady, and doubted all the same");
+        assert_eq!(at(clock, 20, 1_020), (None, 1_020), "the clock is back but not yet trusted");
         assert_eq!(at(clock, 20 + HOUR as u64, 1_020 + HOUR), (Some(1_020 + HOUR), 1_020 + HOUR));
     }
 

@@ -204,7 +204,7 @@ fn whoever_waits_can_ask_why() {
     world.script = Box::new(|_, _, _| Deed::Refuse(ErrorCode::KafkaStorageError));
     assert_eq!(poll(&mut world, 10).unwrap(), []);
     let told: Vec<String> = world.client.retriable_errors().iter().map(ToString::to_string).collect();
-    let all = (0..3).zip(leaders).map(|(at, leader)| format!("KAFKA_STORAGE_ERROR for t/{at} by broker {leader}"));
+    let all = (0..3).zip(leaders).map(|(at, leader)| format!("KAFKA_STORAGE_ERROR for t-{at} from broker {leader}"));
     assert_eq!(told, all.collect::<Vec<_>>());
     // A batch that is refused again and again, too.
     world.call(produce("t", 1, "1000"));

@@ -61,7 +61,7 @@ pub enum Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLarge(limit) => write!(f, "it unfolds to more than {limit} bytes"),
+            Self::TooLarge(limit) => write!(f, "the decompressed size exceeds {limit} bytes"),
             Self::Malformed(reason) => write!(f, "malformed: {reason}"),
         }
     }
@@ -145,16 +145,16 @@ fn snappy(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> 
     if !payload.starts_with(&XERIAL_MAGIC) {
         return snappy_block(payload, out, limit);
     }
-    let mut rest = payload.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the framing ends early"))?;
+    let mut rest = payload.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the snappy framing is truncated"))?;
     while !rest.is_empty() {
         // Concatenated streams repeat the header.
         if rest.starts_with(&XERIAL_MAGIC) {
-            rest = rest.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the framing ends early"))?;
+            rest = rest.get(XERIAL_HEADER_BYTES..).ok_or_else(|| malformed("the snappy framing is truncated"))?;
             continue;
         }
-        let (len, after) = rest.split_first_chunk().ok_or_else(|| malformed("the framing ends early"))?;
+        let (len, after) = rest.split_first_chunk().ok_or_else(|| malformed("the snappy framing is truncated"))?;
         let len = usize::try_from(u32::from_be_bytes(*len)).unwrap_or(usize::MAX);
-        let (block, after) = after.split_at_checked(len).ok_or_else(|| malformed("a block ends early"))?;
+        let (block, after) = after.split_at_checked(len).ok_or_else(|| malformed("a snappy block is truncated"))?;
         snappy_block(block, out, limit)?;
         rest = after;
     }
@@ -168,7 +168,7 @@ const SNAPPY_RATIO_MAX: usize = 32;
 fn snappy_block(block: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let claimed = snap::raw::decompress_len(block).map_err(malformed)?;
     if claimed > block.len().saturating_mul(SNAPPY_RATIO_MAX) {
-        return Err(malformed("a block claims more than it can hold"));
+        return Err(malformed("a snappy block declares an impossible size"));
     }
     if claimed > limit - out.len() {
         return Err(Error::TooLarge(limit));

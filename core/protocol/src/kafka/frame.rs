@@ -87,11 +87,13 @@ pub enum Malformed {
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Malformed::Header(flaw) => write!(f, "broken header: {flaw}"),
+            Malformed::Header(flaw) => write!(f, "malformed header: {flaw}"),
             Malformed::UnknownKey { api_key, api_version } => write!(f, "unknown API {api_key} version {api_version}"),
-            Malformed::Version { api_key, api_version } => write!(f, "{api_key:?} version {api_version} is not served"),
+            Malformed::Version { api_key, api_version } => {
+                write!(f, "{api_key:?} version {api_version} is not supported")
+            }
             Malformed::Body { api_key, api_version, flaw } => {
-                write!(f, "broken {api_key:?} version {api_version}: {flaw}")
+                write!(f, "malformed {api_key:?} version {api_version}: {flaw}")
             }
         }
     }
@@ -204,7 +206,7 @@ impl Response {
     /// If `body` belongs to another API.
     pub fn to(header: &RequestHeader, body: impl Into<ResponseBody>) -> Self {
         let body = body.into();
-        assert_eq!(header.api_key, body.api_key(), "an answer to another question");
+        assert_eq!(header.api_key, body.api_key(), "the response must be for the API of the request");
         let supported = header.api_key.served().contains(&header.api_version);
         Self {
             api_key: header.api_key,
@@ -273,7 +275,7 @@ pub struct FrameTooLarge {
 
 impl fmt::Display for FrameTooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a frame of {} bytes; 0 to {} are allowed", self.length, limits::REQUEST_BYTES_MAX)
+        write!(f, "invalid frame length {}: must be 0 to {} bytes", self.length, limits::REQUEST_BYTES_MAX)
     }
 }
 

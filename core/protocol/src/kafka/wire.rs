@@ -42,15 +42,15 @@ pub enum Flaw {
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Flaw::Short => f.write_str("the bytes end too early"),
+            Flaw::Short => f.write_str("the message is truncated"),
             Flaw::NegativeLength => f.write_str("a length is negative"),
-            Flaw::Count(count) => write!(f, "{count} elements do not fit the bytes left"),
-            Flaw::Null => f.write_str("null where the version has no null"),
+            Flaw::Count(count) => write!(f, "an array of {count} elements is too large for the message"),
+            Flaw::Null => f.write_str("a non-nullable field is null"),
             Flaw::Utf8 => f.write_str("a string is not UTF-8"),
             Flaw::Varint => f.write_str("a varint is too long"),
-            Flaw::TagOrder => f.write_str("tagged fields are doubled or out of order"),
-            Flaw::TagSize => f.write_str("a tagged field does not fill its size"),
-            Flaw::Trailing => f.write_str("bytes are left after the end"),
+            Flaw::TagOrder => f.write_str("tagged fields are duplicated or out of order"),
+            Flaw::TagSize => f.write_str("a tagged field is shorter than its declared size"),
+            Flaw::Trailing => f.write_str("trailing bytes after the message"),
         }
     }
 }

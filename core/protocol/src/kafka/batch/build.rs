@@ -111,7 +111,7 @@ impl Builder {
         assert!(self.header.record_count > 0, "a batch has at least one record");
         self.header.last_offset_delta = self.header.record_count - 1;
         self.header.batch_length =
-            i32::try_from(self.bytes() - LENGTH_EXCLUDES).expect("a batch is shorter than two GiB");
+            i32::try_from(self.bytes() - LENGTH_EXCLUDES).expect("a batch is smaller than 2 GiB");
         self.header.seal(&self.records);
         let mut bytes = Vec::with_capacity(self.bytes());
         bytes.extend_from_slice(&self.header.write());
@@ -121,7 +121,7 @@ impl Builder {
 }
 
 fn length(len: usize) -> i64 {
-    i32::try_from(len).expect("a part of a record is shorter than two GiB").into()
+    i32::try_from(len).expect("a record field is smaller than 2 GiB").into()
 }
 
 fn put_nullable(out: &mut Vec<u8>, part: Option<&[u8]>) {

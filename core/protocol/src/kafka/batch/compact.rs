@@ -41,7 +41,7 @@ impl Hasher for IdentityHasher {
     }
 
     fn write(&mut self, _: &[u8]) {
-        unreachable!("a key is hashed as one number");
+        unreachable!("a KeyHash is hashed as one u64");
     }
 
     fn write_u64(&mut self, hash: u64) {
@@ -186,7 +186,7 @@ impl Survivors {
             header.set_gzip();
         }
         let batch_length = i32::try_from(HEADER_BYTES - LENGTH_EXCLUDES + records.len());
-        header.batch_length = batch_length.map_err(|_| Damage::Header("its records are too long"))?;
+        header.batch_length = batch_length.map_err(|_| Damage::Header("the recompressed records are too large"))?;
         header.seal(&records);
         Ok(Some([&header.write()[..], &records].concat()))
     }

@@ -58,14 +58,16 @@ pub enum Damage {
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short => f.write_str("the bytes end inside a batch"),
-            Self::Length(length) => write!(f, "a batch can not be {length} bytes long"),
-            Self::Magic(magic) => write!(f, "magic {magic} is not a v2 batch"),
-            Self::Crc { stated, actual } => write!(f, "the CRC is {actual:08x}, the header says {stated:08x}"),
-            Self::Codec(codec) => write!(f, "no compression has the number {codec}"),
-            Self::Header(reason) => write!(f, "batch header: {reason}"),
-            Self::Record(reason) => write!(f, "record: {reason}"),
-            Self::Compressed(error) => write!(f, "payload: {error}"),
+            Self::Short => f.write_str("the batch is truncated"),
+            Self::Length(length) => write!(f, "invalid batch length {length}"),
+            Self::Magic(magic) => write!(f, "unsupported magic {magic}, expected 2"),
+            Self::Crc { stated, actual } => {
+                write!(f, "CRC mismatch: computed {actual:08x}, but the header has {stated:08x}")
+            }
+            Self::Codec(codec) => write!(f, "unknown compression codec {codec}"),
+            Self::Header(reason) => write!(f, "invalid batch header: {reason}"),
+            Self::Record(reason) => write!(f, "invalid record: {reason}"),
+            Self::Compressed(error) => write!(f, "cannot decompress the batch: {error}"),
         }
     }
 }
@@ -139,10 +141,10 @@ impl Header {
             return Err(Damage::Header("the base offset is negative"));
         }
         if header.last_offset_delta < 0 || header.base_offset.checked_add(header.last_offset_delta.into()).is_none() {
-            return Err(Damage::Header("the last offset is not at or after the base offset"));
+            return Err(Damage::Header("the last offset delta is negative or overflows"));
         }
         if header.record_count < 0 {
-            return Err(Damage::Header("the count is negative"));
+            return Err(Damage::Header("the record count is negative"));
         }
         Ok(header)
     }

@@ -44,7 +44,7 @@ impl RawRecord<'_> {
         let mut reader = Reader(self.headers);
         let mut headers = Vec::new();
         for _ in 0..self.header_count {
-            let (name, value) = reader.header().expect("walked when the record was read");
+            let (name, value) = reader.header().expect("the headers were validated when the record was parsed");
             headers.push((String::from_utf8_lossy(name).into_owned(), value.map(|value| payload.slice_ref(value))));
         }
         headers
@@ -77,7 +77,7 @@ impl<'a> Iterator for Records<'a> {
                 return None;
             }
             self.failed = true;
-            return Some(Err(Damage::Record("bytes are left after the last one")));
+            return Some(Err(Damage::Record("trailing bytes after the last record")));
         }
         self.left -= 1;
         let record = self.reader.record();
@@ -90,13 +90,13 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], Damage> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(Damage::Record("it ends early"))?;
+        let (taken, rest) = self.0.split_at_checked(len).ok_or(Damage::Record("the record is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn byte(&mut self) -> Result<u8, Damage> {
-        let (first, rest) = self.0.split_first().ok_or(Damage::Record("it ends early"))?;
+        let (first, rest) = self.0.split_first().ok_or(Damage::Record("the record is truncated"))?;
         self.0 = rest;
         Ok(*first)
     }
@@ -133,13 +133,13 @@ impl<'a> Reader<'a> {
     }
 
     fn header(&mut self) -> Result<(&'a [u8], Option<&'a [u8]>), Damage> {
-        let name = self.nullable()?.ok_or(Damage::Record("a header has no name"))?;
+        let name = self.nullable()?.ok_or(Damage::Record("a header name is null"))?;
         Ok((name, self.nullable()?))
     }
 
     fn record(&mut self) -> Result<RawRecord<'a>, Damage> {
         let before = self.0;
-        let len = usize::try_from(self.varint()?).map_err(|_| Damage::Record("its length is negative"))?;
+        let len = usize::try_from(self.varint()?).map_err(|_| Damage::Record("the record length is negative"))?;
         let mut inner = Reader(self.take(len)?);
         let attributes = inner.byte()?;
         let timestamp_delta = inner.varlong()?;
@@ -150,13 +150,13 @@ impl<'a> Reader<'a> {
         let headers = inner.0;
         // Each header takes at least two bytes.
         if usize::try_from(header_count).map_or(true, |count| count > headers.len() / 2) {
-            return Err(Damage::Record("it can not have that many headers"));
+            return Err(Damage::Record("the header count does not fit the record"));
         }
         for _ in 0..header_count {
             inner.header()?;
         }
         if !inner.0.is_empty() {
-            return Err(Damage::Record("it is longer than its fields"));
+            return Err(Damage::Record("trailing bytes after the last field"));
         }
         let whole = &before[..before.len() - self.0.len()];
         Ok(RawRecord { attributes, timestamp_delta, offset_delta, key, value, header_count, headers, whole })

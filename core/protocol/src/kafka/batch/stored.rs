@@ -36,7 +36,7 @@ pub struct Stored {
 
 impl Stored {
     pub(super) fn new(header: &Header, body: Bytes) -> Self {
-        assert!(header.base_offset >= 0, "a batch was placed below offset 0");
+        assert!(header.base_offset >= 0, "the base offset must not be negative");
         assert!(header.base_offset.checked_add(header.last_offset_delta.into()).is_some(), "offsets are exhausted");
         Self {
             head: Bytes::copy_from_slice(&header.write()),
@@ -173,12 +173,12 @@ impl StoredView {
     /// Returns the absolute offset and timestamp of one of the batch's records.
     pub(super) fn offset_and_timestamp(&self, record: &RawRecord<'_>) -> Result<(Offset, Timestamp), Damage> {
         let offset = self.header.base_offset.checked_add(record.offset_delta.into());
-        let offset = offset.ok_or(Damage::Record("its offset is out of range"))?;
+        let offset = offset.ok_or(Damage::Record("the offset overflows"))?;
         let timestamp = if self.header.is_log_append_time() {
             self.header.max_timestamp
         } else {
             let timestamp = self.header.base_timestamp.checked_add(record.timestamp_delta);
-            timestamp.ok_or(Damage::Record("its timestamp is out of range"))?
+            timestamp.ok_or(Damage::Record("the timestamp overflows"))?
         };
         Ok((Offset(offset), Timestamp(timestamp)))
     }

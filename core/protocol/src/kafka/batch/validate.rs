@@ -120,7 +120,7 @@ fn check_records(header: &Header, payload: &[u8]) -> Result<RecordSummary, Damag
     for (expected_delta, record) in (0..).zip(Records::new(payload, header.record_count)) {
         let record = record?;
         if record.attributes > ATTRIBUTES_MAX {
-            return Err(Damage::Record("its attributes are not one byte to every client"));
+            return Err(Damage::Record("the record attributes exceed 127"));
         }
         if record.offset_delta != expected_delta {
             return Err(Damage::Record("offset deltas are not consecutive"));
@@ -128,7 +128,7 @@ fn check_records(header: &Header, payload: &[u8]) -> Result<RecordSummary, Damag
         let timestamp = header
             .base_timestamp
             .checked_add(record.timestamp_delta)
-            .ok_or(Damage::Record("its timestamp is out of range"))?;
+            .ok_or(Damage::Record("the timestamp overflows"))?;
         summary.latest = summary.latest.max(timestamp);
         if timestamp != NO_TIMESTAMP {
             summary.earliest = summary.earliest.min(timestamp);
@@ -150,7 +150,11 @@ impl Batch {
             return Err(Damage::Length(header.batch_length));
         }
         let batch = Self { header, bytes, earliest: i64::MAX, lacks_keys: false };
-        if batch.counts_fit() { Ok(batch) } else { Err(Damage::Header("the count does not fit the last offset")) }
+        if batch.counts_fit() {
+            Ok(batch)
+        } else {
+            Err(Damage::Header("the record count does not match the last offset delta"))
+        }
     }
 
     fn counts_fit(&self) -> bool {

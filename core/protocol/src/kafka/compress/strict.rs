@@ -44,7 +44,7 @@ fn gzip(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
         match status {
             Status::StreamEnd => break,
             Status::Ok | Status::BufError if (inflate.total_in(), inflate.total_out()) == (read, written) => {
-                return Err(malformed("the gzip member ends early"));
+                return Err(malformed("the gzip member is truncated"));
             }
             Status::Ok | Status::BufError => {}
         }
@@ -53,11 +53,11 @@ fn gzip(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
 }
 
 fn to_usize(total: u64) -> usize {
-    usize::try_from(total).expect("no more than is in memory")
+    usize::try_from(total).expect("the size of an in-memory buffer fits a usize")
 }
 
 fn check_no_trailing_bytes(read: usize, payload: &[u8]) -> Result<(), Error> {
-    if read == payload.len() { Ok(()) } else { Err(malformed("something stands behind the frame")) }
+    if read == payload.len() { Ok(()) } else { Err(malformed("trailing bytes after the frame")) }
 }
 
 /// Decodes a raw block, or one version 1 Xerial stream.
@@ -66,18 +66,18 @@ fn snappy(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> 
         return snappy_block(payload, out, limit);
     }
     let (head, mut rest) =
-        payload.split_at_checked(XERIAL_HEADER_BYTES).ok_or_else(|| malformed("the framing ends early"))?;
+        payload.split_at_checked(XERIAL_HEADER_BYTES).ok_or_else(|| malformed("the snappy framing is truncated"))?;
     if head[XERIAL_MAGIC.len()..] != [0, 0, 0, 1, 0, 0, 0, 1] || rest.is_empty() {
-        return Err(malformed("a xerial stream of another version, or without blocks"));
+        return Err(malformed("the Xerial stream has an unsupported version or no blocks"));
     }
     while !rest.is_empty() {
-        let (len, after) = rest.split_first_chunk().ok_or_else(|| malformed("the framing ends early"))?;
+        let (len, after) = rest.split_first_chunk().ok_or_else(|| malformed("the snappy framing is truncated"))?;
         let len = usize::try_from(u32::from_be_bytes(*len)).unwrap_or(usize::MAX);
-        let (block, after) = after.split_at_checked(len).ok_or_else(|| malformed("a block ends early"))?;
+        let (block, after) = after.split_at_checked(len).ok_or_else(|| malformed("a snappy block is truncated"))?;
         let before = out.len();
         snappy_block(block, out, limit)?;
         if out.len() == before {
-            return Err(malformed("a block holds nothing"));
+            return Err(malformed("a snappy block is empty"));
         }
         rest = after;
     }
@@ -89,7 +89,7 @@ struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], Error> {
-        let (part, rest) = self.0.split_at_checked(len).ok_or_else(|| malformed("the frame ends early"))?;
+        let (part, rest) = self.0.split_at_checked(len).ok_or_else(|| malformed("the LZ4 frame is truncated"))?;
         self.0 = rest;
         Ok(part)
     }
@@ -113,7 +113,7 @@ fn xxh32(bytes: &[u8]) -> u32 {
 }
 
 fn verify_checksum(expected: u32, bytes: &[u8]) -> Result<(), Error> {
-    if xxh32(bytes) == expected { Ok(()) } else { Err(malformed("a checksum does not fit")) }
+    if xxh32(bytes) == expected { Ok(()) } else { Err(malformed("LZ4 checksum mismatch")) }
 }
 
 const LZ4_MAGIC: u32 = 0x184D_2204;
@@ -133,24 +133,24 @@ const LZ4_STORED: u32 = 1 << 31;
 fn lz4(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let mut cursor = Cursor(payload);
     if cursor.u32()? != LZ4_MAGIC {
-        return Err(malformed("no LZ4 frame"));
+        return Err(malformed("not an LZ4 frame"));
     }
     let head = cursor.0;
     let (flags, sizes) = (cursor.u8()?, cursor.u8()?);
     if flags & LZ4_VERSION != LZ4_VERSION_1 || flags & LZ4_RESERVED != 0 || flags & LZ4_INDEPENDENT == 0 {
-        return Err(malformed("an LZ4 frame of another version, with linked blocks, or with a dictionary"));
+        return Err(malformed("the LZ4 frame has an unsupported version, linked blocks or a dictionary"));
     }
     let block_bytes_max = match sizes {
         0x40 => 64 << 10,
         0x50 => 256 << 10,
         0x60 => 1 << 20,
         0x70 => 4 << 20,
-        _ => return Err(malformed("an LZ4 frame with blocks of an unknown size")),
+        _ => return Err(malformed("the LZ4 frame has an unknown block size")),
     };
     let content_bytes = if flags & LZ4_SIZE != 0 { Some(cursor.u64()?) } else { None };
     let descriptor = &head[..head.len() - cursor.0.len()];
     if cursor.u8()? != (xxh32(descriptor) >> 8) as u8 {
-        return Err(malformed("the header's checksum does not fit"));
+        return Err(malformed("LZ4 header checksum mismatch"));
     }
     loop {
         let len = cursor.u32()?;
@@ -159,7 +159,7 @@ fn lz4(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
         }
         let block = cursor.take((len & !LZ4_STORED) as usize)?;
         if block.is_empty() || block.len() > block_bytes_max {
-            return Err(malformed("a block is empty or too long"));
+            return Err(malformed("an LZ4 block is empty or too long"));
         }
         if flags & LZ4_BLOCK_SUM != 0 {
             verify_checksum(cursor.u32()?, block)?;
@@ -174,21 +174,21 @@ fn lz4(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
         verify_checksum(cursor.u32()?, out)?;
     }
     if content_bytes.is_some_and(|bytes| bytes != out.len() as u64) {
-        return Err(malformed("the content has another size than the header says"));
+        return Err(malformed("the LZ4 content size does not match the header"));
     }
     check_no_trailing_bytes(payload.len() - cursor.0.len(), payload)
 }
 
 fn lz4_block(block: &[u8], block_bytes_max: usize, out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let content = lz4_sequences(block).filter(|bytes| *bytes <= block_bytes_max);
-    let bytes = content.ok_or_else(|| malformed("a block is not made of sequences"))?;
+    let bytes = content.ok_or_else(|| malformed("an LZ4 block has invalid sequences"))?;
     if bytes > limit - out.len() {
         return Err(Error::TooLarge(limit));
     }
     let before = out.len();
     out.resize(before + bytes, 0);
     let written = lz4_flex::block::decompress_into(block, &mut out[before..]).map_err(malformed)?;
-    if written == bytes { Ok(()) } else { Err(malformed("a block has another size than its sequences")) }
+    if written == bytes { Ok(()) } else { Err(malformed("the size of an LZ4 block does not match its sequences")) }
 }
 
 /// Returns the decompressed size of a block, or `None` if its sequences are invalid.
@@ -233,7 +233,7 @@ const ZSTD_MAGIC: [u8; 4] = 0xFD2F_B528_u32.to_le_bytes();
 /// Decodes one frame (RFC 8878). Skippable frames are rejected.
 fn zstd(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     if !payload.starts_with(&ZSTD_MAGIC) {
-        return Err(malformed("no zstd frame"));
+        return Err(malformed("not a zstd frame"));
     }
     zstd_frames(FrameMode::Single, payload, out, limit)
 }

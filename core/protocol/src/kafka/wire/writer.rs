@@ -82,7 +82,7 @@ impl Writer {
     /// Appends a length or count, or null for `None`. Not for strings in non-flexible versions, which have a 16-bit
     /// length.
     pub(super) fn length(&mut self, length: Option<usize>) {
-        let length = length.map(|length| i32::try_from(length).expect("no message holds 2 GiB"));
+        let length = length.map(|length| i32::try_from(length).expect("a message is smaller than 2 GiB"));
         if self.flexible {
             put_uvarint(&mut self.open, length.map_or(0, |length| length as u32 + 1));
         } else {
@@ -106,7 +106,7 @@ impl Writer {
 
     /// Reserves the length prefix that [`Writer::into_frame`] fills in. Must be called before anything is written.
     pub fn begin_frame(&mut self) {
-        assert!(self.head.is_none() && self.open.is_empty(), "the length of a frame comes first");
+        assert!(self.head.is_none() && self.open.is_empty(), "begin_frame must be called before writing");
         self.open.reserve(256);
         self.open.put_i32(0);
     }
@@ -126,7 +126,7 @@ impl Writer {
             Some(head) => (head, self.open),
         };
         let length = head.len() - 4 + self.done.iter().map(Bytes::len).sum::<usize>() + tail.len();
-        let length = i32::try_from(length).expect("no frame holds 2 GiB");
+        let length = i32::try_from(length).expect("a frame is smaller than 2 GiB");
         head[..4].copy_from_slice(&length.to_be_bytes());
         let mut chunks = Vec::with_capacity(self.done.len() + 2);
         chunks.push(head.freeze());
@@ -146,7 +146,7 @@ impl Tags {
         field.put(value);
         assert!(field.head.is_none(), "records are never tagged");
         put_uvarint(&mut self.bytes, tag);
-        put_uvarint(&mut self.bytes, u32::try_from(field.open.len()).expect("no tagged field holds 4 GiB"));
+        put_uvarint(&mut self.bytes, u32::try_from(field.open.len()).expect("a tagged field is smaller than 4 GiB"));
         self.bytes.put_slice(&field.open);
         self.count += 1;
     }
