@@ -18,6 +18,7 @@ use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 use super::builtin::Builtin;
 use super::{Errors, Format, HeaderFormat, NewTopics, Overrides, SourceOffset, SourceOffsets, SourcePartition, TaskId};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
+use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Now};
 use restarts::Restarts;
@@ -343,9 +344,15 @@ impl Attempt {
         }
         let progress = std::mem::replace(&mut self.progress, self.flow.progress());
         let broker_error = || {
-            self.client
-                .blocking_error()
-                .map(|it| format!("the brokers are not serving its requests ({it}): check the cluster"))
+            self.client.blocking_error().map(|it| {
+                let hint = match it.error {
+                    ErrorCode::CoordinatorNotAvailable => {
+                        "; if it is below feature level 3, consumer groups need `tidelog cluster upgrade`"
+                    }
+                    _ => "",
+                };
+                format!("the brokers are not serving its requests ({it}): check the cluster{hint}")
+            })
         };
         let stall_reason = self.flow.stall_reason().or_else(broker_error).filter(|_| progress == self.progress);
         self.standstill = match (stall_reason, self.standstill) {
