@@ -189,6 +189,16 @@ mod planted {
     }
 
     #[test]
+    fn printed_replay_command_repeats_without() {
+        let run = ["run", "--seed", "2", "--without", "wipe,pause", "--without", "tables"];
+        let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());
+        let replay = "replay 0x2 --mutant ack-before-sync --without wipe,pause,tables";
+        assert!(code == 2 && stdout.contains(&format!(" -- {replay}\n")), "{stdout}");
+        let (code, replayed, _) = run_command(&replay.split(' ').collect::<Vec<_>>());
+        assert_eq!((code, replayed), (2, stdout));
+    }
+
+    #[test]
     fn the_table_of_planted_bugs_is_printed_and_written() {
         let table = file("planted.tsv");
         std::fs::write(&table, "ack-before-sync\t0x99\tstuck\nvote-before-sync\t0x7\tvote-twice\n")

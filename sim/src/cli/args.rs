@@ -125,8 +125,8 @@ pub(crate) struct Run {
     /// Save the failing run to this file, or the first run if none fails.
     #[arg(long, value_name = "FILE")]
     pub(crate) save: Option<PathBuf>,
-    /// Disable this kind of fault, this oracle, or this rule of an oracle. Can be repeated.
-    #[arg(long, value_name = "NAME", conflicts_with = "save")]
+    /// Disable these kinds of faults, oracles, or rules of an oracle. Separate the names with commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "save")]
     pub(crate) without: Vec<String>,
     /// Shrink the failing run before saving it (see `shrink`).
     #[arg(long, requires = "save")]
@@ -212,6 +212,9 @@ pub(crate) struct Replay {
     /// Write the history of client operations to this file, as JSON lines.
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
+    /// Disable these kinds of faults, oracles, or rules of an oracle. Separate the names with commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "save")]
+    pub(crate) without: Vec<String>,
     #[command(flatten)]
     pub(crate) plant: Plant,
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tidelog_sim::failure::{self, SavedFailure};
 use tidelog_sim::shrink::Fingerprint;
-use tidelog_sim::{Line, Options, Outcome, Plan, Scenario, Sink, Tally, Verdict, World};
+use tidelog_sim::{Line, Options, Outcome, Plan, Scenario, Sink, Tally, Verdict, Without, World};
 
 use super::args::Replay;
 use super::seed::SeedArg;
@@ -43,10 +43,11 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     let saved_failure = file.as_ref().and_then(|file| file.saved_failure.as_ref());
     let plant = args.plant.clone().or_saved(saved_failure);
     let mutants = plant.mutants()?;
+    let without = Without::new(&args.without)?;
     let replay_command = match &file {
         Some(file) => report::replay_of_file(&file.name, &plant),
         None => report::replay_command(scenario.seed, &plant),
-    };
+    } + &report::without_flag(&args.without);
     if let Some(file) = &args.save {
         out::write(file, &failure::write_with(&scenario, &plan, saved_failure))?;
     }
@@ -54,13 +55,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
         // Fail on an unwritable file before running anything.
         std::fs::write(file, "").map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let options = Options {
-        mutants,
-        trace: trace(args),
-        until: args.until,
-        course: saved_failure.is_some(),
-        ..Options::default()
-    };
+    let options = Options { mutants, trace: trace(args), until: args.until, course: saved_failure.is_some(), without };
     let mut world = World::new(scenario, plan, options);
     let mut outcome = pool::finish(&mut world);
     // A shrunk run exists to reproduce one failure, so it is expected to test little else.

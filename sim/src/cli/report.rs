@@ -21,6 +21,11 @@ pub(crate) fn replay_of_file(file: &str, plant: &Plant) -> String {
     }
 }
 
+/// The `--without` option as it appears in a replay command, with a leading space. Empty if nothing is disabled.
+pub(crate) fn without_flag(names: &[String]) -> String {
+    if names.is_empty() { String::new() } else { format!(" --without {}", names.join(",")) }
+}
+
 fn replay_of(source: &str, plant: &Plant) -> String {
     let features = if plant.flag().is_empty() { "" } else { " --features mutants" };
     format!("cargo run --release -p tidelog-sim{features} -- replay {source}{}", plant.flag())
@@ -85,6 +90,8 @@ pub(crate) struct Summary {
     pub(crate) outcomes: Vec<Outcome>,
     pub(crate) millis: u128,
     pub(crate) plant: Plant,
+    /// The disabled faults, oracles and rules.
+    pub(crate) without: Vec<String>,
 }
 
 impl Summary {
@@ -99,7 +106,7 @@ impl Summary {
     }
 
     fn replay(&self, outcome: Option<&Outcome>) -> String {
-        replay_command(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant)
+        replay_command(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant) + &without_flag(&self.without)
     }
 
     fn count(&self, verdict: Verdict) -> usize {
@@ -286,7 +293,7 @@ mod tests {
 
     fn summary(verdicts: &[Verdict]) -> Summary {
         let outcomes = (7..).zip(verdicts).map(|(seed, verdict)| outcome(seed, *verdict)).collect();
-        Summary { first: 7, outcomes, millis: 1, plant: Plant::default() }
+        Summary { first: 7, outcomes, millis: 1, plant: Plant::default(), without: Vec::new() }
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         pool::repeat(failed, &variant);
     }
     let millis = started.elapsed().as_millis();
-    let summary = Summary { first, outcomes, millis, plant: args.plant.clone() };
+    let summary = Summary { first, outcomes, millis, plant: args.plant.clone(), without: args.without.clone() };
     let shown = summary.shown();
     seed::remember(shown.map_or(first, |outcome| outcome.seed));
     print(&summary, args, interrupted.load(Ordering::Relaxed));
