@@ -346,7 +346,7 @@ fn save_keeps_the_failure_and_atomically_replaces_a_symlink_target() {
 fn fixed_saved_run_passes_and_reports_where_its_trace_diverges() {
     let saved_run =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/vote-forgotten.txt")).expect("text");
-    let fixed = file("mended-run");
+    let fixed = file("fixed-run");
     std::fs::write(&fixed, saved_run.replace("failed mutant ", "# ")).expect("the file is writable");
     let (code, stdout, _) = run_command(&["replay", fixed.to_str().expect("text")]);
     assert!(code == 0 && stdout.contains("the trace diverges from the saved one at step "), "{stdout}");

@@ -219,22 +219,22 @@ fn shrink_all(bugs: &[Bug], dir: &Path) -> Result<u8, String> {
     let work = |nth: u64| {
         let (bug, seed) = known[nth as usize];
         let started = shrink::cpu_time();
-        let small = shrink::shrink_case(
+        let shrunk = shrink::shrink_case(
             &Case::draw(seed),
             &Plant { mutant: Some(bug.name.to_owned()) },
             Some(SHRINK_CPU_LIMIT),
         );
-        (bug.name, small, shrink::cpu_time() - started)
+        (bug.name, shrunk, shrink::cpu_time() - started)
     };
     println!("{:<28} {:>7} {:>9}  failure", "mutant", "entries", "CPU ms");
     let (mut entries, mut quick, mut failed) = (Vec::new(), 0, None);
-    pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, small, took)| match small {
-        Ok(Some(small)) => {
-            println!("{name:<28} {:>7} {:>9}  {}", small.entries, took.as_millis(), small.saved_failure.what);
-            entries.push(small.entries);
-            quick += usize::from(small.minimal && took <= SHRINK_CPU_LIMIT);
-            if small.minimal {
-                let text = shrink::text(&small.case, Some(&small.saved_failure));
+    pool::each(known.len() as u64, &AtomicBool::new(false), work, |(name, shrunk, took)| match shrunk {
+        Ok(Some(shrunk)) => {
+            println!("{name:<28} {:>7} {:>9}  {}", shrunk.entries, took.as_millis(), shrunk.saved_failure.what);
+            entries.push(shrunk.entries);
+            quick += usize::from(shrunk.minimal && took <= SHRINK_CPU_LIMIT);
+            if shrunk.minimal {
+                let text = shrink::text(&shrunk.case, Some(&shrunk.saved_failure));
                 failed = out::write(&dir.join(format!("{name}.txt")), &text).err().or(failed.take());
             }
         }

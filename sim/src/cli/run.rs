@@ -105,11 +105,11 @@ fn save(file: &Path, seed: u64, shrink_with: Option<&Plant>) -> Result<(), Strin
     let run = Case::draw(seed);
     // Save the full run first, in case shrinking fails or is interrupted.
     super::out::write(file, &shrink::text(&run, None))?;
-    let Some(small) = shrink_with.map(|plant| shrink::shrink_case(&run, plant, None)).transpose()?.flatten() else {
+    let Some(shrunk) = shrink_with.map(|plant| shrink::shrink_case(&run, plant, None)).transpose()?.flatten() else {
         return Ok(());
     };
-    eprintln!("{}", small.summary);
-    super::out::write(file, &shrink::text(&small.case, Some(&small.saved_failure)))
+    eprintln!("{}", shrunk.summary);
+    super::out::write(file, &shrink::text(&shrunk.case, Some(&shrunk.saved_failure)))
 }
 
 /// A progress line on stderr, shown only on a terminal.

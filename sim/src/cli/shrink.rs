@@ -27,11 +27,11 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
         write(file, "")?;
         std::fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let Some(small) = shrink_case(&original, &plant, args.limit)? else {
+    let Some(shrunk) = shrink_case(&original, &plant, args.limit)? else {
         return Err(format!("{} does not fail, so there is nothing to shrink", args.source));
     };
-    eprintln!("{}", small.summary);
-    let text = if args.test { small.test() } else { text(&small.case, Some(&small.saved_failure)) };
+    eprintln!("{}", shrunk.summary);
+    let text = if args.test { shrunk.test() } else { text(&shrunk.case, Some(&shrunk.saved_failure)) };
     match &args.output {
         Some(file) => {
             write(file, &text)?;
@@ -71,7 +71,7 @@ pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration
         |fails, world: World| Attempt { fails, steps: world.steps(), micros: world.now(), turns: world.turns() };
     let original = Failing { case: original.clone(), attempt: attempt(true, world) };
     let (before, mut runs, mut undecided) = (size(&original), 1, 0);
-    let (small, minimal) = shrink::shrink(original, &mut |case, steps| {
+    let (shrunk, minimal) = shrink::shrink(original, &mut |case, steps| {
         if limit.is_some_and(|limit| cpu_time() - started >= limit) {
             return None;
         }
@@ -85,11 +85,11 @@ pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration
         undecided = if fails { 0 } else { undecided + u32::from(same || world.was_cut_short()) };
         Some(attempt(fails, world))
     });
-    let (outcome, world) = run(&small.case, mutants, None);
+    let (outcome, world) = run(&shrunk.case, mutants, None);
     if Fingerprint::of(&outcome).as_ref() != Some(&fingerprint) {
         return Err("the shrunk run did not fail when it ran again: the simulator is not deterministic".to_owned());
     }
-    let entries = small.entries();
+    let entries = shrunk.entries();
     let minimality = match minimal {
         true if undecided > 0 => {
             format!(
@@ -100,11 +100,11 @@ pub(super) fn shrink_case(original: &Case, plant: &Plant, limit: Option<Duration
         true => format!("1-minimal: removing any one of its {entries} entries makes this failure disappear"),
         false => "reached the time limit; the run may shrink further".to_owned(),
     };
-    let (after, sentence, oracle) = (size(&small), report::sentence(&outcome), report::oracle(&outcome));
+    let (after, sentence, oracle) = (size(&shrunk), report::sentence(&outcome), report::oracle(&outcome));
     let summary = format!("after {runs} runs: {before} -> {after}\n{minimality}\n{sentence} [{oracle}]");
     let saved_failure =
         SavedFailure { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: world.course().to_owned() };
-    Ok(Some(Shrunk { case: small.case, entries, minimal: minimal && undecided == 0, saved_failure, summary }))
+    Ok(Some(Shrunk { case: shrunk.case, entries, minimal: minimal && undecided == 0, saved_failure, summary }))
 }
 
 fn size(Failing { case: Case { scenario, plan }, attempt }: &Failing) -> String {

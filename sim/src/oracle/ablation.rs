@@ -44,17 +44,17 @@ impl Without {
     }
 
     /// Whether the rule `property` is enabled.
-    pub fn judges(&self, property: &str) -> bool {
+    pub fn is_enabled(&self, property: &str) -> bool {
         !self.0.contains(property)
     }
 
     /// Whether nothing is disabled.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Removes the disabled faults from a scenario and its plan.
-    pub fn thin(&self, scenario: &mut Scenario, plan: &mut Plan) {
+    pub fn remove_faults(&self, scenario: &mut Scenario, plan: &mut Plan) {
         plan.faults.retain(|timed| !self.0.contains(timed.fault.kind()));
         // These faults are triggered by events, so they are not in the plan.
         if self.0.contains("targeted-crash") {
@@ -93,6 +93,24 @@ impl Without {
             }
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_enabled`")]
+    pub fn judges(&self, property: &str) -> bool {
+        self.is_enabled(property)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_empty`")]
+    pub fn is_nothing(&self) -> bool {
+        self.is_empty()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `remove_faults`")]
+    pub fn thin(&self, scenario: &mut Scenario, plan: &mut Plan) {
+        self.remove_faults(scenario, plan);
+    }
 }
 
 #[cfg(test)]
@@ -115,9 +133,9 @@ mod tests {
         let mut left = kinds(&plan);
         let gone = left.pop_first().expect("seed 1 has faults");
         let without = Without::new(&[gone, "stuck", "tables"]).expect("the names are valid");
-        without.thin(&mut scenario, &mut plan);
+        without.remove_faults(&mut scenario, &mut plan);
         assert_eq!(kinds(&plan), left);
-        assert!(!without.judges("stuck") && !without.judges("lost-key") && without.judges("lost-write"));
+        assert!(!without.is_enabled("stuck") && !without.is_enabled("lost-key") && without.is_enabled("lost-write"));
         assert!(Without::new(&["stuk"]).is_err());
     }
 

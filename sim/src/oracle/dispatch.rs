@@ -75,7 +75,7 @@ impl Oracles {
 
     /// Whether no rule and no fault is disabled.
     pub(crate) fn all_enabled(&self) -> bool {
-        self.without.is_nothing()
+        self.without.is_empty()
     }
 
     /// Whether an enabled rule has been violated.
@@ -93,12 +93,12 @@ impl Oracles {
     pub(crate) fn enabled_findings(&self) -> impl Iterator<Item = (Verdict, Finding)> {
         let collected = self.registered.violations().into_iter().map(|it| (Verdict::Invariant, Finding::from(it)));
         let all = collected.chain(self.findings.as_slice().iter().cloned());
-        all.filter(|(_, finding)| self.without.judges(&finding.property))
+        all.filter(|(_, finding)| self.without.is_enabled(&finding.property))
     }
 
     /// Removes the findings of disabled rules.
     pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, Finding)>) {
-        findings.retain(|(_, finding)| self.without.judges(&finding.property));
+        findings.retain(|(_, finding)| self.without.is_enabled(&finding.property));
     }
 
     /// Returns the oldest request without a response on each connection.

@@ -27,8 +27,8 @@ impl From<Violation> for Finding {
         let Violation { kind, sentence, mut evidence } = violation;
         let mut about = invariants::groups_in(&sentence);
         about.extend(invariants::brokers_in(&sentence));
-        let around = evidence.iter().filter_map(|line| invariants::moment_of(line)).min();
-        let sentence = match invariants::for_users(kind) {
+        let around = evidence.iter().filter_map(|line| invariants::parse_timestamp(line)).min();
+        let sentence = match invariants::explanation_of(kind) {
             Some(explanation) => {
                 evidence.insert(0, sentence);
                 explanation.to_owned()

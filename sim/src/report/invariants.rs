@@ -168,7 +168,7 @@ const EXPLANATIONS: &[(&[&str], &str)] = &[
 ];
 
 /// The explanation of a property, or `None` if its checker's message needs none.
-pub(crate) fn for_users(property: &str) -> Option<&'static str> {
+pub(crate) fn explanation_of(property: &str) -> Option<&'static str> {
     EXPLANATIONS.iter().find(|(names, _)| names.contains(&property)).map(|(_, explanation)| *explanation)
 }
 
@@ -210,7 +210,7 @@ fn numbers_after<'a>(text: &'a str, word: &str) -> impl Iterator<Item = &'a str>
 }
 
 /// Whether `text` contains `word` without a digit after it, so that `broker 1` does not match `broker 12`.
-pub(crate) fn speaks_of(text: &str, word: &str) -> bool {
+pub(crate) fn mentions(text: &str, word: &str) -> bool {
     let mut found = text.match_indices(word);
     found.any(|(at, word)| !text[at + word.len()..].starts_with(|c: char| c.is_ascii_digit()))
 }
@@ -244,7 +244,7 @@ pub(crate) fn brokers(count: u32) -> String {
 }
 
 /// Parses the timestamp at the start of an evidence line (`12.345678s ...`) into microseconds.
-pub(crate) fn moment_of(line: &str) -> Option<u64> {
+pub(crate) fn parse_timestamp(line: &str) -> Option<u64> {
     let (time, _) = line.split_once("s ")?;
     let (seconds, micros) = time.split_once('.')?;
     let (seconds, micros): (u64, u64) = (seconds.parse().ok()?, micros.parse().ok()?);
@@ -275,8 +275,8 @@ mod tests {
         assert_eq!(clients_in("request 4 on connection 2 of client 11"), ["client 11"]);
         let text = "topic-0/3 and topic-0-1, topic-0#00ff/2 and topic-01/9";
         assert_eq!((partitions_in(text, "topic-0"), partitions_in(text, "topic-2")), (vec![1, 2, 3], vec![]));
-        assert!(speaks_of("broker 12, broker 1", "broker 1") && !speaks_of("broker 12", "broker 1"));
-        assert_eq!(moment_of("59.315268s process 5: polls"), Some(59_315_268));
-        assert_eq!(moment_of("durable: replica 1 to 114"), None);
+        assert!(mentions("broker 12, broker 1", "broker 1") && !mentions("broker 12", "broker 1"));
+        assert_eq!(parse_timestamp("59.315268s process 5: polls"), Some(59_315_268));
+        assert_eq!(parse_timestamp("durable: replica 1 to 114"), None);
     }
 }

@@ -24,12 +24,12 @@ pub struct Story {
 }
 
 impl Story {
-    pub(crate) fn tell(&mut self, at: u64, step: u64, node: Option<u32>, text: String) {
+    pub(crate) fn record(&mut self, at: u64, step: u64, node: Option<u32>, text: String) {
         self.moments.push(Moment { at, step, node, text, lasts: false });
     }
 
     /// Marks the most recent event as permanent damage.
-    pub(crate) fn that_lasts(&mut self) {
+    pub(crate) fn mark_last_permanent(&mut self) {
         if let Some(moment) = self.moments.last_mut() {
             moment.lasts = true;
         }
@@ -58,7 +58,7 @@ impl Story {
         subjects.sort_unstable();
         subjects.dedup();
         let relevance = |moment: &Moment| {
-            let matches = subjects.iter().filter(|subject| invariants::speaks_of(&moment.text, subject)).count();
+            let matches = subjects.iter().filter(|subject| invariants::mentions(&moment.text, subject)).count();
             let on_subject = moment.node.is_some_and(|node| subjects.contains(&format!("broker {node}").as_str()));
             match (moment.text.starts_with("fault: "), on_subject || matches > 0) {
                 (true, true) if moment.lasts => 7,
@@ -104,7 +104,7 @@ mod tests {
                 10 => "fault: broker 2 is killed".to_owned(),
                 _ => format!("noise {step}"),
             };
-            story.tell(step, step, None, text);
+            story.record(step, step, None, text);
         }
         let about = ["group 7".to_owned(), "broker 1 ".to_owned()];
         let chain = story.chain(&about, 17, 4);
@@ -115,18 +115,18 @@ mod tests {
     #[test]
     fn old_damage_to_the_failing_broker_stays_in_the_chain() {
         let mut story = Story::default();
-        story.tell(1, 1, Some(2), "fault: on broker 2, a bit flips in byte 77 of segment-1-9".to_owned());
-        story.that_lasts();
-        story.tell(2, 2, Some(12), "fault: on broker 12, a bit flips in byte 7 of segment-1-3".to_owned());
-        story.that_lasts();
-        story.tell(3, 3, Some(2), "fault: broker 2 is paused for 90 ms (broker 2)".to_owned());
+        story.record(1, 1, Some(2), "fault: on broker 2, a bit flips in byte 77 of segment-1-9".to_owned());
+        story.mark_last_permanent();
+        story.record(2, 2, Some(12), "fault: on broker 12, a bit flips in byte 7 of segment-1-3".to_owned());
+        story.mark_last_permanent();
+        story.record(3, 3, Some(2), "fault: broker 2 is paused for 90 ms (broker 2)".to_owned());
         for step in 4..300 {
             let text = match step {
                 298 => "fault: broker 3 is paused for 50 ms (broker 3)".to_owned(),
                 _ if step % 3 == 0 => format!("broker 1 is elected leader of group 7 in term {step}"),
                 _ => format!("noise {step}"),
             };
-            story.tell(step, step, Some(if step == 298 { 3 } else { 1 }), text);
+            story.record(step, step, Some(if step == 298 { 3 } else { 1 }), text);
         }
         let steps = |about: &[&str], count: usize| -> Vec<u64> {
             let about: Vec<String> = about.iter().map(|subject| (*subject).to_owned()).collect();

@@ -200,6 +200,6 @@ mod tests {
         );
         let named = format!("broker {}", broker_index + 1);
         assert!(world.subjects_of(&outcome.findings[0]).contains(&named));
-        assert!(outcome.chain.iter().any(|moment| invariants::speaks_of(&moment.text, &named)), "{:?}", outcome.chain);
+        assert!(outcome.chain.iter().any(|moment| invariants::mentions(&moment.text, &named)), "{:?}", outcome.chain);
     }
 }

@@ -282,7 +282,7 @@ impl World {
                 self.add_to_timeline(Some(broker_index), format!("broker {node} moves to feature level {level}"));
             }
             Event::Note(text) | Event::Progress(text) => {
-                self.story.tell(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
+                self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
             Event::Recovered { .. } | Event::Appended { .. } | Event::Persisted { .. } | Event::Judged { .. } => {}
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),

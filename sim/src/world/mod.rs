@@ -231,7 +231,7 @@ const CHECK_EVERY: u32 = 500;
 impl World {
     /// Creates a world at time zero.
     pub fn new(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
-        options.without.thin(&mut scenario, &mut plan);
+        options.without.remove_faults(&mut scenario, &mut plan);
         let seed = scenario.seed;
         let mut world = Self {
             now: 0,
@@ -488,6 +488,6 @@ impl World {
         self.digest.word(self.now);
         self.digest.bytes(text.as_bytes());
         self.trace_line(broker_index, || format!("*** {text}"));
-        self.story.tell(self.now, self.steps, broker_index.map(|broker_index| broker_index + 1), text);
+        self.story.record(self.now, self.steps, broker_index.map(|broker_index| broker_index + 1), text);
     }
 }

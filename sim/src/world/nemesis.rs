@@ -247,7 +247,7 @@ impl World {
         let suffix = broker_index.map_or(String::new(), |broker_index| format!(" (broker {})", broker_index + 1));
         self.add_to_timeline(broker_index, format!("fault: {fault}{suffix}"));
         if matches!(fault, Fault::Wipe { .. }) {
-            self.story.that_lasts();
+            self.story.mark_last_permanent();
         }
     }
 
@@ -361,7 +361,7 @@ impl World {
             self.schedule_repair_restarts(broker_index, if keeps_running { RUNS_CORRUPT_MAX + 2 * SECOND } else { 0 });
             self.record_fault(fault, Some(broker_index));
             self.add_to_timeline(Some(broker_index), format!("fault: on broker {}, {text}", broker_index + 1));
-            self.story.that_lasts();
+            self.story.mark_last_permanent();
             // An operator may give up on a disk that has lost its whole journal.
             let odds = if self.scenario.trials > 0 { 250 } else { 500 };
             if part == CorruptionTarget::Vanished && self.hosts[broker_index as usize].crash_rng.per_mille(odds) {
@@ -413,7 +413,7 @@ impl World {
             Some(broker_index),
             format!("fault: on broker {}, a bit flips in byte {at} of {file}", broker_index + 1),
         );
-        self.story.that_lasts();
+        self.story.mark_last_permanent();
         // The broker may have skipped that byte. A restart makes it scrub all files.
         let after = self.read_rng.between(RUNS_CORRUPT_MAX / 2, RUNS_CORRUPT_MAX);
         self.queue.push(self.now + after, SimEvent::TargetedCrash { broker_index, incarnation });
