@@ -1,5 +1,7 @@
-//! A host's clocks: the monotonic one starts anywhere, drifts and may leap ahead; the wall clock is off, drifts on its own and
-//! may jump either way.
+//! The clocks of a simulated host.
+//!
+//! The monotonic clock starts at an arbitrary value, drifts and can leap forward. The wall clock has an offset, drifts
+//! independently and can jump in either direction.
 
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Instant, Now, Timestamp};
@@ -11,57 +13,58 @@ const EPOCH_MS: i64 = 1_750_000_000_000;
 /// Both clocks of one incarnation of a process.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    born: u64,
+    started_at: u64,
     start: u64,
     drift_ppm: i64,
     wall_drift_ppm: i64,
     wall_offset_ms: i64,
 }
 
-/// How fast a clock runs: most are good, some are a few parts per thousand off, and some virtual machines are worse.
+/// Draws a clock drift in parts per million. Most clocks are accurate, some are off by a few parts per thousand, and a
+/// few are as bad as those of some virtual machines.
 fn drift(rng: &mut Rng) -> i64 {
     let most = [200, 200, 200, 5_000, 5_000, 30_000][rng.below(6) as usize];
     rng.below(2 * most + 1) as i64 - most as i64
 }
 
 impl Clock {
-    /// Clocks of a process born at the virtual time `born`.
-    pub(crate) fn draw(born: u64, wall_offset_ms: i64, rng: &mut Rng) -> Self {
+    /// Draws the clocks of a process that starts at the virtual time `started_at`.
+    pub(crate) fn draw(started_at: u64, wall_offset_ms: i64, rng: &mut Rng) -> Self {
         let start = rng.below(1 << 40);
-        Self { born, start, drift_ppm: drift(rng), wall_drift_ppm: drift(rng), wall_offset_ms }
+        Self { started_at, start, drift_ppm: drift(rng), wall_drift_ppm: drift(rng), wall_offset_ms }
     }
 
-    /// What the clocks show at the virtual time `now`.
+    /// Reads both clocks at the virtual time `now`.
     pub(crate) fn read(&self, now: u64) -> Now {
-        let elapsed = now.saturating_sub(self.born) as i64;
+        let elapsed = now.saturating_sub(self.started_at) as i64;
         let mono = self.start + (elapsed + elapsed * self.drift_ppm / MILLION) as u64;
         let wall = elapsed / 1_000 * self.wall_drift_ppm / MILLION + self.wall_offset_ms;
         Now { mono: Instant(mono), wall: Timestamp(EPOCH_MS + (now / 1_000) as i64 + wall) }
     }
 
-    /// The first virtual time at which the monotonic clock shows `mono`.
+    /// Returns the earliest virtual time at which the monotonic clock reads `mono`.
     pub(crate) fn when(&self, mono: Instant) -> u64 {
         let wanted = mono.0.saturating_sub(self.start).min(1 << 42) as i64;
-        // Roundings of a clock that runs slow put the guess a little late.
+        // For a slow clock, rounding makes the estimate slightly late, so start just before it.
         let mut elapsed = (wanted * MILLION / (MILLION + self.drift_ppm) - 2).max(0) as u64;
-        while self.read(self.born + elapsed).mono < mono && elapsed < 1 << 43 {
+        while self.read(self.started_at + elapsed).mono < mono && elapsed < 1 << 43 {
             elapsed += 1;
         }
-        self.born + elapsed
+        self.started_at + elapsed
     }
 
-    /// The monotonic clock leaps ahead.
+    /// Advances the monotonic clock.
     pub(crate) fn leap(&mut self, millis: u64) {
         self.start = self.start.saturating_add(millis.saturating_mul(1_000));
     }
 
-    /// The wall clock jumps.
+    /// Moves the wall clock forward or back.
     pub(crate) fn jump(&mut self, millis: i64) {
         self.wall_offset_ms = self.wall_offset_ms.saturating_add(millis);
     }
 }
 
-/// A timer that keeps only the next moment asked for, without flooding the queue.
+/// A timer with a single deadline. Moving the deadline later adds no event to the queue.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Alarm {
     wanted: Option<u64>,
@@ -69,7 +72,7 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
-    /// Replaces the moment asked for. Gives the moment to put into the queue, if there must be one.
+    /// Replaces the deadline. Returns the time of an event that the caller must queue, if one is needed.
     pub(crate) fn set(&mut self, at: u64) -> Option<u64> {
         self.wanted = Some(at);
         match self.scheduled {
@@ -81,7 +84,8 @@ impl Alarm {
         }
     }
 
-    /// A moment put into the queue has come. Gives whether to ring, and the moment to put into the queue if it is too early.
+    /// Handles the event that was queued for `at`. Returns whether the alarm fires and, if the deadline has moved
+    /// later, the time of the next event to queue.
     pub(crate) fn due(&mut self, at: u64) -> (bool, Option<u64>) {
         if self.scheduled != Some(at) {
             return (false, None);
@@ -121,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_rings_once_at_the_last_moment_asked_for() {
+    fn alarm_fires_once_at_the_latest_deadline_set() {
         let mut alarm = Alarm::default();
         assert_eq!(alarm.set(10), Some(10));
         assert_eq!(alarm.set(20), None);

@@ -1,4 +1,7 @@
-//! One machine and the broker process on it: what lasts (disk, identity, boot counter) and what dies with the process.
+//! A simulated machine and its broker process.
+//!
+//! [`Host`] holds the state that survives a restart: the disk, the broker's identity and the boot counter. [`Process`]
+//! holds the state that does not. Times are in microseconds of virtual time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,61 +21,65 @@ use crate::scenario::Scenario;
 /// One machine.
 #[derive(Debug)]
 pub(crate) struct Host {
-    /// From 0; the broker's `node.id` is one more.
+    /// The broker index, from 0. The broker's `node.id` is `index + 1`.
     pub(crate) index: u32,
     pub(crate) config: Config,
-    /// The newest feature level that the version which was started last knows.
+    /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
-    /// How often the process was started; names the incarnation.
+    /// The number of times that the process was started. Identifies the current incarnation.
     pub(crate) incarnation: u64,
-    /// How often it was started on this disk.
+    /// The number of starts on the current disk.
     boots: u64,
-    /// How many disks it has had before.
+    /// The number of times that the disk was replaced.
     pub(crate) wiped: u64,
-    /// Whether this disk is a member's.
+    /// Whether the current disk belongs to a member of the cluster.
     pub(crate) member: bool,
     pub(crate) process: Option<Process>,
-    /// Faults that strike operations of the disk.
+    /// Disk operations are slow until this time.
     pub(crate) stalled_until: u64,
+    /// Set while the next write or sync is to fail: the downtime that follows once the broker halts.
     pub(crate) fail_next: Option<u64>,
-    /// When its journal was last written to.
+    /// The time of the last journal write.
     pub(crate) last_journal_write: u64,
-    /// How often it wrote to its journal, and how often before everything was read.
+    /// The number of journal writes.
     pub(crate) journal_writes: u64,
+    /// The value of `journal_writes` when the final read ended.
     pub(crate) journal_writes_at_final_read: u64,
-    /// How often its brokers took a step.
+    /// The number of broker steps, over all incarnations.
     pub(crate) steps: u64,
-    /// The last moment until which it was in no state to answer in time: it stood still, or its disk was slow.
+    /// The end of the latest process pause or disk stall. Response deadlines are not enforced before this time.
     pub(crate) excused_until: u64,
-    /// The most files its journal needed at a time since its disk was empty.
+    /// The peak number of journal files in use since the disk was empty.
     pub(crate) journal_needed: u64,
-    /// When it last began to take part.
+    /// When the current incarnation finished recovery, if it has.
     pub(crate) started_at: Option<u64>,
-    /// How often it carried entries.
+    /// The number of times that the journal relocated entries.
     pub(crate) relocations: u64,
-    /// That one is not of the journal.
+    /// Whether the operation that fails for `fail_next` must be one outside the journal.
     pub(crate) fail_outside_journal: bool,
-    /// An operation has failed: how long the machine is down once the process has ended for it.
+    /// Set after a disk operation has failed: the downtime that follows once the broker halts.
     pub(crate) failed: Option<u64>,
-    /// Until then the disk has no space left.
+    /// The disk is full until this time.
     pub(crate) full_until: u64,
-    /// When the process was started last, and the last life that has recovered.
+    /// When the process was last started.
     pub(crate) booted_at: u64,
+    /// The last incarnation that finished recovery.
     pub(crate) recovered_incarnation: u64,
-    /// Its broker ran on this disk for a while when it had room: from then on it can be started on a full one.
+    /// Whether the broker has run on this disk for a while with free space. From then on it must be able to start on a
+    /// full disk.
     pub(crate) prepared: bool,
-    /// The process was asked to stop, and is started again so long after it did.
+    /// Set after a graceful shutdown was requested: the downtime that follows once the broker halts.
     pub(crate) stop_requested: Option<u64>,
-    /// A bit of its disk has flipped.
+    /// Whether the simulator has corrupted the disk.
     pub(crate) corrupted: bool,
-    /// One will, in a segment that is about to be read.
+    /// Whether to flip a bit in a segment just before the broker next reads it.
     pub(crate) corrupt_next_read: bool,
-    /// It has healed since: nothing that is damaged now was damaged by us.
+    /// Whether the broker has repaired the injected corruption. Any damage that it finds afterwards is a bug.
     pub(crate) repaired: bool,
-    /// It gave up for good, and by right.
+    /// Whether the broker has halted permanently, for a valid reason.
     pub(crate) lost: bool,
-    /// The moment until which the process stands still.
+    /// The process is paused until this time.
     pub(crate) paused_until: u64,
     pub(crate) wall_offset_ms: i64,
     pub(crate) step_rng: Rng,
@@ -85,38 +92,39 @@ pub(crate) struct Host {
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) broker: Broker,
-    /// When it was started.
+    /// When the process was started.
     pub(crate) booted_at: u64,
-    /// It has written to a formation file.
+    /// Whether the process has written to a formation file.
     pub(crate) wrote_formation: bool,
     pub(crate) clock: Clock,
     pub(crate) inbox: VecDeque<Input>,
-    /// The moment of the next step, if one is planned.
+    /// The time of the next step, if one is scheduled.
     pub(crate) next_step: Option<u64>,
     pub(crate) busy_until: u64,
-    /// When it took its last step, by its own clock.
+    /// The time of the last step, on the process's own clock.
     pub(crate) stepped_at: Option<Instant>,
     pub(crate) alarm: Alarm,
     pub(crate) next_conn: u64,
     pub(crate) connections: BTreeMap<ConnId, u64>,
-    /// Connections the broker has closed, and not yet been told that they are gone.
+    /// Connections that the broker has closed and for which it has not yet received the disconnect event.
     pub(crate) closing: BTreeSet<ConnId>,
-    /// An operation that failed, and the files it was for: when it is told, the process ends, if it still needs them.
+    /// A failed disk operation and its files. The broker must halt when it receives the result, if it still needs those
+    /// files.
     pub(crate) fatal: Option<(OpId, Vec<FileId>)>,
     pub(crate) effects: Effects,
 }
 
-/// A broker that took no step for so long was paused, or its clock leapt.
+/// A gap this long between two steps means that the process was paused or its clock leapt.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Process {
-    /// It took a step, at this time of its own. Whether it had been paused before.
+    /// Records a step at `now`, on the process's own clock. Returns whether a pause preceded the step.
     pub(crate) fn was_paused(&mut self, now: Instant) -> bool {
         self.stepped_at.replace(now).is_some_and(|before| now.since(before) >= PAUSE)
     }
 }
 
-/// The id that a broker's `disk`-th disk gets when it is formatted.
+/// Returns the directory id that formatting assigns to a broker's `disk`-th disk.
 fn directory(seed: u64, node: u32, disk: u64) -> DirectoryId {
     let mut rng = Rng::stream(seed, &[streams::IDENTITY, u64::from(node), disk]);
     let mut bytes = [0; 16];
@@ -125,14 +133,15 @@ fn directory(seed: u64, node: u32, disk: u64) -> DirectoryId {
     DirectoryId(bytes)
 }
 
-/// How large a segment becomes by what a broker is told: others are told otherwise, and yet all replicas are alike.
+/// Returns a broker's configured maximum segment size. It differs between brokers, to check that replicas still have
+/// identical segments.
 pub(crate) fn segment_bytes(scenario: &Scenario, index: u32) -> u64 {
     let bytes = scenario.sizes.segment;
     if index % 2 == 1 { bytes - bytes / 8 } else { bytes }
 }
 
 impl Host {
-    /// The machine at this place, its process not started.
+    /// Creates the host with the given broker index. Its process is not started.
     pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
         let node = index + 1;
         let seed = scenario.seed;
@@ -190,7 +199,7 @@ impl Host {
         }
     }
 
-    /// Starts the process: a new incarnation with a boot seed of its own.
+    /// Starts a new incarnation of the process, with its own boot seed.
     pub(crate) fn boot(&mut self, now: u64) -> &mut Process {
         self.incarnation += 1;
         self.boots += 1;
@@ -220,7 +229,7 @@ impl Host {
         })
     }
 
-    /// Puts an empty disk, formatted anew, into the machine, whose process does not run.
+    /// Replaces the disk with an empty, newly formatted one. The process must not be running.
     pub(crate) fn wipe(&mut self) {
         assert!(self.process.is_none(), "a disk is replaced while the machine is off");
         self.disk = Disk::default();
@@ -232,14 +241,14 @@ impl Host {
         self.config.directory = directory(self.seed, self.index + 1, self.wiped);
     }
 
-    /// Whether it has been running since a moment, with nothing wrong with its disk or its process but want of space.
+    /// Whether the process has been running since `at` without any process or disk fault, other than a full disk.
     pub(crate) fn is_healthy_since(&self, at: u64) -> bool {
         let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
         let steady = self.stalled_until <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
     }
 
-    /// The process of this incarnation, if it still lives.
+    /// Returns the process, if the given incarnation is still running.
     pub(crate) fn alive(&mut self, incarnation: u64) -> Option<&mut Process> {
         if self.incarnation == incarnation { self.process.as_mut() } else { None }
     }

@@ -1,4 +1,4 @@
-//! One client connection: two ordered byte streams, cut into chunks anywhere.
+//! A client connection: two ordered byte streams, delivered in chunks with arbitrary boundaries.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use tidelog_core::rng::Rng;
 
 use crate::random::distribution;
 
-/// Which of the two streams.
+/// One of the two streams of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Direction {
     /// From the client to the broker.
@@ -17,21 +17,21 @@ pub(crate) enum Direction {
     Down,
 }
 
-/// Bytes under way, in order.
+/// The bytes in flight in one direction, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
     pub(crate) chunks: VecDeque<(u64, Bytes)>,
-    /// Whether the queue holds a delivery for the first chunk.
+    /// Whether the event queue holds a delivery for the first chunk.
     pub(crate) scheduled: bool,
     last: u64,
-    /// The sender closed the stream behind the last chunk.
+    /// Whether the sender closed the stream after the last chunk.
     pub(crate) finished: bool,
-    /// Nothing comes through any more, whatever is sent.
+    /// Whether the stream is broken and drops everything that is sent.
     severed: bool,
 }
 
 impl Stream {
-    /// Cuts bytes into chunks and gives each a moment of arrival, never before the one before.
+    /// Splits `bytes` into chunks and draws an arrival time for each. Arrival times never decrease.
     pub(crate) fn send(&mut self, now: u64, mut bytes: Bytes, rng: &mut Rng) {
         while !self.severed && !bytes.is_empty() {
             let cut = match rng.below(8) {
@@ -44,7 +44,7 @@ impl Stream {
         }
     }
 
-    /// The moment of the next delivery, if the queue does not hold one yet.
+    /// Returns the time of the next delivery, unless one is already scheduled.
     pub(crate) fn schedule(&mut self) -> Option<u64> {
         if self.scheduled {
             return None;
@@ -58,27 +58,27 @@ impl Stream {
         Some(at)
     }
 
-    /// The moment by which everything under way has arrived.
+    /// Returns the time by which all bytes in flight will have arrived.
     pub(crate) fn drained(&self) -> u64 {
         self.last
     }
 
-    /// Drops what is under way and all that is still sent: a stream may end anywhere, but never has a hole.
+    /// Drops the bytes in flight and all later ones. A stream can end at any byte, but never has a gap.
     pub(crate) fn sever(&mut self) {
         self.severed = true;
         self.chunks.clear();
     }
 }
 
-/// One connection.
+/// A connection between a client and one incarnation of a broker.
 #[derive(Debug)]
 pub(crate) struct ClientConnection {
     pub(crate) client: u32,
-    /// The client's name for it.
+    /// The client's id for the connection.
     pub(crate) name: u64,
     pub(crate) broker: u32,
     pub(crate) incarnation: u64,
-    /// The broker's name for it, once it was accepted.
+    /// The broker's id for the connection, once it has accepted it.
     pub(crate) conn: Option<ConnId>,
     pub(crate) broker_open: bool,
     pub(crate) client_open: bool,

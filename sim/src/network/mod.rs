@@ -1,7 +1,7 @@
-//! The network: which brokers and clients can reach each other, and what becomes of a message.
+//! The simulated network: reachability between brokers and clients, and the delivery of messages between brokers.
 //!
-//! Every directed link between brokers has its own random stream. Client connections only ask the network whether they are cut;
-//! their bytes keep their order (see `wire`). The network knows nothing of what a message says.
+//! Each directed link between brokers has its own random stream. Client connections are affected only by cuts, and
+//! their bytes stay in order (see [`connection`]). The network never inspects the content of a message.
 
 pub(crate) mod connection;
 
@@ -10,46 +10,46 @@ use tidelog_core::rng::Rng;
 use crate::random::distribution;
 use crate::random::streams;
 
-/// A place in the network: a broker (from 0) or a client (from [`CLIENTS`]).
+/// A broker (numbered from 0) or a client (numbered from [`CLIENTS`]).
 pub(crate) type Endpoint = u32;
 
-/// The first client's place; brokers are below.
+/// The endpoint of the first client. Brokers have lower numbers.
 pub(crate) const CLIENTS: Endpoint = 16;
 
-/// A set of places.
+/// A bit set of endpoints.
 pub(crate) type EndpointSet = u64;
 
-/// The set of one place.
-pub(crate) const fn only(place: Endpoint) -> EndpointSet {
-    1 << place
+/// Returns the set that contains only `endpoint`.
+pub(crate) const fn only(endpoint: Endpoint) -> EndpointSet {
+    1 << endpoint
 }
 
-/// One message in ten thousand and so on: how bad the links between brokers are, in parts per million.
+/// Fault rates of the links between brokers, in messages per million.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkFaults {
-    /// Messages that vanish.
+    /// The rate of messages that are dropped.
     pub loss: u64,
-    /// Messages that come twice.
+    /// The rate of messages that are delivered twice.
     pub duplicate: u64,
-    /// Messages of which a copy comes seconds later.
+    /// The rate of messages that are delivered again 1 to 10 seconds later.
     pub late: u64,
-    /// Messages that take the latency of a bad network, and so overtake each other.
+    /// The rate of messages with a high latency (up to 900 ms), which later messages can overtake.
     pub slow: u64,
 }
 
-/// How a message comes to its end.
+/// The kind of a message delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// As it should.
+    /// The original message.
     Normal,
-    /// A second copy, soon.
+    /// A duplicate with ordinary latency.
     Duplicate,
-    /// A second copy, seconds later.
+    /// A duplicate that arrives seconds later.
     Late,
 }
 
-/// When copies of a message arrive, in microseconds from now.
+/// The deliveries of one message, each with its delay in microseconds.
 pub(crate) type Deliveries = [Option<(u64, Delivery)>; 3];
 
 #[derive(Debug)]
@@ -78,53 +78,53 @@ impl Net {
         Self { links, brokers, base, storm: None, cuts: Vec::new(), clogs: Vec::new() }
     }
 
-    /// What becomes of a message from one broker to another.
+    /// Draws the deliveries of a message from one broker to another.
     pub(crate) fn deliveries(&mut self, from: Endpoint, to: Endpoint) -> Deliveries {
         if self.is_cut(from, to) {
             return [None; 3];
         }
-        let weather = self.storm.map_or(self.base, |(_, storm)| storm);
+        let faults = self.storm.map_or(self.base, |(_, storm)| storm);
         let clog: u64 = self.clogs.iter().filter(|clog| clog.1 == from || clog.1 == to).map(|clog| clog.2).sum();
         let rng = &mut self.links[(from * self.brokers + to) as usize];
         let latency = |rng: &mut Rng| {
-            let table = match rng.per_million(weather.slow) {
+            let table = match rng.per_million(faults.slow) {
                 true => distribution::PEER_LATENCY_BAD,
                 false => distribution::PEER_LATENCY,
             };
             clog + table.draw(rng)
         };
-        let lost = rng.per_million(weather.loss);
-        let plain = latency(rng);
-        let duplicate = rng.per_million(weather.duplicate).then(|| latency(rng));
-        let late = rng.per_million(weather.late).then(|| distribution::VERY_LATE.draw(rng));
+        let lost = rng.per_million(faults.loss);
+        let normal = latency(rng);
+        let duplicate = rng.per_million(faults.duplicate).then(|| latency(rng));
+        let late = rng.per_million(faults.late).then(|| distribution::VERY_LATE.draw(rng));
         [
-            (!lost).then_some((plain, Delivery::Normal)),
+            (!lost).then_some((normal, Delivery::Normal)),
             duplicate.map(|delay| (delay, Delivery::Duplicate)),
             late.map(|delay| (delay, Delivery::Late)),
         ]
     }
 
-    /// Whether nothing gets from one place to the other.
+    /// Whether traffic from `from` to `to` is blocked.
     pub(crate) fn is_cut(&self, from: Endpoint, to: Endpoint) -> bool {
         self.cuts.iter().any(|cut| cut.from & only(from) != 0 && cut.to & only(to) != 0)
     }
 
-    /// From now on nothing gets from any of `from` to any of `to`, until [`Net::end_fault`].
+    /// Blocks traffic from every endpoint in `from` to every endpoint in `to`, until [`Net::end_fault`].
     pub(crate) fn cut(&mut self, id: u64, from: EndpointSet, to: EndpointSet) {
         self.cuts.push(Cut { id, from, to });
     }
 
-    /// Everything through this broker takes so much longer, until [`Net::end_fault`].
-    pub(crate) fn clog(&mut self, id: u64, place: Endpoint, extra: u64) {
-        self.clogs.push((id, place, extra));
+    /// Adds `extra` microseconds of latency to every message from or to a broker, until [`Net::end_fault`].
+    pub(crate) fn clog(&mut self, id: u64, endpoint: Endpoint, extra: u64) {
+        self.clogs.push((id, endpoint, extra));
     }
 
-    /// The weather until [`Net::end_fault`].
-    pub(crate) fn storm(&mut self, id: u64, weather: NetworkFaults) {
-        self.storm = Some((id, weather));
+    /// Overrides the base fault rates until [`Net::end_fault`].
+    pub(crate) fn storm(&mut self, id: u64, faults: NetworkFaults) {
+        self.storm = Some((id, faults));
     }
 
-    /// Ends what the fault with this number did.
+    /// Ends the cut, clog or storm with the given fault id.
     pub(crate) fn end_fault(&mut self, id: u64) {
         self.cuts.retain(|cut| cut.id != id);
         self.clogs.retain(|clog| clog.0 != id);
@@ -133,7 +133,7 @@ impl Net {
         }
     }
 
-    /// Ends everything that is wrong with the network.
+    /// Ends all network faults, including the base fault rates.
     pub(crate) fn heal(&mut self) {
         self.cuts.clear();
         self.clogs.clear();
@@ -151,18 +151,18 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_loses_doubles_delays_and_reorders() {
+    fn storm_drops_duplicates_delays_and_reorders_messages() {
         let mut net = Net::new(3, 3, storm());
         let all: Vec<Deliveries> = (0..500).map(|_| net.deliveries(0, 1)).collect();
         assert!(all.iter().any(|deliveries| deliveries[0].is_none()));
         assert!(all.iter().any(|deliveries| deliveries[0].is_some() && deliveries[1].is_some()));
         assert!(all.iter().any(|deliveries| deliveries[2].is_some_and(|(delay, how)| how == Delivery::Late && delay >= 1_000_000)));
-        let plain: Vec<u64> = all.iter().filter_map(|deliveries| deliveries[0].map(|(delay, _)| delay)).collect();
-        assert!(plain.windows(2).any(|pair| pair[0] > pair[1] + 100_000), "later ones overtake");
+        let normal: Vec<u64> = all.iter().filter_map(|deliveries| deliveries[0].map(|(delay, _)| delay)).collect();
+        assert!(normal.windows(2).any(|pair| pair[0] > pair[1] + 100_000), "later ones overtake");
     }
 
     #[test]
-    fn cuts_are_one_way_and_mend() {
+    fn cuts_are_directional_and_end_with_their_fault() {
         let mut net = Net::new(3, 3, NetworkFaults::default());
         net.cut(1, only(0), only(1) | only(CLIENTS));
         assert!(net.is_cut(0, 1) && net.is_cut(0, CLIENTS) && !net.is_cut(1, 0));

@@ -1,13 +1,12 @@
-//! Distributions as integer tables: no floating point takes part in a decision, so every build draws the same.
+//! Probability distributions as integer tables. They avoid floating point, so every build draws the same values.
 
 use tidelog_core::rng::Rng;
 
-/// Rows of (weight, low, high): a row is drawn by weight, then a number from low to high, both included.
+/// Rows of `(weight, low, high)`. A draw picks a row by weight, then a number in `low..=high`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Table(pub(crate) &'static [(u64, u64, u64)]);
 
 impl Table {
-    /// One draw.
     pub(crate) fn draw(self, rng: &mut Rng) -> u64 {
         let total: u64 = self.0.iter().map(|row| row.0).sum();
         let mut ticket = rng.below(total);
@@ -21,28 +20,28 @@ impl Table {
     }
 }
 
-/// Microseconds a message takes between two brokers.
+/// The latency of a message between two brokers, in microseconds.
 pub(crate) const PEER_LATENCY: Table =
     Table(&[(700, 80, 400), (250, 400, 1_500), (45, 1_500, 8_000), (5, 8_000, 40_000)]);
-/// Microseconds a message takes in a bad network.
+/// The latency of a message on a degraded link, in microseconds.
 pub(crate) const PEER_LATENCY_BAD: Table =
     Table(&[(400, 80, 2_000), (400, 2_000, 20_000), (180, 20_000, 150_000), (20, 150_000, 900_000)]);
-/// Microseconds a very late copy takes.
+/// The delay of a late duplicate, in microseconds.
 pub(crate) const VERY_LATE: Table = Table(&[(600, 1_000_000, 3_000_000), (400, 3_000_000, 10_000_000)]);
-/// Microseconds a chunk of a client connection takes.
+/// The latency of a chunk on a client connection, in microseconds.
 pub(crate) const WIRE_LATENCY: Table = Table(&[(800, 100, 600), (180, 600, 3_000), (20, 3_000, 60_000)]);
-/// Microseconds a step of a broker takes.
+/// The duration of a broker step, in microseconds.
 pub(crate) const STEP_COST: Table = Table(&[(900, 5, 40), (95, 40, 120), (5, 120, 2_000)]);
-/// Microseconds a read or a write into the page cache takes.
+/// The duration of a read, or of a write to the page cache, in microseconds.
 pub(crate) const DISK_QUICK: Table = Table(&[(900, 10, 120), (95, 120, 1_000), (5, 1_000, 10_000)]);
-/// Microseconds a sync or a durable write takes.
+/// The duration of a sync or a durable write, in microseconds.
 pub(crate) const DISK_SYNC: Table = Table(&[(850, 200, 1_500), (140, 1_500, 4_000), (10, 4_000, 40_000)]);
-/// Microseconds a stalled disk adds to an operation.
+/// The time that a stalled disk adds to an operation, in microseconds.
 pub(crate) const DISK_STALL: Table = Table(&[(700, 50_000, 200_000), (300, 200_000, 800_000)]);
-/// Microseconds between the bytes that reach a cut connection and the next attempt to deliver them.
+/// The retransmission delay on a connection that is cut, in microseconds.
 pub(crate) const RETRANSMIT: Table = Table(&[(1, 150_000, 400_000)]);
 
-/// Microseconds between something rare and the power loss that waits for it.
+/// The delay between a rare event and the power loss that it triggers, in microseconds.
 pub(crate) const TARGETED_CRASH: Table = Table(&[(500, 1, 400), (400, 400, 3_000), (100, 3_000, 50_000)]);
 
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! Protobuf that is well formed and says something wrong: what a broker with a bug writes under a good checksum.
+//! Structure-aware mutation of protobuf messages.
 //!
-//! Flipped bits hardly get past a parser, so fields are changed instead, at any depth (structure-aware fuzzing). Does not know the schema:
-//! bytes that can be read as a message are taken for one.
+//! The result is well formed but wrong, like data that a buggy broker writes with a valid checksum. Random bit flips
+//! rarely get past a parser, so this module changes whole fields, at any depth. It has no schema: any bytes that parse
+//! as a message are treated as one.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use tidelog_core::rng::Rng;
 
-/// No message of ours has a field with this tag, or a higher one.
+/// All field tags in tidelog's messages are lower than this.
 const TAGS: u32 = 16;
 
-/// A message: its fields by tag, in the order in which they were written.
+/// The fields of a message with their tags, in encoding order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Message(Vec<(u32, Value)>);
 
@@ -24,7 +25,7 @@ enum Value {
 }
 
 impl Message {
-    /// `None` unless the bytes are a message that is written as they are.
+    /// Parses a message. Returns `None` unless encoding the result reproduces `bytes` exactly.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (mut fields, mut rest) = (Vec::new(), bytes);
         while !rest.is_empty() {
@@ -68,7 +69,7 @@ impl Message {
         bytes.into()
     }
 
-    /// The number with this tag; zero if there is none.
+    /// Returns the number with this tag, or 0 if there is none.
     pub(crate) fn number(&self, tag: u32) -> u64 {
         let number = |(at, value): &(u32, Value)| match value {
             Value::Number(number) if *at == tag => Some(*number),
@@ -77,7 +78,7 @@ impl Message {
         self.0.iter().find_map(number).unwrap_or(0)
     }
 
-    /// The first message with this tag.
+    /// Returns the first nested message with this tag.
     pub(crate) fn message(&self, tag: u32) -> Option<&Self> {
         self.0.iter().find_map(|(at, value)| match value {
             Value::Message(inner) if *at == tag => Some(inner),
@@ -85,43 +86,45 @@ impl Message {
         })
     }
 
-    /// With this number instead of what has its tag.
+    /// Returns a copy in which the field with this tag is set to `number`.
     pub(crate) fn with(&self, tag: u32, number: u64) -> Self {
         let mut other = self.clone();
         other.set(tag, Value::Number(number));
         other
     }
 
-    /// With a field that only a later version could know.
+    /// Returns a copy with a field that only a later version could define.
     pub(crate) fn with_unknown_field(&self) -> Self {
         self.with(TAGS, 1)
     }
 
     fn set(&mut self, tag: u32, value: Value) {
         self.0.retain(|(at, _)| *at != tag);
-        // Protobuf leaves zeros out.
+        // Protobuf omits fields whose value is zero.
         if value != Value::Number(0) {
             self.0.insert(self.0.partition_point(|(at, _)| *at < tag), (tag, value));
         }
     }
 
-    /// Changes one field, here or further down. `kin` are messages of the same kind: to say what they say is wrong wherever things must differ.
-    pub(crate) fn garble(&mut self, kin: &[&Self], rng: &mut Rng) {
-        let others: Vec<&(u32, Value)> = kin.iter().flat_map(|message| &message.0).collect();
+    /// Changes one field at any depth. `similar` holds messages of the same type. Copying a value from one of them
+    /// violates uniqueness constraints.
+    pub(crate) fn mutate(&mut self, similar: &[&Self], rng: &mut Rng) {
+        let others: Vec<&(u32, Value)> = similar.iter().flat_map(|message| &message.0).collect();
         let at = rng.below(self.0.len() as u64) as usize;
         let Some((tag, value)) = self.0.get_mut(at) else { return self.add(rng) };
         let (tag, roll) = (*tag, rng.below(12));
-        let alike = others.iter().filter(|(other, _)| *other == tag).map(|(_, value)| value);
+        let same_field = others.iter().filter(|(other, _)| *other == tag).map(|(_, value)| value);
         match (value, roll) {
             (Value::Message(inner), 0..=9) if roll > 0 || rng.per_mille(500) => {
-                let kin = alike.filter_map(|value| if let Value::Message(it) = value { Some(it) } else { None });
-                inner.garble(&kin.collect::<Vec<_>>(), rng);
+                let similar =
+                    same_field.filter_map(|value| if let Value::Message(it) = value { Some(it) } else { None });
+                inner.mutate(&similar.collect::<Vec<_>>(), rng);
             }
             (_, 0) => drop(self.0.remove(at)),
             (_, 1 | 10) => self.add(rng),
             (Value::Message(_), _) if rng.per_mille(500) => self.0.insert(at, self.0[at].clone()),
             (value, 2 | 3 | 11) => {
-                if let Some(other) = rng.pick(&alike.collect::<Vec<_>>()) {
+                if let Some(other) = rng.pick(&same_field.collect::<Vec<_>>()) {
                     value.clone_from(other);
                 }
             }
@@ -129,13 +132,13 @@ impl Message {
                 let other = Value::Number(near(*number, rng));
                 self.set(tag, other);
             }
-            (Value::Bytes(bytes), _) => garble_bytes(bytes, rng),
+            (Value::Bytes(bytes), _) => mutate_bytes(bytes, rng),
             (Value::Fixed(fixed), _) => fixed[0] ^= 1,
             (Value::Message(_), _) => {}
         }
     }
 
-    /// Says something else where nothing was said, or says there what stands in another field.
+    /// Sets a random tag, which may be unused, to a small number or to the value of another field.
     fn add(&mut self, rng: &mut Rng) {
         let highest = self.0.last().map_or(0, |(tag, _)| *tag);
         let tag = rng.between(1, u64::from(highest) + 2) as u32;
@@ -150,7 +153,7 @@ impl Message {
     }
 }
 
-/// A number beside this one, or at the end of a type.
+/// Returns zero, a number close to `number`, or a boundary value of an integer type.
 fn near(number: u64, rng: &mut Rng) -> u64 {
     let step = [1, 1, 2, 1_024][rng.below(4) as usize];
     match rng.below(8) {
@@ -161,8 +164,8 @@ fn near(number: u64, rng: &mut Rng) -> u64 {
     }
 }
 
-/// Of a string one letter, of packed numbers one number.
-fn garble_bytes(bytes: &mut Vec<u8>, rng: &mut Rng) {
+/// Changes one character of a string or one element of a packed list, or zeroes all bytes.
+fn mutate_bytes(bytes: &mut Vec<u8>, rng: &mut Rng) {
     let at = rng.below(bytes.len() as u64) as usize;
     let Some(byte) = bytes.get(at).copied() else { return bytes.push(1) };
     match rng.below(8) {
@@ -180,25 +183,25 @@ fn garble_bytes(bytes: &mut Vec<u8>, rng: &mut Rng) {
 mod tests {
     use super::*;
 
-    /// A number, and twice a message with a number and a text.
+    /// A number and two nested messages, each with a number and a string.
     const SAMPLE: &[u8] = b"\x08\x03\x12\x06\x08\x01\x12\x02ox\x12\x06\x08\x02\x12\x02ow";
 
     #[test]
-    fn only_a_message_is_read() {
+    fn read_rejects_a_truncated_message() {
         let message = Message::read(SAMPLE).expect("it is one");
         assert_eq!((message.number(1), message.message(2).map(|inner| inner.number(1))), (3, Some(1)));
         assert_eq!(Message::read(&SAMPLE[..SAMPLE.len() - 1]), None);
     }
 
     #[test]
-    fn what_stands_in_one_message_comes_to_stand_in_its_kin() {
+    fn mutation_copies_values_between_similar_messages() {
         let (message, mut rng) = (Message::read(SAMPLE).expect("it is one"), Rng::stream(1, &[]));
-        let garbled = |_| {
-            let mut garbled = message.clone();
-            garbled.garble(&[&message], &mut rng);
-            garbled.write()
+        let mutated = |_| {
+            let mut mutated = message.clone();
+            mutated.mutate(&[&message], &mut rng);
+            mutated.write()
         };
-        let all: Vec<Bytes> = (0..500).map(garbled).collect();
+        let all: Vec<Bytes> = (0..500).map(mutated).collect();
         assert!(all.iter().any(|bytes| bytes == &b"\x08\x03\x12\x06\x08\x01\x12\x02ox\x12\x06\x08\x02\x12\x02ox"[..]));
     }
 }

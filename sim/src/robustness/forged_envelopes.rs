@@ -1,7 +1,9 @@
-//! Forged envelopes: what a broker of another cluster, one that is misconfigured, or one with a bug might say.
+//! Checks that a broker rejects forged envelopes, such as a misconfigured broker, a buggy one or one from another
+//! cluster might send.
 //!
-//! Each is a message that would depose a leader, but for one flaw. Its receiver must stay what it is, write nothing and answer nothing, and
-//! tell its operator. A run's own messages are late, doubled and lost, but never wrong.
+//! Most forgeries are messages that would depose a leader if they did not have one flaw. The receiver must not change
+//! its state, write to disk or respond, and it must log the problem. The simulated network cannot test this: it delays,
+//! duplicates and drops messages, but never falsifies them.
 
 use bytes::Bytes;
 use tidelog_core::broker::{Broker, GroupStatus, Status};
@@ -16,17 +18,17 @@ use tidelog_core::peer::{
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Now;
 
-const STRANGER: NodeId = NodeId(77);
-const ELSEWHERE: ClusterId = ClusterId([7; 16]);
+const UNKNOWN_NODE: NodeId = NodeId(77);
+const OTHER_CLUSTER: ClusterId = ClusterId([7; 16]);
 const DISK: DirectoryId = DirectoryId([7; 16]);
-const NOBODY: ReplicaId = ReplicaId(1 << 60);
+const UNKNOWN_REPLICA: ReplicaId = ReplicaId(1 << 60);
 const HUGE: Index = Index(1 << 63);
-const NOISE: Bytes = Bytes::from_static(b"\xff\xff\xff");
+const GARBAGE: Bytes = Bytes::from_static(b"\xff\xff\xff");
 
-/// What is wrong, and how to make it so.
+/// The description of a flaw, and a function that introduces it.
 type Flaw<T> = (&'static str, fn(&mut T));
 
-/// Of an append of one entry behind the receiver's last, in a new term.
+/// Flaws of an append, in a new term, of one entry after the receiver's last.
 const FLAWS: &[Flaw<RaftMessage>] = &[
     ("no term", |it| *it = RaftMessage { kind: MessageKind::Heartbeat, ..RaftMessage::default() }),
     ("a term that is no leader epoch", |it| it.term = Term(1 << 30)),
@@ -34,8 +36,8 @@ const FLAWS: &[Flaw<RaftMessage>] = &[
     ("a huge commit", |it| it.commit = HUGE),
     ("a huge hint", |it| it.reject_hint = HUGE),
     ("entries in a heartbeat", |it| it.kind = MessageKind::Heartbeat),
-    ("a context in an append", |it| it.context = NOISE),
-    ("a context in a vote", |it| (it.kind, it.context, it.entries) = (MessageKind::Vote, NOISE, Vec::new())),
+    ("a context in an append", |it| it.context = GARBAGE),
+    ("a context in a vote", |it| (it.kind, it.context, it.entries) = (MessageKind::Vote, GARBAGE, Vec::new())),
     ("a commit beyond the log", |it| {
         (it.kind, it.commit, it.entries) = (MessageKind::Heartbeat, it.index.next(), Vec::new())
     }),
@@ -45,10 +47,10 @@ const FLAWS: &[Flaw<RaftMessage>] = &[
     ("an entry of a later term", |it| it.entries[0].term.0 += 1),
     ("terms that go back", |it| it.entries.push(RaftEntry { term: it.log_term, ..it.entries[0].clone() })),
     ("an entry of no kind", |it| it.entries[0].kind = 1),
-    ("a change that can not be read", |it| (it.entries[0].kind, it.entries[0].data) = (2, NOISE)),
+    ("a change that can not be read", |it| (it.entries[0].kind, it.entries[0].data) = (2, GARBAGE)),
 ];
 
-/// Of an empty append in the term that its receiver leads.
+/// Flaws of an empty append in the term that the receiver leads.
 const FLAWS_FOR_LEADERS: &[Flaw<RaftMessage>] = &[
     ("an append of its own term", |_| ()),
     ("a heartbeat of its own term", |it| it.kind = MessageKind::Heartbeat),
@@ -57,32 +59,35 @@ const FLAWS_FOR_LEADERS: &[Flaw<RaftMessage>] = &[
 ];
 
 const MISADDRESSED: &[Flaw<Envelope>] = &[
-    ("another cluster", |it| it.cluster = ELSEWHERE),
-    ("another receiver", |it| it.to = STRANGER),
-    ("another sender", |it| it.from = STRANGER),
+    ("another cluster", |it| it.cluster = OTHER_CLUSTER),
+    ("another receiver", |it| it.to = UNKNOWN_NODE),
+    ("another sender", |it| it.from = UNKNOWN_NODE),
 ];
 
-/// A broker that is lied to, while its time stands still.
-struct Victim<'a> {
+/// The broker under test. Its clock does not advance.
+struct Receiver<'a> {
     broker: &'a mut Broker,
     now: Now,
-    /// From the other broker, and empty.
+    /// An empty envelope from the impersonated broker.
     blank: Envelope,
 }
 
-/// What a broker does about an envelope.
+/// The observed effects of one envelope.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct Reaction {
-    /// Its replicas changed, or it wants something of its disk, or it says more than its charter.
-    believes: bool,
+    /// Whether the broker changed a replica, issued a disk operation, or sent anything other than its bootstrap record.
+    accepted: bool,
     notes: usize,
     strays: u64,
     copies_refused: u64,
-    charters: usize,
+    bootstrap_records: usize,
     applicants: usize,
 }
 
-/// Lies to a broker in the name of `other`; both are ready. It is of no use afterwards. The error follows "broker N".
+/// Sends forged envelopes to `broker`, impersonating `other`. Both brokers must be ready, and `broker` must not be used
+/// afterwards.
+///
+/// The error is a phrase that the caller appends to "broker N".
 pub(crate) fn check(
     broker: &mut Broker,
     now: Now,
@@ -92,116 +97,121 @@ pub(crate) fn check(
 ) -> Result<(), String> {
     let (cluster, from, to) = (other.cluster, other.node, broker.status().node);
     let blank = Envelope { cluster, from, to, level, newest: FeatureLevel::NEWEST, ..Envelope::default() };
-    let mut victim = Victim { broker, now, blank };
-    victim.catch_up(None);
+    let mut receiver = Receiver { broker, now, blank };
+    receiver.catch_up(None);
     let mut shared = Vec::new();
-    for own in victim.broker.status().groups.into_iter().filter(|own| own.votes && own.last.0 > 0) {
+    for own in receiver.broker.status().groups.into_iter().filter(|own| own.votes && own.last.0 > 0) {
         let theirs = other.groups.iter().find(|it| it.group == own.group && it.votes && it.applied == own.applied);
         shared.extend(theirs.map(|theirs| (own, theirs.replica)));
     }
     for leading in [false, true] {
-        let those: Vec<_> = shared.iter().filter(|(own, _)| own.leading == leading).collect();
-        if let Some((own, from)) = rng.pick(&those) {
-            victim.of_raft(own, *from)?;
-            victim.of_copies(own, *from)?;
+        let candidates: Vec<_> = shared.iter().filter(|(own, _)| own.leading == leading).collect();
+        if let Some((own, from)) = rng.pick(&candidates) {
+            receiver.check_raft_messages(own, *from)?;
+            receiver.check_snapshot_messages(own, *from)?;
         }
     }
-    victim.of_leaders();
-    victim.of_strangers()
+    receiver.check_leader_announcements();
+    receiver.check_non_members()
 }
 
-impl Victim<'_> {
-    /// Lets it do what is due anyway, and what it does whenever it looks at the replica of this message.
+impl Receiver<'_> {
+    /// Lets the broker finish work that is already due, including the work triggered by any access to the replica that
+    /// `message` addresses. That work must not be attributed to a forgery.
     fn catch_up(&mut self, message: Option<GroupMessage>) {
         for _ in 0..3 {
-            self.hear(self.blank.from, Envelope { messages: message.iter().cloned().collect(), ..self.blank.clone() });
+            self.deliver(
+                self.blank.from,
+                Envelope { messages: message.iter().cloned().collect(), ..self.blank.clone() },
+            );
         }
     }
 
-    fn hear(&mut self, from: NodeId, envelope: Envelope) -> (Reaction, Option<BootstrapRecord>) {
+    fn deliver(&mut self, from: NodeId, envelope: Envelope) -> (Reaction, Option<BootstrapRecord>) {
         let (before, mut out) = (self.broker.status(), Effects::default());
         self.broker.step(self.now, Input::Peer { from, envelope }, &mut out);
         let after = self.broker.status();
-        let (mut believes, mut charters) = (after.groups != before.groups, Vec::new());
+        let (mut accepted, mut bootstrap_records) = (after.groups != before.groups, Vec::new());
         for effect in out.effects {
             match effect {
                 Effect::WakeAt(_) => {}
                 Effect::Send { to, envelope: Envelope { formation: Some(Message::Formed { charter, .. }), .. } }
                     if to == from =>
                 {
-                    charters.push(charter);
+                    bootstrap_records.push(charter);
                 }
-                _ => believes = true,
+                _ => accepted = true,
             }
         }
-        let names = |event: &&Event| matches!(event, Event::Note(note) if note.contains(&from.to_string()));
+        let names_sender = |event: &&Event| matches!(event, Event::Note(note) if note.contains(&from.to_string()));
         let reaction = Reaction {
-            believes,
-            notes: out.events.iter().filter(names).count(),
+            accepted,
+            notes: out.events.iter().filter(names_sender).count(),
             strays: after.strays - before.strays,
             copies_refused: after.copies_refused - before.copies_refused,
-            charters: charters.len(),
+            bootstrap_records: bootstrap_records.len(),
             applicants: after.applicants.len() - before.applicants.len(),
         };
-        (reaction, charters.pop())
+        (reaction, bootstrap_records.pop())
     }
 
     fn expect(
         &mut self,
-        what: &str,
+        description: &str,
         envelope: Envelope,
         expected: Reaction,
     ) -> Result<Option<BootstrapRecord>, String> {
-        let (reaction, charter) = self.hear(envelope.from, envelope);
-        compare(what, reaction, expected).map(|()| charter)
+        let (reaction, charter) = self.deliver(envelope.from, envelope);
+        compare(description, reaction, expected).map(|()| charter)
     }
 
-    fn of_raft(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
+    fn check_raft_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
         let (blank, term) = (self.blank.clone(), Term(own.term.0 + 1));
         let empty = RaftMessage { term: own.term, log_term: own.term, index: own.last, ..RaftMessage::default() };
         let entry = RaftEntry { term, kind: 0, context: Bytes::new(), data: Bytes::new() };
         let append = RaftMessage { term, entries: vec![entry], ..empty.clone() };
         let message = |from, to, raft| GroupMessage { group: own.group, from, to, raft };
         let envelope = |from, to, raft| Envelope { messages: vec![message(from, to, raft)], ..blank.clone() };
-        self.catch_up(Some(message(NOBODY, NOBODY, RaftMessage::default())));
+        self.catch_up(Some(message(UNKNOWN_REPLICA, UNKNOWN_REPLICA, RaftMessage::default())));
         let for_leaders = FLAWS_FOR_LEADERS.iter().filter(|_| own.leading).map(|flaw| (flaw, empty.clone()));
-        for ((what, flaw), mut raft) in FLAWS.iter().map(|flaw| (flaw, append.clone())).chain(for_leaders) {
+        for ((description, flaw), mut raft) in FLAWS.iter().map(|flaw| (flaw, append.clone())).chain(for_leaders) {
             flaw(&mut raft);
-            self.expect(what, envelope(from, own.replica, raft), Reaction { notes: 1, ..Reaction::default() })?;
+            self.expect(description, envelope(from, own.replica, raft), Reaction { notes: 1, ..Reaction::default() })?;
         }
-        for (from, to) in [(NOBODY, own.replica), (from, NOBODY), (own.replica, own.replica)] {
+        for (from, to) in [(UNKNOWN_REPLICA, own.replica), (from, UNKNOWN_REPLICA), (own.replica, own.replica)] {
             self.expect("other replicas", envelope(from, to, append.clone()), Reaction::default())?;
         }
-        for (what, flaw) in MISADDRESSED {
+        for (description, flaw) in MISADDRESSED {
             let mut forged = envelope(from, own.replica, append.clone());
             flaw(&mut forged);
-            // Of each sender the operator is told once, perhaps long ago.
-            let reaction = Reaction { notes: 0, ..self.hear(blank.from, forged).0 };
-            compare(what, reaction, Reaction { strays: 1, ..Reaction::default() })?;
+            // The broker logs each unexpected sender only once, and may have done so earlier.
+            let reaction = Reaction { notes: 0, ..self.deliver(blank.from, forged).0 };
+            compare(description, reaction, Reaction { strays: 1, ..Reaction::default() })?;
         }
         Ok(())
     }
 
-    fn of_copies(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
-        let offer = Offer { term: Term(own.term.0 + 1), index_term: own.term, conf: NOISE, manifest: NOISE };
+    fn check_snapshot_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
+        let offer = Offer { term: Term(own.term.0 + 1), index_term: own.term, conf: GARBAGE, manifest: GARBAGE };
         let forged = [
             ("an offer that can not be read", from, SnapshotBody::Offer(offer)),
             ("a pull of what is no file", from, SnapshotBody::Pull { file: 0, at: 0, len: 1 }),
-            ("a wish of no member", NOBODY, SnapshotBody::Want),
+            ("a wish of no member", UNKNOWN_REPLICA, SnapshotBody::Want),
         ];
-        for (what, from, body) in forged {
+        for (description, from, body) in forged {
             let copies =
                 vec![SnapshotMessage { group: own.group, from, to: own.replica, index: own.last.next(), body }];
             let refused = Reaction { notes: 1, copies_refused: 1, ..Reaction::default() };
-            self.expect(what, Envelope { copies, ..self.blank.clone() }, refused)?;
+            self.expect(description, Envelope { copies, ..self.blank.clone() }, refused)?;
         }
         Ok(())
     }
 
-    /// Leaders of groups that never were, the last in a term that is no leader epoch: the broker's own checks say what it may remember.
-    fn of_leaders(&mut self) {
-        let leading =
-            [(1, 1), (2, i32::MAX as u64), (3, 1 << 31)].map(|(nth, term)| (RaftGroupId(NOBODY.0 + nth), Term(term)));
+    /// Announces leaders of Raft groups that do not exist, the last with a term too large for a leader epoch. The
+    /// broker's own invariant checks decide what it may retain.
+    fn check_leader_announcements(&mut self) {
+        let leading = [(1, 1), (2, i32::MAX as u64), (3, 1 << 31)]
+            .map(|(nth, term)| (RaftGroupId(UNKNOWN_REPLICA.0 + nth), Term(term)));
         let envelope = Envelope { leading: leading.into(), ..self.blank.clone() };
         let (input, mut out) = (Input::Peer { from: self.blank.from, envelope }, Effects::default());
         let before = self.broker.check_before(self.now, &input);
@@ -210,42 +220,55 @@ impl Victim<'_> {
         self.catch_up(None);
     }
 
-    /// Brokers that are no members: they learn which cluster this is, and the operator hears once of each.
-    fn of_strangers(&mut self) -> Result<(), String> {
-        let (blank, nothing) = (Envelope { from: STRANGER, ..self.blank.clone() }, Reaction::default());
-        let says = |message| Envelope { cluster: ClusterId::ZERO, formation: Some(message), ..blank.clone() };
-        let join = |cluster| says(Message::Join { directory: DISK, cluster, host: "h".to_owned(), port: 1, renews: 0 });
-        let hello = Message::Hello { directory: DISK, voters: vec![STRANGER], pledge: None, nonce: 1, echo: 0 };
-        self.expect("a wish to join another cluster", join(ELSEWHERE), Reaction { charters: 1, ..nothing })?;
-        for (what, flaw) in &MISADDRESSED[1..] {
-            let mut forged = Envelope { from: self.blank.from, ..says(hello.clone()) };
+    /// Sends messages from a broker that is not a member. The receiver must respond with its bootstrap record, and log
+    /// each such sender once.
+    fn check_non_members(&mut self) -> Result<(), String> {
+        let (blank, ignored) = (Envelope { from: UNKNOWN_NODE, ..self.blank.clone() }, Reaction::default());
+        let formation_envelope =
+            |message| Envelope { cluster: ClusterId::ZERO, formation: Some(message), ..blank.clone() };
+        let join = |cluster| {
+            formation_envelope(Message::Join { directory: DISK, cluster, host: "h".to_owned(), port: 1, renews: 0 })
+        };
+        let hello = Message::Hello { directory: DISK, voters: vec![UNKNOWN_NODE], pledge: None, nonce: 1, echo: 0 };
+        self.expect(
+            "a wish to join another cluster",
+            join(OTHER_CLUSTER),
+            Reaction { bootstrap_records: 1, ..ignored },
+        )?;
+        for (description, flaw) in &MISADDRESSED[1..] {
+            let mut forged = Envelope { from: self.blank.from, ..formation_envelope(hello.clone()) };
             flaw(&mut forged);
-            let reaction = Reaction { notes: 0, ..self.hear(self.blank.from, forged).0 };
-            compare(&format!("a hello and {what}"), reaction, Reaction { strays: 1, ..nothing })?;
+            let reaction = Reaction { notes: 0, ..self.deliver(self.blank.from, forged).0 };
+            compare(&format!("a hello and {description}"), reaction, Reaction { strays: 1, ..ignored })?;
         }
-        let charter = self.expect("a stranger's hello", says(hello), Reaction { charters: 1, ..nothing })?;
+        let charter =
+            self.expect("a stranger's hello", formation_envelope(hello), Reaction { bootstrap_records: 1, ..ignored })?;
         let charter = charter.expect("one was counted");
         let formed = |cluster| {
-            says(Message::Formed { directory: DISK, charter: BootstrapRecord { cluster, ..charter.clone() } })
+            formation_envelope(Message::Formed {
+                directory: DISK,
+                charter: BootstrapRecord { cluster, ..charter.clone() },
+            })
         };
-        self.expect("its own charter", formed(blank.cluster), nothing)?;
+        self.expect("its own charter", formed(blank.cluster), ignored)?;
         for notes in [1, 0] {
-            self.expect("the charter of another cluster", formed(ELSEWHERE), Reaction { notes, ..nothing })?;
-            self.expect("a stranger for its sender", blank.clone(), Reaction { notes, strays: 1, ..nothing })?;
-            self.expect("a wish to join", join(blank.cluster), Reaction { notes, applicants: notes, ..nothing })?;
+            self.expect("the charter of another cluster", formed(OTHER_CLUSTER), Reaction { notes, ..ignored })?;
+            self.expect("a stranger for its sender", blank.clone(), Reaction { notes, strays: 1, ..ignored })?;
+            self.expect("a wish to join", join(blank.cluster), Reaction { notes, applicants: notes, ..ignored })?;
         }
-        for seat in &charter.members {
-            let (cluster, admitted) = (blank.cluster, seat.directory);
-            let admission = Message::Admitted { directory: DISK, cluster, admitted, replica: NOBODY, renews: 0 };
-            self.expect("an admission that nobody asked for", says(admission), nothing)?;
+        for voter in &charter.members {
+            let (cluster, admitted) = (blank.cluster, voter.directory);
+            let admission =
+                Message::Admitted { directory: DISK, cluster, admitted, replica: UNKNOWN_REPLICA, renews: 0 };
+            self.expect("an admission that nobody asked for", formation_envelope(admission), ignored)?;
         }
         Ok(())
     }
 }
 
-fn compare(what: &str, reaction: Reaction, expected: Reaction) -> Result<(), String> {
+fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<(), String> {
     match reaction == expected {
         true => Ok(()),
-        false => Err(format!("hears a message with {what}, and shows {reaction:?} instead of {expected:?}")),
+        false => Err(format!("hears a message with {description}, and shows {reaction:?} instead of {expected:?}")),
     }
 }

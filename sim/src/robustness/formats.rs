@@ -1,7 +1,8 @@
-//! Format drills: what brokers wrote for one another and for their disks in a run is [garbled](crate::robustness::corrupt_messages) and read again.
+//! Fuzzes the decoders of peer messages and stored data with [mutated](crate::robustness::corrupt_messages) samples
+//! from the run.
 //!
-//! A reader may refuse anything that was changed. What it takes must be something that a broker could have written, and it takes nothing
-//! that only a later version could know.
+//! A decoder may reject any mutated input. Any value that it accepts must be one that a broker could have written. It
+//! must reject unknown versions and unknown fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,19 +22,21 @@ use tidelog_core::rng::Rng;
 use crate::machine::disk::Disk;
 use crate::robustness::corrupt_messages::Message;
 
-/// So many garbled copies are read of each format.
-const COPIES: usize = 64;
+/// The number of mutated inputs per format.
+const MUTATIONS: usize = 64;
 
-/// Of each format so many samples are kept, each of another length.
+/// The maximum number of samples per format. Each has a different length.
 const SAMPLES_MAX: usize = 16;
 
-/// Before the header of an envelope stand its length, its version, and the length of the header.
+/// The bytes before an envelope's header: the frame length, the version and the header length.
 const ENVELOPE_HEAD: usize = 10;
 
-/// Where a format has its version; a change and an envelope have something there that a number is wrong for, too.
+/// The tag of a format's version field. Configuration changes and envelopes have another field there, for which the
+/// test values are also invalid.
 const VERSION: u32 = 1;
 
-/// Where a state blob has its start, its end and its segments, and the path to the producers in it: the owner's state, its first part, its bytes.
+/// Field tags of a state blob: its log start offset, next offset and segments, and the path to its producer state
+/// (`OWNER`, the first of `PARTS`, then `PART`).
 const LOG_START: u32 = 2;
 const NEXT_OFFSET: u32 = 3;
 const SEGMENTS: u32 = 5;
@@ -41,7 +44,7 @@ const BASE: u32 = 1;
 const OWNER: u32 = 7;
 const PARTS: u32 = 6;
 const PART: u32 = 3;
-/// The kind of that part, if it is the producers.
+/// The kind of the part that holds producer state.
 const PRODUCERS: u64 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -56,7 +59,7 @@ enum Format {
     Envelope,
 }
 
-/// What brokers wrote, by format and length.
+/// Data that brokers wrote during the run, by format and length.
 #[derive(Debug, Default)]
 pub(crate) struct Samples(BTreeMap<Format, BTreeMap<usize, Bytes>>);
 
@@ -68,7 +71,7 @@ impl Samples {
         }
     }
 
-    /// A broker sends an envelope, which is written so.
+    /// Collects samples from an envelope that a broker sends. `written` is its encoding.
     pub(crate) fn add_envelope(&mut self, envelope: &Envelope, written: &[Bytes]) {
         if let ([head], true) = (written, envelope.messages.is_empty()) {
             self.keep(Format::Envelope, &head.slice(ENVELOPE_HEAD..));
@@ -84,11 +87,12 @@ impl Samples {
         }
     }
 
-    /// Takes the state blobs of a disk on which no file is damaged, or being written.
+    /// Collects the state blobs of a disk. No file on it may be damaged or have a write in flight.
     pub(crate) fn add_disk(&mut self, disk: &Disk) {
         for blob in disk.files().filter(|file| file.kind() == FileKind::State).filter_map(|file| disk.content(file)) {
             let Some(state) = Message::read(&blob) else { continue };
-            // One that lost segments while it was made is whole only with the mark that says so.
+            // A blob whose segments were removed while it was being written is valid only together with its checkpoint
+            // record.
             let first = state.message(SEGMENTS).map_or(state.number(NEXT_OFFSET), |segment| segment.number(BASE));
             if first <= state.number(LOG_START) {
                 self.keep(Format::State, &blob);
@@ -101,29 +105,31 @@ impl Samples {
         }
     }
 
-    /// Drills with all of them, and with the image of a broker. The error follows "broker N".
+    /// Fuzzes the decoders with all samples and with a broker's metadata image. The error is a phrase that the caller
+    /// appends to "broker N".
     pub(crate) fn check(mut self, image: &Image, rng: &mut Rng) -> Result<(), String> {
         self.keep(Format::Image, &image.encode());
         for (format, samples) in &self.0 {
-            let wrong = |what: &str, bytes: &[u8]| format!("{what}, as {format:?}: {}", bytes.escape_ascii());
-            let takes = |message: &Message| format.takes(message, image).map_err(|what| wrong(what, &message.write()));
+            let error = |problem: &str, bytes: &[u8]| format!("{problem}, as {format:?}: {}", bytes.escape_ascii());
+            let accepts =
+                |message: &Message| format.accepts(message, image).map_err(|problem| error(problem, &message.write()));
             let samples: Vec<Message> = samples.values().filter_map(|bytes| Message::read(bytes)).collect();
             let Some(sample) = rng.pick(&samples) else { continue };
-            if !takes(sample)? {
-                return Err(wrong("does not read what a broker wrote", &sample.write()));
+            if !accepts(sample)? {
+                return Err(error("does not read what a broker wrote", &sample.write()));
             }
             let versions = [0, 1_000].map(|version| sample.with(VERSION, version));
             for newer in versions.into_iter().chain([sample.with_unknown_field()]) {
-                if newer != *sample && takes(&newer)? {
-                    return Err(wrong("reads what it can not know", &newer.write()));
+                if newer != *sample && accepts(&newer)? {
+                    return Err(error("reads what it can not know", &newer.write()));
                 }
             }
-            let kin: Vec<&Message> = samples.iter().collect();
-            // An image has more fields than all the others together.
-            for _ in 0..if *format == Format::Image { 4 * COPIES } else { COPIES } {
-                let mut garbled = rng.pick(&samples).expect("there is one").clone();
-                garbled.garble(&kin, rng);
-                takes(&garbled)?;
+            let similar: Vec<&Message> = samples.iter().collect();
+            // An image has more fields than all other formats together.
+            for _ in 0..if *format == Format::Image { 4 * MUTATIONS } else { MUTATIONS } {
+                let mut mutated = rng.pick(&samples).expect("there is one").clone();
+                mutated.mutate(&similar, rng);
+                accepts(&mutated)?;
             }
         }
         Ok(())
@@ -131,39 +137,40 @@ impl Samples {
 }
 
 impl Format {
-    /// Whether its reader takes the message. The error says what is wrong with what it took; so may a panic of one of the core's checks.
-    fn takes(self, message: &Message, image: &Image) -> Result<bool, &'static str> {
+    /// Returns whether this format's decoder accepts the message, or an error if it accepts an invalid value. An
+    /// invalid value can also make one of the core's invariant checks panic.
+    fn accepts(self, message: &Message, image: &Image) -> Result<bool, &'static str> {
         let (bytes, newest) = (message.write(), FeatureLevel::NEWEST);
-        let holds = match self {
-            Self::Image => Image::decode(bytes, newest).ok().map(|read| is_kept(&read)),
+        let valid = match self {
+            Self::Image => Image::decode(bytes, newest).ok().map(|read| survives_round_trip(&read)),
             Self::Command => Command::decode(bytes, newest).ok().map(|read| {
                 let version = Message::read(&read.encode()).map(|again| again.number(VERSION));
                 version == Some(message.number(VERSION)) && is_applied_once(read, image.clone())
             }),
-            Self::Conf => Conf::decode(bytes).ok().map(|read| is_conf(&read)),
-            Self::Change => Change::decode(bytes).ok().map(|read| is_change(&read)),
-            Self::Manifest => Manifest::decode(bytes).ok().map(|read| is_manifest(&read)),
+            Self::Conf => Conf::decode(bytes).ok().map(|read| is_valid_conf(&read)),
+            Self::Change => Change::decode(bytes).ok().map(|read| is_valid_change(&read)),
+            Self::Manifest => Manifest::decode(bytes).ok().map(|read| is_valid_manifest(&read)),
             Self::State => restore(message).inspect(Log::check).map(|log| log.first_readable() >= Offset(0)),
             Self::Producers => Producers::decode(bytes.clone()).ok().map(|read| read.encode().len() >= bytes.len()),
-            Self::Envelope => unwrap(&bytes).map(|read| match &read.formation {
-                Some(formation::Message::Formed { charter, .. }) => is_charter(charter),
+            Self::Envelope => decode_header(&bytes).map(|read| match &read.formation {
+                Some(formation::Message::Formed { charter, .. }) => is_valid_bootstrap_record(charter),
                 _ => true,
             }),
         };
-        match holds {
+        match valid {
             Some(false) => Err("believes what no broker could have written"),
-            holds => Ok(holds.is_some()),
+            valid => Ok(valid.is_some()),
         }
     }
 }
 
-/// Whether an image is what a checkpoint would give back.
-fn is_kept(image: &Image) -> bool {
+/// Whether an image is unchanged by encoding and decoding, as in a checkpoint.
+fn survives_round_trip(image: &Image) -> bool {
     image.check();
     Image::decode(image.encode(), FeatureLevel::NEWEST).is_ok_and(|again| again.encode() == image.encode())
 }
 
-/// Whether a command leaves a good image, taken or rejected, and changes nothing more when it arrives again.
+/// Whether a command leaves a valid image, be it accepted or rejected, and has no further effect when applied again.
 fn is_applied_once(command: Command, mut image: Image) -> bool {
     let before = image.digest();
     let _ = image.apply(image.applied().next(), command.clone());
@@ -171,11 +178,12 @@ fn is_applied_once(command: Command, mut image: Image) -> bool {
     let _ = image.apply(image.applied().next(), command);
     let same =
         (image.topics(), image.brokers(), image.controllers()) == (once.topics(), once.brokers(), once.controllers());
-    same && once.digest() != before && is_kept(&once)
+    same && once.digest() != before && survives_round_trip(&once)
 }
 
-/// Each replica has one place and one role; who votes in the outgoing half may have one in the incoming half, too (Raft thesis, 4.3).
-fn is_conf(conf: &Conf) -> bool {
+/// Whether each replica has one node and one role. A voter of the outgoing configuration may also have a role in the
+/// incoming one (Raft thesis, section 4.3).
+fn is_valid_conf(conf: &Conf) -> bool {
     let Conf { nodes, voters, learners, outgoing, learners_next, auto_leave, .. } = conf;
     let count = |ids: &[ReplicaId], id: &ReplicaId| ids.iter().filter(|other| *other == id).count();
     let role = |id: &ReplicaId| [voters, learners, outgoing, learners_next].map(|ids| count(ids, id));
@@ -186,27 +194,27 @@ fn is_conf(conf: &Conf) -> bool {
     placed && roles && ascend && !voters.is_empty() && (!auto_leave || !outgoing.is_empty())
 }
 
-fn is_change(change: &Change) -> bool {
+fn is_valid_change(change: &Change) -> bool {
     let named = [&change.promoted, &change.learning, &change.removed].into_iter().flatten().all(|id| id.0 > 0);
     named && Change::decode(change.encode()).as_ref() == Ok(change)
 }
 
-fn is_manifest(manifest: &Manifest) -> bool {
+fn is_valid_manifest(manifest: &Manifest) -> bool {
     let within = |offset| (Offset(0)..=manifest.next_offset).contains(&offset);
     manifest.state.kind() == FileKind::State && within(manifest.log_start) && within(manifest.removed_below)
 }
 
-/// No two members have a number, a disk or a replica id in common, and the founder is one of them.
-fn is_charter(charter: &BootstrapRecord) -> bool {
+/// Whether the members have distinct node ids, directory ids and replica ids, and one of them created the record.
+fn is_valid_bootstrap_record(charter: &BootstrapRecord) -> bool {
     let members = &charter.members;
-    let disks: BTreeSet<_> = members.iter().map(|seat| seat.directory).collect();
-    let replicas: BTreeSet<_> = members.iter().map(|seat| seat.replica).filter(|replica| replica.0 > 0).collect();
+    let disks: BTreeSet<_> = members.iter().map(|voter| voter.directory).collect();
+    let replicas: BTreeSet<_> = members.iter().map(|voter| voter.replica).filter(|replica| replica.0 > 0).collect();
     let ascend = [0].into_iter().chain(charter.voters().map(|node| node.0)).is_sorted_by(|one, next| one < next);
     let distinct = disks.len() == members.len() && replicas.len() == members.len();
     ascend && distinct && disks.contains(&charter.founder) && charter.cluster != ClusterId::ZERO
 }
 
-/// The log of a state blob, which a mark names with the right length and checksum.
+/// Restores a log from a state blob, using a manifest with the correct length and checksum.
 fn restore(state: &Message) -> Option<Log> {
     let blob = state.write();
     let manifest = Manifest {
@@ -232,8 +240,8 @@ fn restore(state: &Message) -> Option<Log> {
     matches!(log.done(read, Ok(DiskOutput::Read(blob)))[..], [Done::Restored { .. }]).then_some(log)
 }
 
-/// The envelope that has this header, and no payload.
-fn unwrap(header: &[u8]) -> Option<Envelope> {
+/// Decodes an envelope with this header and no payload.
+fn decode_header(header: &[u8]) -> Option<Envelope> {
     let version = FeatureLevel::NEWEST.formats().envelope.to_be_bytes();
     let frame = [&version[..], &(header.len() as u32).to_be_bytes(), header].concat();
     Envelope::decode(frame.into(), FeatureLevel::NEWEST).ok()

@@ -1,4 +1,4 @@
-//! Tests at the end of a run that give a broker damaged files or malformed messages.
+//! Tests that run at the end of a simulation and give a broker damaged files or malformed messages.
 
 pub(crate) mod corrupt_messages;
 pub(crate) mod forged_envelopes;

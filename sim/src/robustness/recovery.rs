@@ -1,7 +1,8 @@
-//! Recovery drills: a broker is started, by itself, on copies of the disk that a run has left, and something is wrong with each.
+//! Recovery tests: starts a broker in isolation on damaged copies of the disk that a run left behind.
 //!
-//! A run damages a disk once or twice, and only so that the cluster survives. A copy may take anything. The rule is that of protocol-aware
-//! recovery (Alagappan et al. 2018): a replica comes back with all that it promised or not at all, and the operator is told.
+//! A run corrupts a disk only once or twice, and only in ways that the cluster survives. Copies allow any damage. The
+//! rule is that of protocol-aware recovery (Alagappan et al., 2018): a replica either recovers all the state that it
+//! acknowledged or does not recover at all, and the broker logs the loss.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,42 +23,46 @@ use crate::machine::disk::Disk;
 use crate::machine::host::Host;
 use crate::report::tally::Tally;
 
-/// So many copies get a damaged journal, and so many an operation that fails.
-const COPIES: usize = 6;
+/// The number of rounds. Each tests one failed disk operation and one damaged journal.
+const ROUNDS: usize = 6;
 
 const SECTOR: usize = 512;
 
-/// So many bytes of a torn formation record have reached the disk: its head, and the beginning of its body.
+/// The bytes of a torn formation record that reach the disk: its header and the start of its body.
 const TORN_BYTES: usize = 24;
 
-/// A broker that does not run, and a disk that does everything at once.
+/// A stopped broker with an in-memory disk whose operations complete immediately.
 #[derive(Clone)]
 struct Machine {
     config: Config,
     boots: u64,
     files: BTreeMap<FileId, Bytes>,
-    /// The operation that fails, of those that are counted in [`Start::operations`].
+    /// The index of the operation that fails, among those counted in [`StartOutcome::operations`].
     fails: Option<u64>,
-    /// A byte whose sector can not be read.
+    /// A byte whose sector cannot be read.
     unreadable: Option<(FileId, u64)>,
 }
 
-/// What came of a start.
+/// The outcome of one start of the broker.
 #[derive(Default, Debug)]
-struct Start {
-    /// Of each replica that came back: id, term, vote, and the end of its log.
+struct StartOutcome {
+    /// The id, term, vote and last index of each recovered replica.
     replicas: BTreeMap<RaftGroupId, (ReplicaId, Term, ReplicaId, Index)>,
     halt: Option<Halt>,
     started: bool,
-    /// Whether the operator was told of something.
-    told: bool,
-    /// Whether it found a formation file torn.
+    /// Whether the broker logged a note for the operator.
+    logged: bool,
+    /// Whether the broker found a torn formation file.
     torn: bool,
-    /// Those that it can not do without: the listing, reading the charter, writing and syncing that and the journal.
+    /// The number of operations that must succeed: listing files, reading formation files, and writing or syncing
+    /// formation and journal files.
     operations: u64,
 }
 
-/// Drills with the disk of a host whose journal is sealed; `foreign` is that of another. The error follows "broker N".
+/// Runs the recovery tests on the disk of `host`, whose journal must be sealed. `foreign` is the disk of another
+/// broker.
+///
+/// The error is a phrase that the caller appends to "broker N".
 pub(crate) fn check(
     host: &Host,
     foreign: Option<&Disk>,
@@ -68,59 +73,68 @@ pub(crate) fn check(
     let files = files_of(&host.disk).collect();
     let machine =
         Machine { config: host.config.clone(), boots: host.incarnation, files, fails: None, unreadable: None };
-    let whole = machine.clone().start();
-    if !whole.started {
-        return if host.corrupted { Ok(()) } else { Err(format!("does not start on a copy of its disk: {whole:?}")) };
+    let intact = machine.clone().start();
+    if !intact.started {
+        return if host.corrupted { Ok(()) } else { Err(format!("does not start on a copy of its disk: {intact:?}")) };
     }
-    let refuses = |what: &str, why: fn(String) -> Halt, change: &dyn Fn(&mut Machine)| {
+    let expect_halt = |description: &str, halt_kind: fn(String) -> Halt, change: &dyn Fn(&mut Machine)| {
         let mut machine = machine.clone();
         change(&mut machine);
         match machine.start().halt {
-            Some(halt) if reason(&halt).is_some_and(|said| !said.is_empty() && why(said.clone()) == halt) => Ok(()),
-            other => Err(format!("is started {what}, and does not refuse for that reason: {other:?}")),
+            Some(halt)
+                if reason(&halt).is_some_and(|message| !message.is_empty() && halt_kind(message.clone()) == halt) =>
+            {
+                Ok(())
+            }
+            other => Err(format!("is started {description}, and does not refuse for that reason: {other:?}")),
         }
     };
-    refuses("on the files of another directory", Halt::Foreign, &|it| it.config.directory = DirectoryId([7; 16]))?;
-    refuses("for other voters", Halt::Foreign, &|it| it.config.voters.push(NodeId(77)))?;
-    refuses("without its charter", Halt::Corrupt, &|it| it.files.retain(|file, _| file.kind() != FileKind::Formation))?;
+    expect_halt("on the files of another directory", Halt::Foreign, &|it| it.config.directory = DirectoryId([7; 16]))?;
+    expect_halt("for other voters", Halt::Foreign, &|it| it.config.voters.push(NodeId(77)))?;
+    expect_halt("without its charter", Halt::Corrupt, &|it| {
+        it.files.retain(|file, _| file.kind() != FileKind::Formation)
+    })?;
     if level > FeatureLevel::FIRST {
-        refuses("in a version that is too old", Halt::Newer, &|it| it.config.newest_level = FeatureLevel::FIRST)?;
+        expect_halt("in a version that is too old", Halt::Newer, &|it| it.config.newest_level = FeatureLevel::FIRST)?;
     }
     if let Some(foreign) = foreign {
-        refuses("with the journal of another broker", Halt::Foreign, &|it| {
+        expect_halt("with the journal of another broker", Halt::Foreign, &|it| {
             it.files.retain(|file, _| file.kind() != FileKind::Journal);
             it.files.extend(files_of(foreign).filter(|(file, _)| file.kind() == FileKind::Journal));
         })?;
     }
     let torn = machine.clone().with_torn_record().start();
-    if !torn.started || torn.replicas != whole.replicas {
+    if !torn.started || torn.replicas != intact.replicas {
         return Err(format!("is started after its next formation record was torn, and does not come back: {torn:?}"));
     }
     if torn.torn {
         tally.mark(FORMATION_TORN);
     }
-    for _ in 0..COPIES {
-        let nth = rng.below(whole.operations);
-        refuses(&format!("on a disk that fails operation {nth}"), Halt::DiskFailed, &|it| it.fails = Some(nth))?;
+    for _ in 0..ROUNDS {
+        let nth = rng.below(intact.operations);
+        expect_halt(&format!("on a disk that fails operation {nth}"), Halt::DiskFailed, &|it| it.fails = Some(nth))?;
         let mut damaged = machine.clone();
-        let what = damaged.damage(rng);
-        recovers(damaged, &whole).map_err(|wrong| format!("is started after {what}, and {wrong}"))?;
+        let description = damaged.damage(rng);
+        check_recovery(damaged, &intact).map_err(|problem| format!("is started after {description}, and {problem}"))?;
     }
     Ok(())
 }
 
-/// Starts twice on a damaged disk: what the first start wrote must not make the second believe more.
-fn recovers(mut machine: Machine, whole: &Start) -> Result<(), String> {
+/// Starts the broker twice on a damaged disk. The writes of the first start must not change which replicas the second
+/// one recovers.
+fn check_recovery(mut machine: Machine, intact: &StartOutcome) -> Result<(), String> {
     let first = machine.start();
-    if let Some((group, back)) = first.replicas.iter().find(|(group, back)| whole.replicas.get(group) != Some(back)) {
-        return Err(format!("group {group} comes back as {back:?} instead of {:?}", whole.replicas.get(group)));
+    if let Some((group, recovered)) =
+        first.replicas.iter().find(|(group, recovered)| intact.replicas.get(group) != Some(recovered))
+    {
+        return Err(format!("group {group} comes back as {recovered:?} instead of {:?}", intact.replicas.get(group)));
     }
     match &first.halt {
-        // Of fewer than three, the others are no majority that could take it in again.
+        // With fewer than three voters, the others do not form a majority that could readmit the broker.
         Some(Halt::Corrupt(_)) if machine.config.voters.len() < 3 => {}
         Some(halt) => return Err(format!("gives up: {halt:?}")),
-        None if first.replicas == whole.replicas => return Ok(()),
-        None if !first.told => return Err("gives up replicas without a word".to_owned()),
+        None if first.replicas == intact.replicas => return Ok(()),
+        None if !first.logged => return Err("gives up replicas without a word".to_owned()),
         None => {}
     }
     let second = machine.start();
@@ -132,7 +146,9 @@ fn recovers(mut machine: Machine, whole: &Start) -> Result<(), String> {
 
 fn reason(halt: &Halt) -> Option<&String> {
     match halt {
-        Halt::DiskFailed(why) | Halt::Corrupt(why) | Halt::Foreign(why) | Halt::Newer(why) => Some(why),
+        Halt::DiskFailed(message) | Halt::Corrupt(message) | Halt::Foreign(message) | Halt::Newer(message) => {
+            Some(message)
+        }
         Halt::Stopped => None,
     }
 }
@@ -142,7 +158,8 @@ fn files_of(disk: &Disk) -> impl Iterator<Item = (FileId, Bytes)> {
 }
 
 impl Machine {
-    /// The same, but power was lost while the next formation record was being written. No run does that: a record fits into one sector.
+    /// Simulates a power loss during the write of the next formation record. A run never tears such a record, because
+    /// it fits in one sector.
     fn with_torn_record(mut self) -> Self {
         let files = self.files.iter().filter(|(file, _)| file.kind() == FileKind::Formation);
         let number = |bytes: &Bytes| Written::decode(bytes, FeatureLevel::NEWEST).ok().map(|written| written.number);
@@ -157,15 +174,15 @@ impl Machine {
         self
     }
 
-    /// Damages one file of the journal, and says how.
+    /// Damages one journal file, and returns a description of the damage.
     fn damage(&mut self, rng: &mut Rng) -> String {
         let used = |(file, bytes): (&FileId, &Bytes)| Some((*file, bytes.iter().rposition(|byte| *byte != 0)?));
         let journal = self.files.iter().filter(|(file, _)| file.kind() == FileKind::Journal);
         let (file, last) = *rng.pick(&journal.filter_map(used).collect::<Vec<_>>()).expect("there is a journal");
-        // Header and base stand in front, and what is newest at the end.
+        // Favour the start of the file, with the header and the base record, and its end, with the newest data.
         let near = rng.below(last.min(4 * SECTOR) as u64) as usize;
         let at = [near, last - near, rng.below(last as u64) as usize][rng.below(3) as usize];
-        let (what, change): (&str, fn(&mut BytesMut, usize)) = match rng.below(8) {
+        let (description, change): (&str, fn(&mut BytesMut, usize)) = match rng.below(8) {
             0 => {
                 self.files.remove(&file);
                 return format!("{file} was removed");
@@ -181,7 +198,7 @@ impl Machine {
             _ => ("changed", |bytes, at| bytes[at] ^= 0x10),
         };
         self.change(file, |bytes| change(bytes, at));
-        format!("{file} was {what} at byte {at}")
+        format!("{file} was {description} at byte {at}")
     }
 
     fn change(&mut self, file: FileId, change: impl FnOnce(&mut BytesMut)) {
@@ -190,16 +207,17 @@ impl Machine {
         self.files.insert(file, bytes.freeze());
     }
 
-    /// Runs a broker until it takes part, ends, or waits for others.
-    fn start(&mut self) -> Start {
+    /// Runs the broker until it has started, halts, or waits for other brokers.
+    fn start(&mut self) -> StartOutcome {
         self.boots += 1;
         let mut broker = Broker::new(self.config.clone(), Boot { counter: self.boots, seed: self.boots });
-        let (mut start, mut inputs, mut out) = (Start::default(), VecDeque::from([Input::Wake]), Effects::default());
+        let (mut start, mut inputs, mut out) =
+            (StartOutcome::default(), VecDeque::from([Input::Wake]), Effects::default());
         while let Some(input) = inputs.pop_front() {
             broker.step(Now::default(), input, &mut out);
             for event in out.events.drain(..) {
                 start.started |= matches!(event, Event::Started);
-                start.told |= matches!(event, Event::Note(_));
+                start.logged |= matches!(event, Event::Note(_));
                 start.torn |= event == Event::Sometimes(FORMATION_TORN);
                 if let Event::Recovered { group, replica, term, vote, last, .. } = event {
                     start.replicas.insert(group, (replica, term, vote, last));
@@ -224,9 +242,9 @@ impl Machine {
         let vital = |file: &FileId| matches!(file.kind(), FileKind::Journal | FileKind::Formation);
         let counts = match &command {
             DiskCommand::List => true,
-            // What can not be read of a journal is damage.
+            // A failed journal read is treated as corruption and is not fatal.
             DiskCommand::Read { file, .. } => file.kind() == FileKind::Formation,
-            // A file that is wiped for later is not waited for.
+            // The broker does not wait for a file that it zeroes for later reuse.
             DiskCommand::Write { file, bytes, .. } => vital(file) && bytes.iter().flatten().any(|byte| *byte != 0),
             DiskCommand::Sync { files } => files.iter().any(vital),
             DiskCommand::Allocate { .. } | DiskCommand::Truncate { .. } | DiskCommand::Remove { .. } => false,

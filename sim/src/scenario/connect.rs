@@ -1,4 +1,4 @@
-//! A connect worker: lines of a file go through a topic into another file, while the worker dies and comes back.
+//! The Connect workload: a worker copies lines from a source through a topic to a sink, while it crashes and restarts.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
@@ -6,42 +6,46 @@ use tidelog_core::rng::Rng;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
-/// So many runs in a thousand have a worker.
-const WORKERS: u64 = 400;
+/// The share of runs that have a Connect worker.
+const CONNECT_PER_MILLE: u64 = 400;
 
-/// A worker with a source and a sink.
+/// A Connect worker with a source connector and a sink connector.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ConnectSpec {
-    /// The mean time between two writes to the file that is read, in microseconds.
+    /// The mean time between two writes to the source system, in microseconds.
     pub pause: u64,
-    /// The mean time between two ends of the worker, in microseconds; 0 if it never ends by itself.
+    /// The mean uptime of the worker between crashes, in microseconds. If 0, only
+    /// [`Fault::ClientKill`](crate::Fault::ClientKill) stops it.
     pub lives: u64,
-    /// So many of these ends in a thousand take with them what is not durable.
+    /// The share of crashes, per thousand, that are power losses and can lose unsynced data.
     pub power: u64,
-    /// So many writes in a thousand find a full disk.
+    /// The share of the worker's file writes, per thousand, that fail because the disk is full.
     pub full: u64,
-    /// `offset.flush.interval.ms`
+    /// The worker's `offset.flush.interval.ms`.
     pub flush_ms: u64,
-    /// `tidelog.restart.pause.max.ms`
+    /// The worker's `tidelog.restart.pause.max.ms`.
     pub restart_ms: u64,
-    /// The mean time between two orders that somebody gives its worker by REST, in microseconds; 0 if nobody does.
+    /// The mean time between two REST requests to the worker (pause, resume, restart and others), in microseconds. 0
+    /// disables them.
     pub orders: u64,
-    /// How records are written: 0 JSON with schemas, 1 JSON without, 2 strings.
+    /// The value converter: 0 is JSON with schemas, 1 is JSON without schemas, 2 is strings.
     pub format: u32,
-    /// Where records go: 0 a file, 1 a server that takes lines, 2 an index.
+    /// The sink connector: 0 is file, 1 is HTTP, 2 is Elasticsearch.
     #[serde(default)]
     pub outlet: u32,
-    /// So many requests in a thousand go wrong there.
+    /// The share of requests to the sink's server, per thousand, that fail.
     #[serde(default)]
     pub moods: u64,
-    /// A record that is refused there holds up the others, until somebody has it left out at last.
+    /// Whether the sink starts without error tolerance. A rejected record then blocks the sink until the workload
+    /// enables the dead letter queue, after the faults have ended.
     #[serde(default)]
     pub strict: bool,
-    /// What is read: 0 a file, 1 a slot, 2 a table, 3 a queue.
+    /// The source system: 0 is a file, 1 is a replication slot, 2 is a polled table, 3 is a queue.
     #[serde(default)]
     pub upstream: u32,
-    /// So many partitions are read by up to three tasks. Lines come in their order if it is one.
+    /// The number of partitions of the topic, which up to three sink tasks read. The order of lines is checked only if
+    /// it is 1.
     #[serde(default = "one")]
     pub partitions: u32,
 }
@@ -51,10 +55,10 @@ fn one() -> u32 {
 }
 
 impl Scenario {
-    /// Some runs have a worker, if their brokers know groups from the start.
+    /// Adds a Connect worker to some runs. It needs consumer groups from the start, so upgrade runs have none.
     pub(super) fn draw_connect(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT]);
-        if self.older || !rng.per_mille(WORKERS) {
+        if self.older || !rng.per_mille(CONNECT_PER_MILLE) {
             return;
         }
         self.connect = Some(ConnectSpec {

@@ -1,4 +1,4 @@
-//! Consumer groups: members that come, go, sleep and die while they share the partitions of all topics.
+//! Consumer group workloads: members join, leave, stall and crash while they consume all topics.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::client::Assignor;
@@ -7,54 +7,59 @@ use tidelog_core::rng::Rng;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
-/// So many runs in a thousand have a group.
-const GROUPS: u64 = 450;
+/// The share of runs that have consumer groups.
+const GROUPS_PER_MILLE: u64 = 450;
 
 /// A consumer group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupSpec {
-    /// How many consumers take part in it.
+    /// The number of members.
     pub members: u32,
-    /// The ways to share partitions that they know: 0 range, 1 round-robin, 2 cooperative-sticky, 3 range and cooperative-sticky.
+    /// The members' assignors: 0 is range, 1 is round-robin, 2 is cooperative-sticky, 3 is range and
+    /// cooperative-sticky.
     pub assignor: u32,
-    /// Whether members have names of their own (KIP-345).
+    /// Whether the members are static, with a `group.instance.id` (KIP-345).
     pub named: bool,
-    /// How long a member may be silent, in microseconds.
+    /// The session timeout, in microseconds.
     pub session: u64,
-    /// How long others wait for it to join again, in microseconds.
+    /// The rebalance timeout, in microseconds.
     pub rebalance: u64,
-    /// The longest time between two polls, in microseconds.
+    /// The maximum time between two polls, in microseconds.
     pub pause: u64,
-    /// Before so many polls in a thousand it commits.
+    /// The share of a member's turns, per thousand, in which it commits offsets explicitly.
     pub commits: u64,
-    /// Instead of so many polls in a thousand it leaves, and comes back later.
+    /// The share of a member's turns, per thousand, in which it leaves the group. It rejoins later.
     pub leaves: u64,
-    /// Before so many polls in a thousand it does something else for longer than others wait.
+    /// The share of polls, per thousand, after which a member stalls for longer than the rebalance and session
+    /// timeouts.
     pub sleeps: u64,
-    /// How many consumers do whatever no library does, in another group.
+    /// The number of misbehaving members, which form a separate group. Any value above 0 also enables the static member
+    /// fencing workload.
     #[serde(default)]
     pub strays: u32,
-    /// How often its coordinator looks for positions that nobody needs, in microseconds.
-    #[serde(default = "look")]
+    /// The interval at which coordinators check for expired offsets, in microseconds. Only the value of the first group
+    /// is used.
+    #[serde(default = "default_expiry_interval")]
     pub look: u64,
-    /// For how long positions of a group without members are kept, in microseconds; 0 is longer than any run.
+    /// The retention time of an empty group's offsets, in microseconds. 0 selects the default, which is longer than any
+    /// run. Only the value of the first group is used.
     #[serde(default)]
     pub kept: u64,
-    /// Whether its members are in one process, and die together.
+    /// Whether all members run in one process and so crash together.
     #[serde(default)]
     pub together: bool,
-    /// When the wall clocks of those who hear commits are years ahead for a moment, in microseconds; 0 is never.
+    /// The start, in microseconds, of a short period in which a broker's wall clock is years ahead whenever it handles
+    /// a member's OffsetCommit request. 0 disables this fault.
     #[serde(default)]
     pub glitch: u64,
 }
 
-fn look() -> u64 {
+fn default_expiry_interval() -> u64 {
     2 * SECOND
 }
 
 impl GroupSpec {
-    /// The ways to share partitions.
     pub(crate) fn assignors(&self) -> Vec<Assignor> {
         match self.assignor {
             0 => vec![Assignor::Range],
@@ -66,21 +71,21 @@ impl GroupSpec {
 }
 
 impl Scenario {
-    /// Whether its brokers know of groups in the end.
+    /// Whether the final feature level of the run supports consumer groups.
     pub(super) fn has_groups(&self) -> bool {
         self.versions().1.formats().groups
     }
 
-    /// When clocks are years ahead for a moment, if they are.
+    /// Returns the start of the period in which wall clocks are years ahead, if the run has one.
     pub(crate) fn glitch(&self) -> Option<u64> {
         let glitches = self.changes.iter().map(|changes| changes.glitch);
         glitches.chain(self.groups.iter().map(|group| group.glitch)).find(|at| *at > 0)
     }
 
-    /// Some runs have groups, if their brokers know of them in the end.
+    /// Adds consumer groups to some runs whose final feature level supports them.
     pub(super) fn draw_groups(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::GROUPS]);
-        if !self.has_groups() || !rng.per_mille(GROUPS) {
+        if !self.has_groups() || !rng.per_mille(GROUPS_PER_MILLE) {
             return;
         }
         for _ in 0..[1, 1, 1, 2][rng.below(4) as usize] {

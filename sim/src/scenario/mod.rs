@@ -1,6 +1,7 @@
-//! What a run is made of, drawn from its seed once and printable: sizes, timeouts, workload mix, fault rates.
+//! The scenario of a run: its cluster, broker settings, workloads and fault rates, drawn from the seed.
 //!
-//! Swarm testing: each seed leaves some faults and features out, so that rare combinations are not always drowned.
+//! Each seed disables some faults and features (swarm testing), so that common behaviour does not always mask rare
+//! combinations. The field names of these types are keys in saved runs and must not change.
 
 mod changes;
 mod connect;
@@ -31,105 +32,112 @@ use crate::random::streams;
 /// Microseconds in a second.
 pub const SECOND: u64 = 1_000_000;
 
-/// A broker that is so late, or later, makes the others wait with the founding.
+/// A voter that starts at least this late, in microseconds, delays the bootstrap long enough to inject faults into it.
 pub(crate) const LATE: u64 = 3 * SECOND;
 
-/// A run, before its first step. Durations are microseconds of virtual time.
+/// The configuration of a run. Together with a [`Plan`](crate::Plan), it determines the run completely.
+///
+/// Durations are in microseconds of virtual time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// What every random stream is made of.
+    /// The seed of all random streams.
     pub seed: u64,
-    /// How many brokers.
+    /// The number of brokers.
     pub brokers: u32,
-    /// How many of them form the cluster; the rest find it formed, and observe. Zero is one broker that was told of no list.
+    /// The number of initial voters. The other brokers join the cluster later, as observers. 0 means a single broker
+    /// without a configured voter list.
     pub voters: u32,
-    /// Within which time the machines are switched on for the first time.
+    /// The machines first start at random times within this many microseconds.
     pub spread: u64,
-    /// How much later than the others one of them is.
+    /// The additional start delay of one machine, in microseconds.
     pub late: u64,
-    /// How long faults strike.
+    /// The length of the fault phase, in microseconds.
     pub chaos: u64,
-    /// How long brokers and clients may take to settle after everything is healed.
+    /// The time that brokers and clients have to recover after all faults have ended, in microseconds.
     pub settle: u64,
-    /// The links between brokers when no fault strikes.
+    /// The base fault rates of the links between brokers. They apply throughout the fault phase, except during a
+    /// [`Fault::Storm`](crate::Fault::Storm).
     pub weather: NetworkFaults,
-    /// Topics, made at the start.
+    /// The topics that the first client creates.
     pub topics: Vec<TopicSpec>,
-    /// Clients that write.
+    /// The producers.
     pub producers: Vec<ProducerSpec>,
-    /// Clients that read.
+    /// The consumers that do not belong to a group.
     pub consumers: Vec<ConsumerSpec>,
-    /// Sizes of brokers.
+    /// The broker settings that vary between runs.
     pub sizes: Sizes,
-    /// How often each fault strikes.
+    /// The rate of each kind of fault.
     pub rates: Rates,
-    /// How often a broker whose disk was damaged is started again once it has healed.
+    /// The number of times that a broker is restarted after it has repaired a corrupted disk.
     #[serde(default)]
     pub trials: u64,
-    /// Messages of which a copy is kept and delivered when the next of their kind has counted, the most of a run.
+    /// The maximum number of messages of which a copy is held back and delivered after a later message of the same kind
+    /// has taken effect.
     #[serde(default)]
     pub held: u64,
-    /// Pieces of files in which a bit flips on their way to a follower, the most of a run.
+    /// The maximum number of snapshot chunks in which a bit flips on the way to a follower.
     #[serde(default)]
     pub bad_pieces: u64,
-    /// Whether the broker that is [late](Scenario::late) runs meanwhile, with a list of voters in which one is missing.
+    /// Whether the [late](Scenario::late) broker runs during its start delay, with a voter list that lacks one voter.
     #[serde(default)]
     pub wrong_list: bool,
-    /// Whether brokers make a topic when a client asks for it (`auto.create.topics.enable`). Only the examiner does.
+    /// The brokers' `auto.create.topics.enable`. Only the model check triggers automatic creation.
     #[serde(default)]
     pub auto_create: bool,
-    /// Which clients wait for answers, however long they take.
+    /// The clients that use long timeouts.
     #[serde(default)]
     pub patience: ClientTimeouts,
-    /// Clients that write batches by hand.
+    /// The raw producers, which build their own batches.
     #[serde(default)]
     pub raw: Vec<RawSpec>,
-    /// Consumer groups.
+    /// The consumer groups.
     #[serde(default)]
     pub groups: Vec<GroupSpec>,
-    /// Who changes topics while they are used, if anybody does.
+    /// The workload that alters topics while they are in use, if any.
     #[serde(default)]
     pub changes: Option<ChangeSpec>,
-    /// A compacted topic, if there is one.
+    /// The compacted topic workload, if any.
     #[serde(default)]
     pub table: Option<TableSpec>,
-    /// A worker with connectors, if there is one.
+    /// The Connect workload, if any.
     #[serde(default)]
     pub connect: Option<ConnectSpec>,
-    /// The mean time between two questions that no other client asks, in microseconds; zero if there are none.
+    /// The mean time between two requests of the rare-requests workload, in microseconds. 0 disables that workload.
     #[serde(default)]
     pub inquiries: u64,
-    /// What happens after the heal, before everything is read.
+    /// The liveness checks, in order. They run after the faults have ended and before the final read of all partitions.
     #[serde(default)]
     pub ending: Vec<LivenessCheck>,
-    /// How often, per hundred simulated seconds, a disk is full while its broker is killed and started again.
+    /// The number of times, per 100 simulated seconds, that a broker is killed and restarted while its disk is full.
     #[serde(default)]
     pub full_starts: u64,
-    /// Whether brokers begin as an older version ([`Scenario::versions`]). The plan replaces them one after the other, and an operator
-    /// raises the feature level.
+    /// Whether the run tests a rolling upgrade. The brokers start as an older version, the plan replaces them one at a
+    /// time, and a client then raises the feature level.
     #[serde(default)]
     pub older: bool,
-    /// Whether at last a broker hears forged messages, is started on damaged copies of its disk, and reads garbled formats.
+    /// Whether the run ends with robustness tests of one broker: forged envelopes, recovery from damaged copies of its
+    /// disk, and format fuzzing.
     #[serde(default)]
     pub drills: bool,
-    /// The turns at which clients that write, read or ask act; all, if there are none. What makes a run small lists those that matter.
+    /// The turns in which clients may start an operation. They skip all others. An empty list allows every turn. The
+    /// shrinker lists the turns that a failure needs.
     #[serde(default)]
     pub turns: Vec<ClientTurn>,
 }
 
-/// A moment at which a client thinks what to do next.
+/// One wake-up of a client, in which it can start an operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientTurn {
-    /// Which client: the first, 0, makes the topics.
+    /// The index of the client. Client 0 creates the topics.
     pub client: u32,
-    /// Its how manyth turn, from 1.
+    /// The number of the turn, from 1.
     pub nth: u64,
 }
 
 impl ClientTurn {
-    /// One that nobody takes: a list of it alone has no client act.
+    /// A turn that never occurs. A list with only this turn makes clients skip all their turns.
     pub const NONE: Self = Self { client: 0, nth: 0 };
 }
 
@@ -137,170 +145,174 @@ impl ClientTurn {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSpec {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions.
+    /// The initial number of partitions.
     pub partitions: u32,
-    /// How many replicas each.
+    /// The replication factor.
     pub replication: u32,
-    /// How often it is deleted and made again.
+    /// The number of times that the topic is deleted and recreated.
     pub deletions: u32,
-    /// `min.insync.replicas`.
+    /// The topic's `min.insync.replicas`.
     pub min_insync: u32,
-    /// When it is first made: later than producers got their ids, if above zero.
+    /// The time at which the topic is first created, in microseconds. A value above 0 makes the topic younger than the
+    /// producers' ids.
     #[serde(default)]
     pub late: u64,
-    /// `message.timestamp.after.max.ms`; set unless it is Kafka's default, as clocks jump by hours.
-    #[serde(default = "forever")]
+    /// The topic's `message.timestamp.after.max.ms`. It is set explicitly unless it equals Kafka's default, because
+    /// simulated clocks jump by hours. `i64::MAX` means no limit.
+    #[serde(default = "no_timestamp_limit")]
     pub ahead_max_ms: i64,
-    /// `message.timestamp.before.max.ms`.
-    #[serde(default = "forever")]
+    /// The topic's `message.timestamp.before.max.ms`. `i64::MAX` means no limit.
+    #[serde(default = "no_timestamp_limit")]
     pub behind_max_ms: i64,
-    /// `retention.ms`, if above zero.
+    /// The topic's `retention.ms`. 0 leaves it unset.
     #[serde(default)]
     pub kept_ms: u64,
-    /// `retention.bytes`, if above zero.
+    /// The topic's `retention.bytes`. 0 leaves it unset.
     #[serde(default)]
     pub kept_bytes: u64,
 }
 
 impl TopicSpec {
-    /// Whether it bounds the times of its records.
+    /// Whether the topic rejects records whose timestamp is too far from the broker's clock.
     pub fn bounds_times(&self) -> bool {
-        self.ahead_max_ms != forever() || self.behind_max_ms != forever()
+        self.ahead_max_ms != no_timestamp_limit() || self.behind_max_ms != no_timestamp_limit()
     }
 }
 
-/// No bound of times.
-fn forever() -> i64 {
+fn no_timestamp_limit() -> i64 {
     i64::MAX
 }
 
-/// A client that writes.
+/// A producer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProducerSpec {
-    /// Whether it is idempotent (KIP-98).
+    /// Whether the producer is idempotent (KIP-98).
     pub idempotent: bool,
-    /// 0, 1 or -1 (all).
+    /// The producer's `acks`: 0, 1 or -1 (all).
     pub acks: i16,
-    /// The mean time between two records.
+    /// The mean time between two sends, in microseconds.
     pub pause: u64,
-    /// How long a record waits for others.
+    /// The time that a record waits for its batch to fill, in microseconds.
     pub linger: u64,
-    /// The most bytes of padding of a record.
+    /// The maximum number of padding bytes in a record's value.
     pub padding: u32,
-    /// Whether keys choose partitions, where a topic stays.
+    /// Whether the key selects the partition. Applies only to topics that are never deleted.
     pub keyed: bool,
-    /// Before so many in a thousand of its batches there is a gap in its sequence, and more often at the beginning of one.
+    /// The share of batches, per thousand, that follow a gap in the sequence numbers. A gap is more likely before the
+    /// producer's first batch.
     #[serde(default)]
     pub skips: u64,
 }
 
-/// A client that reads.
+/// A consumer that assigns its own partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ConsumerSpec {
-    /// The time between two polls.
+    /// The maximum time between two polls, in microseconds.
     pub pause: u64,
-    /// One poll in so many thousand is preceded by a seek.
+    /// The share of turns, per thousand, in which the consumer seeks.
     pub seeks: u64,
-    /// So many in a thousand thoughts ask for an offset instead.
+    /// The share of turns, per thousand, in which the consumer sends a ListOffsets request instead of polling.
     pub asks: u64,
 }
 
-/// Sizes of brokers, as far as they are drawn.
+/// The broker settings that vary between runs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sizes {
-    /// See [`Settings::tick`].
+    /// [`Settings::tick`], in microseconds.
     pub tick: u64,
-    /// See [`Settings::journal_file_bytes`].
+    /// [`Settings::journal_file_bytes`], in bytes.
     pub journal_file: u64,
-    /// See [`Settings::journal_files_target`].
+    /// [`Settings::journal_files_target`], in files.
     pub journal_files: u32,
-    /// See [`Settings::segment_write_bytes`].
+    /// [`Settings::segment_write_bytes`], in bytes.
     pub segment_write: u64,
-    /// See [`Settings::tail_bytes`].
+    /// [`Settings::tail_bytes`], in bytes.
     pub tail: u64,
-    /// See [`Settings::window_bytes`].
+    /// [`Settings::window_bytes`], in bytes.
     pub window: u64,
-    /// See [`Settings::copy_piece_bytes`].
+    /// [`Settings::copy_piece_bytes`], the size of a snapshot chunk in bytes.
     pub piece: u32,
-    /// See [`Settings::checkpoint_bytes`].
+    /// [`Settings::checkpoint_bytes`], in bytes.
     pub checkpoint: u64,
-    /// See [`Settings::segment_bytes_max`].
+    /// [`Settings::segment_bytes_max`], in bytes. Every second broker uses seven eighths of it.
     #[serde(default = "unbounded")]
     pub segment: u64,
-    /// See [`Settings::journal_block_bytes`].
+    /// [`Settings::journal_block_bytes`], in bytes.
     #[serde(default = "unbounded")]
     pub journal_block: u64,
-    /// See [`Settings::append_bytes`].
+    /// [`Settings::append_bytes`], in bytes.
     #[serde(default = "unbounded")]
     pub append: u64,
-    /// See [`Settings::fetch_bytes`].
+    /// [`Settings::fetch_bytes`], in bytes.
     #[serde(default = "unbounded")]
     pub fetch: u64,
-    /// See [`Settings::producers_max`].
+    /// [`Settings::producers_max`], in producers per partition.
     #[serde(default = "raw::producers_max")]
     pub producers: u32,
-    /// See [`Settings::producer_expires_after`].
-    #[serde(default = "raw::silence")]
+    /// [`Settings::producer_expires_after`], in microseconds.
+    #[serde(default = "raw::default_producer_expiry")]
     pub producer_silence: u64,
 }
 
-/// What scenarios that were saved before it was drawn ran with.
+/// The default for a size that a saved run does not specify.
 fn unbounded() -> u64 {
     u64::MAX
 }
 
-/// Faults per hundred simulated seconds; zero leaves a fault out.
+/// Fault rates, in faults per 100 simulated seconds unless stated otherwise. 0 disables a fault.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rates {
-    /// A process is killed and started again.
+    /// A broker process is killed and restarted.
     pub kill: u64,
     /// A machine loses power.
     pub power: u64,
     /// All machines lose power at once.
     pub blackout: u64,
-    /// Brokers cannot reach each other.
+    /// A network partition separates brokers.
     pub partition: u64,
-    /// Messages are lost, doubled, late.
+    /// Messages between brokers are dropped, duplicated and delayed at high rates.
     pub storm: u64,
     /// A disk is slow.
     pub stall: u64,
-    /// A process stands still.
+    /// A broker process is paused.
     pub pause: u64,
-    /// Client connections break.
+    /// Client connections are reset.
     pub reset: u64,
     /// A broker's links are slow.
     pub clog: u64,
-    /// A disk fails an operation, and its machine is replaced by one with the same disk.
+    /// A disk operation fails, and the broker restarts on the same disk.
     pub disk_error: u64,
     /// The wall clock of a broker jumps.
     pub clock: u64,
-    /// A disk is replaced by an empty one; at most once in a run.
+    /// A disk is replaced with an empty one. This happens at most once per run.
     pub wipe: u64,
-    /// A broker is asked to stop, and started again.
+    /// A broker shuts down gracefully and restarts.
     pub stop: u64,
-    /// All brokers are restarted in turn.
+    /// All brokers are restarted, one at a time.
     pub rolling: u64,
-    /// A disk has no space left.
+    /// A disk is full.
     pub full: u64,
-    /// The monotonic clock of a broker leaps ahead.
+    /// The monotonic clock of a broker leaps forward.
     pub leap: u64,
-    /// A bit of a disk flips; the broker may be lost for good. At most one in a run.
+    /// A disk is corrupted, which can take its broker out permanently. At most one disk has unrepaired corruption at a
+    /// time.
     pub rot: u64,
-    /// A client is killed and started again.
+    /// A client is killed and restarted.
     pub client_kill: u64,
-    /// Power losses in the worst moments, most of a run (not per time): see `strike`.
+    /// The maximum number of power losses that are triggered by rare events. This is a count per run, and its key in
+    /// saved runs is `ambush`.
     #[serde(rename = "ambush")]
     pub targeted_crash: u64,
 }
 
 impl Scenario {
-    /// The newest feature level of the version that brokers begin as, and of the one that takes its place.
+    /// Returns the highest feature levels supported by the initial broker version and by the version that replaces it.
     pub(crate) fn versions(&self) -> (FeatureLevel, FeatureLevel) {
         let newest = FeatureLevel::NEWEST;
         if !self.older {
@@ -311,7 +323,7 @@ impl Scenario {
         (FeatureLevel(older), FeatureLevel(rng.between(u64::from(older) + 1, newest.0.into()) as u32))
     }
 
-    /// The scenario of a seed in the default profile.
+    /// Draws the scenario of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::stream(seed, &[streams::SCENARIO]);
         let rng = &mut rng;
@@ -329,7 +341,7 @@ impl Scenario {
             late: if start.per_mille(200) { start.between(500_000, 6 * SECOND) } else { 0 },
             chaos: rng.between(60, 70) * SECOND,
             settle: 30 * SECOND,
-            weather: draw_weather(rng),
+            weather: draw_network_faults(rng),
             topics,
             producers,
             consumers,
@@ -340,18 +352,18 @@ impl Scenario {
             drills: true,
             ..Self::baseline(seed)
         };
-        scenario.more_damage();
+        scenario.draw_extra_corruption();
         let mut full = Rng::stream(seed, &[streams::FULL_STARTS]);
         if full.per_mille(400) {
             scenario.full_starts = full.between(2, 6);
         }
         let lossless = scenario.rates.rot == 0 && scenario.rates.wipe == 0;
         if lossless && start.per_mille(120) {
-            // The others only listen to the controller, once they are admitted.
+            // The other brokers only observe the controller until they are admitted as voters.
             scenario.voters = 1;
         }
         if !lossless {
-            // A broker may be lost for good: what it holds must be held elsewhere.
+            // A broker may be lost permanently, so its data needs replicas elsewhere.
             scenario.topics.iter_mut().for_each(|topic| topic.replication = 3);
         }
         for producer in &mut scenario.producers {
@@ -361,18 +373,18 @@ impl Scenario {
         scenario.sizes.journal_block = [4 * 1024, 16 * 1024, u64::MAX, u64::MAX][start.below(4) as usize];
         scenario.sizes.append = [512, 4 * 1024, 64 * 1024, 1024 * 1024][start.below(4) as usize];
         if rng.per_mille(600) {
-            // One that hardly reads, and asks for ends all the time: it finds leaders that are none any more.
+            // A consumer that mostly sends ListOffsets requests, which expose stale leaders.
             scenario.consumers.push(ConsumerSpec { pause: rng.between(20_000, 90_000), seeks: 0, asks: 800 });
         }
         scenario.draw_churn(rng, lossless);
         scenario.draw_gaps();
-        scenario.draw_times();
+        scenario.draw_timestamp_limits();
         scenario.draw_fetches();
-        scenario.draw_harm();
-        scenario.draw_alone();
-        scenario.draw_mishaps();
+        scenario.draw_restarts_and_delays();
+        scenario.draw_single_broker();
+        scenario.draw_bad_chunks_and_voter_list();
         scenario.draw_raw();
-        scenario.draw_inquiries();
+        scenario.draw_rare_requests();
         scenario.draw_groups();
         scenario.draw_changes();
         scenario.draw_table();
@@ -382,7 +394,7 @@ impl Scenario {
         scenario
     }
 
-    /// A cluster of three under a clear sky: what a run that was made small is like, but for what matters.
+    /// Returns a three-broker scenario without faults or workloads. The shrinker moves a failing scenario towards it.
     pub(crate) fn baseline(seed: u64) -> Self {
         let sizes = Sizes {
             tick: 20_000,
@@ -398,7 +410,7 @@ impl Scenario {
             append: unbounded(),
             fetch: unbounded(),
             producers: raw::producers_max(),
-            producer_silence: raw::silence(),
+            producer_silence: raw::default_producer_expiry(),
         };
         Self {
             seed,
@@ -434,7 +446,8 @@ impl Scenario {
         }
     }
 
-    /// Topics that are deleted and made again, and, if no broker may lose its disk, some that need all their replicas in sync.
+    /// Selects topics to delete and recreate. If no broker can lose its disk, also selects topics that need all
+    /// replicas in sync.
     fn draw_churn(&mut self, rng: &mut Rng, lossless: bool) {
         let churn = rng.per_mille(450);
         for topic in self.topics.iter_mut().skip(1) {
@@ -447,23 +460,23 @@ impl Scenario {
         }
     }
 
-    /// More disks are damaged than the rates alone would have.
-    fn more_damage(&mut self) {
+    /// Enables disk corruption in more runs than [`draw_rates`] does.
+    fn draw_extra_corruption(&mut self) {
         if self.rates.rot == 0 && Rng::stream(self.seed, &[streams::DAMAGE, 0]).per_mille(350) {
             self.rates.rot = 1;
         }
     }
 
-    /// Damaged brokers are started again, and messages come at the worst moments.
-    fn draw_harm(&mut self) {
+    /// Draws the number of restarts after repair and the number of delayed messages.
+    fn draw_restarts_and_delays(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::DAMAGE, 1]);
         self.trials = rng.between(2, 4);
         self.held = if rng.per_mille(800) { rng.between(4, 24) } else { 0 };
         if self.held > 0 && self.voters > 2 && rng.per_mille(400) {
-            // A cluster that waits for its last voter: what is said, and taken back, meanwhile is what counts.
+            // Delay the last voter, so that bootstrap votes can be cast and withdrawn while the cluster waits for it.
             self.late = rng.between(LATE, 2 * LATE);
         }
-        // Where ids may be renewed, topics come and go.
+        // Corruption makes a broker renew its replica ids. Let that race with topic deletion.
         if self.held > 0
             && self.rates.rot > 0
             && let Some(topic) = self.topics.get_mut(1)
@@ -472,8 +485,8 @@ impl Scenario {
         }
     }
 
-    /// What goes wrong between brokers although each does what it is told: copies that are damaged, and lists of voters that differ.
-    fn draw_mishaps(&mut self) {
+    /// Draws faults that occur although every broker is correct: corrupted snapshot chunks and mismatched voter lists.
+    fn draw_bad_chunks_and_voter_list(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::BAD_PIECES]);
         if self.brokers > 1 && rng.per_mille(200) {
             self.bad_pieces = rng.between(2, 8);
@@ -481,33 +494,33 @@ impl Scenario {
         self.wrong_list = self.late > 0 && Rng::stream(self.seed, &[streams::WRONG_LIST]).per_mille(400);
     }
 
-    /// Producers that leave out sequences, mostly together with topics that are younger than their ids: both are needed to see
-    /// which producers may begin where.
+    /// Selects producers that skip sequence numbers, usually together with topics that are younger than the producer
+    /// ids. Both are needed to test at which sequence number a new producer may start.
     fn draw_gaps(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::SKIPS]);
         let mut late = Rng::stream(self.seed, &[streams::LATE_TOPICS]);
-        let careless = rng.per_mille(300);
+        let has_gaps = rng.per_mille(300);
         for producer in self.producers.iter_mut().filter(|producer| producer.idempotent) {
-            if rng.per_mille(600) && careless {
+            if rng.per_mille(600) && has_gaps {
                 producer.skips = rng.between(1, 4);
             }
         }
         for topic in self.topics.iter_mut().skip(1) {
-            if late.per_mille(if careless { 700 } else { 100 }) {
+            if late.per_mille(if has_gaps { 700 } else { 100 }) {
                 topic.late = late.between(4 * SECOND, 30 * SECOND);
             }
         }
     }
 
-    /// Half of all runs have a client that asks what no other client does.
-    fn draw_inquiries(&mut self) {
+    /// Enables the rare-requests workload in half of all runs.
+    fn draw_rare_requests(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::RARE_REQUESTS]);
         if rng.per_mille(500) {
             self.inquiries = rng.between(SECOND / 10, SECOND);
         }
     }
 
-    /// A third of all runs has little memory for answers to Fetch.
+    /// Gives a third of all runs a small memory budget for Fetch responses.
     fn draw_fetches(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::FETCHES]);
         if rng.per_mille(333) {
@@ -515,8 +528,8 @@ impl Scenario {
         }
     }
 
-    /// Topics that bound the times of their records.
-    fn draw_times(&mut self) {
+    /// Selects topics that limit record timestamps.
+    fn draw_timestamp_limits(&mut self) {
         const HOUR_MS: i64 = 3_600_000;
         let mut rng = Rng::stream(self.seed, &[streams::TIMESTAMPS]);
         for topic in &mut self.topics {
@@ -529,7 +542,7 @@ impl Scenario {
         }
     }
 
-    /// Settings of every broker.
+    /// Returns the settings that all brokers share.
     pub fn settings(&self) -> Settings {
         let mut settings = Settings::simulation();
         settings.tick = Duration::from_micros(self.sizes.tick);
@@ -560,17 +573,17 @@ impl Scenario {
         settings
     }
 
-    /// Which brokers there are, for people.
+    /// Returns a description of the run's brokers, for messages.
     pub fn broker_names(&self) -> String {
         crate::report::invariants::brokers(self.brokers)
     }
 
-    /// Partitions over all topics.
+    /// Returns the total number of partitions in [`Scenario::topics`].
     pub fn partitions(&self) -> u32 {
         self.topics.iter().map(|topic| topic.partitions).sum()
     }
 
-    /// Clients, the one that makes topics not counted.
+    /// Returns the total number of [`Scenario::producers`] and [`Scenario::consumers`].
     pub fn clients(&self) -> u32 {
         (self.producers.len() + self.consumers.len()) as u32
     }
@@ -590,8 +603,8 @@ fn draw_topics(rng: &mut Rng) -> Vec<TopicSpec> {
             deletions: 0,
             min_insync: 1,
             late: 0,
-            ahead_max_ms: forever(),
-            behind_max_ms: forever(),
+            ahead_max_ms: no_timestamp_limit(),
+            behind_max_ms: no_timestamp_limit(),
             kept_ms: 0,
             kept_bytes: 0,
         });
@@ -632,7 +645,7 @@ fn draw_consumers(rng: &mut Rng) -> Vec<ConsumerSpec> {
         .collect()
 }
 
-fn draw_weather(rng: &mut Rng) -> NetworkFaults {
+fn draw_network_faults(rng: &mut Rng) -> NetworkFaults {
     NetworkFaults {
         loss: if rng.per_mille(700) { rng.below(5_000) } else { 0 },
         duplicate: if rng.per_mille(700) { rng.below(5_000) } else { 0 },
@@ -656,7 +669,7 @@ fn draw_sizes(rng: &mut Rng) -> Sizes {
         append: u64::MAX,
         fetch: u64::MAX,
         producers: raw::producers_max(),
-        producer_silence: raw::silence(),
+        producer_silence: raw::default_producer_expiry(),
     }
 }
 

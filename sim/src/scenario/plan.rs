@@ -1,4 +1,4 @@
-//! The timed faults of a run, as data: drawn from the scenario's rates, printable, savable, editable.
+//! The fault plan of a run. It is drawn from the scenario's rates, and can be printed, saved and edited.
 
 use std::fmt;
 
@@ -10,106 +10,109 @@ use crate::network::NetworkFaults;
 use crate::random::streams;
 use crate::scenario::{LATE, SECOND, Scenario, Target};
 
-/// Faults and their moments, ascending, in microseconds of virtual time.
+/// The scheduled faults of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Plan {
-    /// The faults.
+    /// The faults, in order of time.
     pub faults: Vec<TimedFault>,
 }
 
-/// One fault and its moment.
+/// A fault and the time at which it is injected.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TimedFault {
-    /// When it strikes.
+    /// The virtual time, in microseconds since the start of the run.
     pub at: u64,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// Which way a partition stops messages.
+/// The direction in which [`Fault::Isolate`] blocks a broker's traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationDirection {
-    /// Both.
+    /// Both directions are blocked.
     Both,
-    /// It hears, but is not heard.
+    /// Outgoing traffic is blocked.
     Mute,
-    /// It is heard, but does not hear.
+    /// Incoming traffic is blocked.
     Deaf,
 }
 
-/// A fault. Durations are microseconds.
+/// A fault. Durations are in microseconds, except for fields named `millis`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 #[allow(missing_docs, reason = "the fields are said by the variant's sentence")]
 pub enum Fault {
-    /// `target` is killed and starts again `down` later; its page cache survives.
+    /// `target` is killed and restarts after `down`. Its page cache survives.
     Kill { target: Target, down: u64 },
     /// The machine of `target` loses power for `down`.
     Power { target: Target, down: u64 },
-    /// All machines lose power; each is back after `down` or up to `spread` later.
+    /// All machines lose power. Each restarts after `down` plus a random delay of up to `spread`.
     Blackout { down: u64, spread: u64 },
-    /// `target` and the other brokers do not hear each other for `lasts`; clients are on the other side if `clients`. Its disk
-    /// is slow all the while, and a bit longer, if `stalls`.
+    /// `target` is cut off from the other brokers for `lasts`, in the direction `way`. If `clients` is set, it is also
+    /// cut off from clients. If `stalls` is set, its disk is slow until shortly after the fault ends.
     Isolate { target: Target, way: IsolationDirection, clients: bool, stalls: bool, lasts: u64 },
-    /// The brokers of the bit set `side` and the others do not hear each other for `lasts`.
+    /// The brokers in the bit set `side` (bit 0 is broker 1) are cut off from the other brokers for `lasts`.
     Split { side: u64, lasts: u64 },
-    /// Peer messages suffer `weather` for `lasts`.
+    /// The links between brokers have the fault rates `weather` for `lasts`.
     Storm { weather: NetworkFaults, lasts: u64 },
     /// The disk of `target` is slow for `lasts`.
     Stall { target: Target, lasts: u64 },
-    /// `target` stands still for `lasts`.
+    /// The process of `target` is paused for `lasts`.
     Pause { target: Target, lasts: u64 },
-    /// All connections of clients to `target` break; what is under way is still delivered if `delivered`.
+    /// All client connections to `target` are reset. If `delivered` is set, the bytes in flight still arrive.
     Reset { target: Target, delivered: bool },
     /// Messages from and to `target` take `extra` longer for `lasts`.
     Clog { target: Target, extra: u64, lasts: u64 },
-    /// The next write or sync of `target` fails; the machine is started again `down` after the broker stopped.
+    /// The next write or sync of `target` fails. The broker restarts `down` after it has halted.
     DiskError { target: Target, down: u64 },
-    /// The wall clock of `target` jumps by `millis`.
+    /// The wall clock of `target` jumps by `millis` milliseconds.
     Clock { target: Target, millis: i64 },
-    /// `target` loses power, and comes back `down` later with an empty disk; if that cannot lose what was acknowledged.
+    /// `target` loses power and restarts after `down` with an empty disk. The fault is skipped if it could lose
+    /// acknowledged data.
     Wipe { target: Target, down: u64 },
-    /// The broker of `target` is asked to stop, and started again `down` after it did.
+    /// `target` shuts down gracefully and restarts `down` after it has stopped.
     Stop { target: Target, down: u64 },
-    /// Every broker in turn is asked to stop and started again after `down`; `gap` later comes the next.
+    /// A rolling restart. Each broker shuts down gracefully and restarts after `down`, and the next one follows `gap`
+    /// later.
     Rolling { down: u64, gap: u64 },
-    /// The disk of `target` has no space left for `lasts`.
+    /// The disk of `target` is full for `lasts`.
     Full { target: Target, lasts: u64 },
-    /// The disk of `target` has no space left for `lasts`, and meanwhile its broker is killed `times` times, at even intervals
-    /// from now on, and started again `down` later.
+    /// The disk of `target` is full for `lasts`. During that time the broker is killed `times` times at even intervals,
+    /// starting immediately, and restarts after `down` each time.
     FullStart { target: Target, down: u64, lasts: u64, times: u32 },
-    /// The monotonic clock of `target` leaps ahead by `millis`.
+    /// The monotonic clock of `target` leaps forward by `millis` milliseconds.
     Leap { target: Target, millis: u64 },
-    /// The broker of `target` is killed, and something on its disk is damaged before it starts again after `down`.
+    /// `target` is killed, a file of the kind `what` is corrupted, and the broker restarts after `down`.
     Rot { target: Target, what: CorruptionTarget, down: u64 },
-    /// A bit has flipped in what the broker of `target` soon reads of a segment: for a client, a copy, or a compaction.
+    /// A bit flips in segment data just before `target` reads it for a fetch, a snapshot transfer or compaction.
     BadRead { target: Target },
-    /// The `nth` client (modulo their number, the first excepted) is killed and started again after `down`.
+    /// The `nth` client is killed and restarts after `down`. The index wraps around and excludes the client that
+    /// creates the topics.
     ClientKill { nth: u32, down: u64 },
-    /// The broker of `target` is asked to stop, and started again `down` after it did, in the version that knows feature levels up to
-    /// `newest`.
+    /// `target` shuts down gracefully and restarts `down` after it has stopped, as a version that supports feature
+    /// levels up to `newest`.
     Version { target: Target, newest: u32, down: u64 },
 }
 
-/// Which files are damaged.
+/// The data that [`Fault::Rot`] corrupts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CorruptionTarget {
-    /// A block of the journal that a later one follows.
+    /// A journal block other than the last.
     Journal,
-    /// All of the journal is removed.
+    /// The whole journal, which is removed.
     Vanished,
-    /// The state of a checkpoint.
+    /// The state blob of a checkpoint.
     State,
-    /// Records.
+    /// A log segment.
     Segment,
     /// The index of a segment.
     Index,
 }
 
 impl Fault {
-    /// The broker that it strikes, if it strikes one.
+    /// Returns the affected broker, if the fault affects exactly one.
     pub(crate) fn target_mut(&mut self) -> Option<&mut Target> {
         match self {
             Fault::Kill { target, .. }
@@ -137,7 +140,7 @@ impl Fault {
         }
     }
 
-    /// The name under which it is counted.
+    /// Returns the name under which statistics count the fault.
     pub fn kind(&self) -> &'static str {
         match self {
             Fault::Kill { .. } => "kill",
@@ -182,14 +185,14 @@ impl fmt::Display for Fault {
             Fault::Power { target, down } => write!(f, "{target} loses power for {} ms", ms(down)),
             Fault::Blackout { down, .. } => write!(f, "all brokers lose power for {} ms", ms(down)),
             Fault::Isolate { target, way, clients, stalls, lasts } => {
-                let how = match way {
+                let verb = match way {
                     IsolationDirection::Both => "is cut off from",
                     IsolationDirection::Mute => "is not heard by",
                     IsolationDirection::Deaf => "does not hear",
                 };
-                let whom = if *clients { "brokers and clients" } else { "the other brokers" };
-                let slowly = if *stalls { ", with a slow disk" } else { "" };
-                write!(f, "{target} {how} {whom} for {} ms{slowly}", ms(lasts))
+                let peers = if *clients { "brokers and clients" } else { "the other brokers" };
+                let disk_note = if *stalls { ", with a slow disk" } else { "" };
+                write!(f, "{target} {verb} {peers} for {} ms{disk_note}", ms(lasts))
             }
             Fault::Split { side, lasts } => {
                 let names: Vec<String> =
@@ -207,8 +210,8 @@ impl fmt::Display for Fault {
             Fault::Stall { target, lasts } => write!(f, "the disk of {target} stalls for {} ms", ms(lasts)),
             Fault::Pause { target, lasts } => write!(f, "{target} stands still for {} ms", ms(lasts)),
             Fault::Reset { target, delivered } => {
-                let fate = if *delivered { "delivered" } else { "lost" };
-                write!(f, "connections to {target} break, what was under way is {fate}")
+                let outcome = if *delivered { "delivered" } else { "lost" };
+                write!(f, "connections to {target} break, what was under way is {outcome}")
             }
             Fault::Clog { target, extra, lasts } => {
                 write!(f, "links of {target} are {} ms slower for {} ms", ms(extra), ms(lasts))
@@ -241,7 +244,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Kinds by their place among the rates, where something depends on it.
+/// Indexes into the list of rates in [`Plan::draw`].
 const KILL: usize = 0;
 const POWER: usize = 1;
 const BLACKOUT: usize = 2;
@@ -251,15 +254,15 @@ const STALL: usize = 5;
 const PAUSE: usize = 6;
 const CLIENT_KILL: usize = 16;
 const WIPE: usize = 17;
-/// The stream of the faults that strike early.
+/// The substream for faults during startup.
 const EARLY: u64 = 1_000;
-/// The stream of those that strike a cluster that waits for its last voter.
-const FOUNDING: u64 = 1_001;
-/// The stream of damage beyond what the rates give.
+/// The substream for faults while the cluster waits for its last initial voter.
+const BOOTSTRAP: u64 = 1_001;
+/// The substream for corruption in addition to the configured rate.
 const MORE_ROT: u64 = 1_002;
 
 impl Plan {
-    /// The plan of a scenario in the default profile.
+    /// Draws the plan of a scenario.
     pub fn draw(scenario: &Scenario) -> Self {
         let mut faults = Vec::new();
         let r = &scenario.rates;
@@ -288,7 +291,7 @@ impl Plan {
             let hundredths = rate * (scenario.chaos / SECOND);
             let count = hundredths / 100 + u64::from(rng.below(100) < hundredths % 100);
             for _ in 0..count.max(u64::from(rate > 0)) {
-                // An empty disk is most interesting while the cluster is formed of such.
+                // A disk replacement is most likely to expose a bug during bootstrap, when all disks are empty.
                 if kind == WIPE && rng.per_mille(500) {
                     let at = rng.below(SECOND / 2 + scenario.spread + scenario.late);
                     let target = if rng.per_mille(500) { Target::Node(1) } else { target(scenario, &mut rng) };
@@ -300,7 +303,7 @@ impl Plan {
             }
         }
         draw_early(scenario, &mut faults);
-        draw_founding(scenario, &mut faults);
+        draw_bootstrap_faults(scenario, &mut faults);
         draw_more_rot(scenario, &mut faults);
         draw_bad_reads(scenario, &mut faults);
         draw_full_starts(scenario, &mut faults);
@@ -310,7 +313,7 @@ impl Plan {
     }
 }
 
-/// Faults that strike while the cluster is formed.
+/// Draws faults that occur during bootstrap.
 fn draw_early(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, EARLY]);
     if !rng.per_mille(500) {
@@ -323,14 +326,15 @@ fn draw_early(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
 }
 
-/// While the cluster waits for a late broker, one that has said its word loses its disk, and the founder is started again.
-fn draw_founding(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
-    let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, FOUNDING]);
+/// While the cluster waits for a late voter, wipes the disk of a voter that has already cast its bootstrap vote, and
+/// then restarts broker 1, which collects the votes.
+fn draw_bootstrap_faults(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, BOOTSTRAP]);
     if scenario.held == 0 || scenario.late < LATE || scenario.voters < 3 || !rng.per_mille(800) {
         return;
     }
     if rng.per_mille(300) {
-        // Or the founder loses its disk just when it has founded.
+        // Alternatively, broker 1 loses its disk just after it has bootstrapped the cluster.
         let at = scenario.spread + scenario.late + rng.below(SECOND / 4);
         faults.push(TimedFault {
             at,
@@ -340,7 +344,8 @@ fn draw_founding(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
     let at = scenario.spread + rng.between(SECOND / 5, SECOND);
     let target = Target::Node(rng.between(2, u64::from(scenario.voters)) as u32);
-    // It is not back when the last voter comes: a founder that believed its word founds a cluster on a disk that is gone.
+    // The wiped broker is still down when the last voter starts. If broker 1 counts its stale vote, it bootstraps the
+    // cluster with a disk that no longer exists.
     let down = scenario.late + rng.between(SECOND, 3 * SECOND);
     faults.push(TimedFault { at, fault: Fault::Wipe { target, down } });
     let at = at + rng.between(20_000, SECOND / 2);
@@ -348,7 +353,7 @@ fn draw_founding(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     faults.push(TimedFault { at, fault: Fault::Power { target: Target::Node(1), down } });
 }
 
-/// Disks that have healed are damaged again, and others are.
+/// Draws further corruption, of repaired disks and of others.
 fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, MORE_ROT]);
     if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
@@ -368,7 +373,8 @@ fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
 }
 
-/// Damage that is found by reading what is needed: of a bit that flips anywhere, a broker mostly learns at its next start, as a follower.
+/// Draws corruption that a broker detects on a read. A flip at a random position is usually detected only at the next
+/// start, when the broker is a follower.
 fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::BAD_READS]);
     if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
@@ -380,7 +386,7 @@ fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
 }
 
-/// Starts on full disks: the first of a broker's life among them.
+/// Draws starts on a full disk, sometimes including a broker's very first start.
 fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     if scenario.full_starts == 0 {
         return;
@@ -407,8 +413,8 @@ fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     }
 }
 
-/// Brokers of an older version are replaced one after the other. Some go back once, before the level is raised; and afterwards one is started
-/// in the older version by mistake.
+/// Draws a rolling upgrade. Some brokers are rolled back once before the feature level is raised. Later, some are
+/// started with the older version by mistake.
 fn draw_versions(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     if !scenario.older {
         return;

@@ -1,5 +1,7 @@
-//! Producers that write batches by hand, and partitions that soon forget producers: what our own client never does, and what a broker
-//! meets after days only.
+//! Raw producers and early expiry of producer state.
+//!
+//! They cover batch sequences that tidelog's own client never sends, and expiry that a real broker reaches only after
+//! days.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
@@ -8,34 +10,35 @@ use tidelog_core::rng::Rng;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
-/// So many runs in a thousand are of partitions that soon forget.
-const FORGETFUL: u64 = 150;
+/// The share of runs in which partitions expire producer state early.
+const PRODUCER_EXPIRY_PER_MILLE: u64 = 150;
 
-/// A client that writes batches by hand.
+/// A raw producer: a client that builds the batches of idempotent producers itself, with duplicates, gaps and epoch
+/// changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RawSpec {
-    /// The mean time between two of its acts, in microseconds.
+    /// The mean time between two rounds of requests, in microseconds.
     pub pause: u64,
-    /// How many sequences it writes at a time, each in one partition under an id of its own.
+    /// The number of concurrent sequences. Each writes to one partition with its own producer id.
     pub writers: u32,
-    /// So many in a thousand of its requests ask for the leader's acknowledgement only.
+    /// The share of Produce requests, per thousand, that use `acks=1`.
     pub leader_acks: u64,
 }
 
-/// As many producers as a partition remembers of itself.
+/// The default number of producers that a partition tracks.
 pub(super) fn producers_max() -> u32 {
     PRODUCERS_MAX
 }
 
-/// As long as a partition remembers a silent producer of itself, in microseconds.
-pub(super) fn silence() -> u64 {
+/// The default time after which a partition expires an idle producer, in microseconds.
+pub(super) fn default_producer_expiry() -> u64 {
     PRODUCER_EXPIRES_AFTER_MS * 1_000
 }
 
 impl Scenario {
-    /// Whether partitions forget producers within a run: then what is sent again may be appended again.
+    /// Whether partitions can expire producer state during the run. If so, a retried batch may be appended twice.
     pub fn expires_producers(&self) -> bool {
-        self.sizes.producers < producers_max() || self.sizes.producer_silence < silence()
+        self.sizes.producers < producers_max() || self.sizes.producer_silence < default_producer_expiry()
     }
 
     #[doc(hidden)]
@@ -46,7 +49,7 @@ impl Scenario {
 
     pub(super) fn draw_raw(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::PRODUCER_EXPIRY]);
-        if rng.per_mille(FORGETFUL) {
+        if rng.per_mille(PRODUCER_EXPIRY_PER_MILLE) {
             let kind = rng.below(10);
             if kind < 6 {
                 self.sizes.producers = rng.between(3, 6) as u32;

@@ -1,4 +1,4 @@
-//! A compacted topic that is read as a table: few keys, written often.
+//! The compacted topic workload: a few keys that are overwritten often and read back as a table.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
@@ -6,45 +6,46 @@ use tidelog_core::rng::Rng;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
-/// So many runs in a thousand have a table.
-const TABLES: u64 = 450;
+/// The share of runs that have a compacted topic.
+const TABLES_PER_MILLE: u64 = 450;
 
-/// A compacted topic, who writes it and who reads it.
+/// A compacted topic with one writer and one reader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TableSpec {
-    /// The mean time between two records, in microseconds.
+    /// The mean time between two writes, in microseconds.
     pub pause: u64,
-    /// How many keys there are at a time.
+    /// The number of keys in use at a time.
     pub keys: u64,
-    /// So many in a thousand records are tombstones.
+    /// The share of records, per thousand, that are tombstones.
     pub deletions: u64,
-    /// `delete.retention.ms`.
+    /// The topic's `delete.retention.ms`.
     pub tombstones_stay_ms: u64,
-    /// `min.cleanable.dirty.ratio`, in thousandths.
+    /// The topic's `min.cleanable.dirty.ratio`, in thousandths.
     pub dirty: u64,
-    /// `segment.ms`.
+    /// The topic's `segment.ms`.
     pub segment_ms: u64,
-    /// How often it is read from its start, in microseconds.
+    /// The mean time between two full reads of the topic, in microseconds.
     pub reads: u64,
-    /// How many records its reader takes at a time, and how long it thinks about them, in microseconds.
+    /// The maximum number of records that the reader takes per poll.
     pub takes: u64,
-    /// See there.
+    /// The reader's pause after each poll, in microseconds.
     pub thinks: u64,
-    /// See [`tidelog_core::broker::Settings::compaction_bytes`].
+    /// [`tidelog_core::broker::Settings::compaction_bytes`], in bytes.
     pub piece: u64,
-    /// See [`tidelog_core::broker::Settings::compaction_keys_max`].
+    /// [`tidelog_core::broker::Settings::compaction_keys_max`], in keys.
     pub known: u64,
-    /// After so many in a thousand records the writer deletes the oldest ones. Where it does, the topic is `compact,delete`.
+    /// The share of writes, per thousand, that are followed by a DeleteRecords request. If above 0, the topic's
+    /// `cleanup.policy` is `compact,delete`.
     #[serde(default)]
     pub cuts: u64,
 }
 
 impl Scenario {
-    /// Some runs have a table, if their brokers know how to compact from the start.
+    /// Adds a compacted topic to some runs. It needs compaction from the start, so upgrade runs have none.
     pub(super) fn draw_table(&mut self) {
         let mut rng = Rng::stream(self.seed, &[streams::TABLES]);
-        if self.older || !rng.per_mille(TABLES) {
+        if self.older || !rng.per_mille(TABLES_PER_MILLE) {
             return;
         }
         self.table = Some(TableSpec {

@@ -1,5 +1,7 @@
-//! A compacted topic: one client writes it, key after key, and another reads it from its start to its end, again and again. After the heal, a third
-//! writes until what was there before is compacted.
+//! Workloads on a compacted topic.
+//!
+//! [`Writer`] overwrites and deletes a small set of keys, and [`Reader`] repeatedly reads the topic from start to end.
+//! After the faults have ended, [`CompactionCheck`] writes until all earlier records have been compacted.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +13,17 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
 use crate::scenario::{Scenario, TableSpec};
-use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
-/// The topic. Others do not know of it.
+/// The name of the topic. It is not in the shared topic list, so other workloads do not use it.
 const TOPIC: &str = "table";
-/// Says which version of its key a record is; tombstones have no value to say it.
+/// The header that holds the version of a record's key. It cannot be in the value, because tombstones have none.
 const VERSION: &str = "version";
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 300_000;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 300_000;
 
 #[derive(Debug)]
-enum Writing {
+enum WriterCall {
     Creating,
     Record {
         key: u64,
@@ -29,22 +31,22 @@ enum Writing {
         version: u64,
         deletes: bool,
     },
-    /// All records below this offset are to go.
-    Cut(i64),
+    /// Deletes all records below this offset.
+    DeleteRecords(i64),
 }
 
-/// Makes the topic and writes to it.
+/// Creates the topic and writes to it.
 #[derive(Debug)]
 pub(super) struct Writer {
     spec: TableSpec,
     replicas: i16,
     config: Config,
     rng: Rng,
-    made: bool,
-    /// Keys whose last record has an unknown fate get other names.
+    topic_created: bool,
+    /// A suffix for each key. It changes after a write with an unknown outcome, so that the key is never written again.
     names: Vec<u64>,
-    doing: Underway<Writing>,
-    /// Where its last record stands.
+    pending: PendingCalls<WriterCall>,
+    /// The highest acknowledged offset.
     last: Option<Offset>,
     draining: bool,
 }
@@ -61,9 +63,9 @@ impl Writer {
             replicas,
             config,
             rng,
-            made: false,
+            topic_created: false,
             names,
-            doing: Underway::default(),
+            pending: PendingCalls::default(),
             last: None,
             draining: false,
         }
@@ -88,29 +90,29 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, key: u64, desk: &mut WorkloadContext<'_>) {
+    fn write(&mut self, key: u64, cx: &mut WorkloadContext<'_>) {
         let name = format!("{key}.{}", self.names[key as usize]);
-        let version = desk.recorder.value();
+        let version = cx.recorder.value();
         let deletes = self.rng.per_mille(self.spec.deletions);
         let len = if self.rng.per_mille(50) { self.rng.between(1_000, 6_000) } else { self.rng.between(0, 300) };
         let record = Record {
             key: Some(Bytes::from(name.clone())),
             value: (!deletes).then(|| Bytes::from(vec![b'v'; len as usize])),
             headers: vec![(VERSION.to_owned(), Some(Bytes::copy_from_slice(&version.to_be_bytes())))],
-            timestamp: Some(desk.clocks.wall),
+            timestamp: Some(cx.clocks.wall),
         };
-        desk.recorder.tables().sent(&name, version, deletes);
+        cx.recorder.tables().sent(&name, version, deletes);
         let operation = Operation::Produce { topic: TOPIC.to_owned(), partition: Some(0), record };
-        self.doing.begin(Writing::Record { key, name, version, deletes }, operation, desk);
+        self.pending.begin(WriterCall::Record { key, name, version, deletes }, operation, cx);
     }
 
-    /// Deletes all but the newest records, or even those.
-    fn cut(&mut self, last: Offset, desk: &mut WorkloadContext<'_>) {
+    /// Deletes all records except up to 39 of the newest.
+    fn delete_records(&mut self, last: Offset, cx: &mut WorkloadContext<'_>) {
         let before = (last.0 + 1 - self.rng.below(40) as i64).max(0);
-        desk.recorder.tables().deletes(before);
+        cx.recorder.tables().deletes(before);
         let before = Offset(before);
         let operation = Operation::DeleteRecords { topic: TOPIC.to_owned(), partition: 0, before: Some(before) };
-        self.doing.begin(Writing::Cut(before.0), operation, desk);
+        self.pending.begin(WriterCall::DeleteRecords(before.0), operation, cx);
     }
 }
 
@@ -119,57 +121,57 @@ impl Program for Writer {
         self.config.clone()
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
-        for doing in self.doing.forget() {
-            if let Writing::Record { key, .. } = doing {
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        for pending in self.pending.forget() {
+            if let WriterCall::Record { key, .. } = pending {
                 self.names[key as usize] += 1;
             }
         }
-        another_life(&self.config, life)
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn pause(&self) -> Option<u64> {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() || self.draining {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() || self.draining {
             return;
         }
-        if !self.made {
+        if !self.topic_created {
             let create = self.create();
-            return self.doing.begin(Writing::Creating, create, desk);
+            return self.pending.begin(WriterCall::Creating, create, cx);
         }
         if let Some(last) = self.last.take().filter(|_| self.spec.cuts > 0 && self.rng.per_mille(self.spec.cuts)) {
-            return self.cut(last, desk);
+            return self.delete_records(last, cx);
         }
-        // Several of one moment become one batch, of which some are replaced sooner than others.
+        // Records that are written together form one batch, which compaction later removes in part.
         let several = if self.rng.per_mille(300) { self.rng.between(2, 8) } else { 1 };
         let first = self.rng.below(self.spec.keys);
-        (first..self.spec.keys).take(several as usize).for_each(|key| self.write(key, desk));
+        (first..self.spec.keys).take(several as usize).for_each(|key| self.write(key, cx));
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let doing = self.doing.end(call);
-        desk.wake = Some(desk.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
-        match (doing, result) {
-            (Writing::Creating, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
-                self.made = true;
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let pending = self.pending.end(call);
+        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
+        match (pending, result) {
+            (WriterCall::Creating, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
+                self.topic_created = true;
             }
-            (Writing::Creating, Err(_)) => desk.wake = Some(desk.now + AGAIN),
-            (Writing::Cut(before), Ok(_)) => desk.recorder.tables().deleted(before),
-            // Perhaps they go, perhaps they stay.
-            (Writing::Cut(_), Err(_)) => {}
-            (Writing::Record { key, name, version, deletes }, Ok(outcome)) => {
+            (WriterCall::Creating, Err(_)) => cx.wake = Some(cx.now + RETRY_BACKOFF),
+            (WriterCall::DeleteRecords(before), Ok(_)) => cx.recorder.tables().deleted(before),
+            // The records may or may not have been deleted.
+            (WriterCall::DeleteRecords(_), Err(_)) => {}
+            (WriterCall::Record { key, name, version, deletes }, Ok(outcome)) => {
                 if let Outcome::Produced { offset, .. } = outcome {
-                    desk.recorder.tables().acked(&name, version, offset.map(|offset| offset.0));
+                    cx.recorder.tables().acked(&name, version, offset.map(|offset| offset.0));
                     self.last = self.last.max(offset);
                 }
-                // Most that are deleted stay so: only then is a tombstone missed.
+                // Most deleted keys are never written again, because only then is a lost tombstone detectable.
                 self.names[key as usize] += u64::from(deletes && self.rng.per_mille(800));
             }
-            // Perhaps it comes later than the next.
-            (Writing::Record { key, .. }, Err(_)) => self.names[key as usize] += 1,
+            // The failed write could still be applied after the next one.
+            (WriterCall::Record { key, .. }, Err(_)) => self.names[key as usize] += 1,
         }
     }
 
@@ -178,87 +180,95 @@ impl Program for Writer {
     }
 
     fn idle(&self) -> bool {
-        self.draining && self.doing.is_idle()
+        self.draining && self.pending.is_idle()
     }
 
     fn waiting_for(&self) -> String {
-        format!("{:?} (writer of a table)", self.doing.first())
+        format!("{:?} (writer of a table)", self.pending.first())
     }
 }
 
 #[derive(Debug)]
-enum Reading {
+enum ReaderCall {
     End,
     Assign,
     Poll,
 }
 
-/// A read of the whole topic.
+/// One read of the whole topic.
 #[derive(Clone, Copy, Debug)]
-struct Read {
-    /// When it began.
+struct Scan {
+    /// When the read started.
     since: u64,
-    /// Where the topic ended when that was last asked. When that is reached, it is asked again, until there is no more: what replaced a record that
-    /// is missing may stand at the very end.
+    /// The most recently listed end offset. On reaching it, the reader lists it again until it stops moving, because
+    /// the record that superseded a compacted one may be at the very end.
     end: Offset,
     position: Option<Offset>,
 }
 
-impl Read {
-    fn is_over(&self) -> bool {
+impl Scan {
+    fn is_complete(&self) -> bool {
         self.position.is_some_and(|position| position >= self.end)
     }
 
-    /// Where the topic starts later meanwhile, it goes on there.
-    fn fails(this: Option<&mut Self>, failure: &Failure) {
+    /// Restarts from the log start offset if the position is out of range.
+    fn on_failure(this: Option<&mut Self>, failure: &Failure) {
         if let (Some(read), Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) = (this, failure) {
             read.position = None;
         }
     }
 
-    /// What is to be asked next, of this read or of a new one.
-    fn next(this: Option<&Self>, max_records: usize) -> (Reading, Operation) {
+    /// Returns the next call of the current read, or the first call of a new one.
+    fn next(this: Option<&Self>, max_records: usize) -> (ReaderCall, Operation) {
         let (topic, partition) = (TOPIC.to_owned(), 0);
         match this {
             Some(Self { position: None, .. }) => {
                 let partitions = vec![Assignment { topic, partition, from: OffsetSpec::Earliest }];
-                (Reading::Assign, Operation::Assign { partitions })
+                (ReaderCall::Assign, Operation::Assign { partitions })
             }
-            Some(read) if !read.is_over() => {
-                (Reading::Poll, Operation::Poll { max_records, max_wait: Duration::from_millis(200) })
+            Some(read) if !read.is_complete() => {
+                (ReaderCall::Poll, Operation::Poll { max_records, max_wait: Duration::from_millis(200) })
             }
-            Some(_) | None => (Reading::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest }),
+            Some(_) | None => (ReaderCall::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest }),
         }
     }
 }
 
-/// Reads the topic from its start to its end.
+/// Repeatedly reads the topic from start to end.
 #[derive(Debug)]
 pub(super) struct Reader {
     spec: TableSpec,
     config: Config,
     rng: Rng,
-    doing: Underway<Reading>,
-    read: Option<Read>,
+    pending: PendingCalls<ReaderCall>,
+    read: Option<Scan>,
     offsets: BTreeSet<Offset>,
     draining: bool,
 }
 
 impl Reader {
     pub(super) fn new(spec: TableSpec, config: Config, rng: Rng) -> Self {
-        Self { spec, config, rng, doing: Underway::default(), read: None, offsets: BTreeSet::new(), draining: false }
+        Self {
+            spec,
+            config,
+            rng,
+            pending: PendingCalls::default(),
+            read: None,
+            offsets: BTreeSet::new(),
+            draining: false,
+        }
     }
 
-    fn met(&mut self, record: &Consumed, reader: u64, desk: &mut WorkloadContext<'_>) {
+    fn record_seen(&mut self, record: &Consumed, reader: u64, cx: &mut WorkloadContext<'_>) {
         assert!(self.offsets.insert(record.offset), "a consumer was given offset {} twice", record.offset);
         let version = record.headers.iter().find(|(name, _)| name == VERSION).and_then(|(_, value)| value.as_deref());
         let version = version.and_then(|value| value.try_into().ok()).map_or(0, u64::from_be_bytes);
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
-        desk.recorder.tables().seen(reader, &key, version, record.offset.0);
+        cx.recorder.tables().seen(reader, &key, version, record.offset.0);
     }
 }
 
-/// The one reader.
+/// The id of the only reader, for the checker.
 const READER: u64 = 0;
 
 impl Program for Reader {
@@ -266,67 +276,67 @@ impl Program for Reader {
         self.config.clone()
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
-        (self.doing, self.read) = (Underway::default(), None);
-        another_life(&self.config, life)
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        (self.pending, self.read) = (PendingCalls::default(), None);
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn pause(&self) -> Option<u64> {
         Some(self.spec.reads)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() || (self.draining && self.read.is_none()) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() || (self.draining && self.read.is_none()) {
             return;
         }
         if self.read.is_none() {
-            desk.recorder.tables().read_begins(READER);
+            cx.recorder.tables().read_begins(READER);
         }
         let max_records = if self.draining { 500 } else { self.spec.takes as usize };
-        let (doing, operation) = Read::next(self.read.as_ref(), max_records);
-        self.doing.begin(doing, operation, desk);
+        let (pending, operation) = Scan::next(self.read.as_ref(), max_records);
+        self.pending.begin(pending, operation, cx);
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let doing = self.doing.end(call);
-        desk.wake = Some(desk.now + 1);
-        match (doing, result) {
-            (Reading::End, Ok(Outcome::Offset { offset, .. })) => {
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let pending = self.pending.end(call);
+        cx.wake = Some(cx.now + 1);
+        match (pending, result) {
+            (ReaderCall::End, Ok(Outcome::Offset { offset, .. })) => {
                 let end = offset.unwrap_or(Offset(0));
                 if self.read.is_none() {
                     self.offsets.clear();
                 }
                 self.read = Some(match self.read {
-                    Some(read) => Read { end, ..read },
-                    None => Read { since: desk.now, end, position: None },
+                    Some(read) => Scan { end, ..read },
+                    None => Scan { since: cx.now, end, position: None },
                 });
-                if let Some(read) = self.read.take_if(|read| read.is_over()) {
-                    let in_time = (desk.now - read.since) / 1_000 < self.spec.tombstones_stay_ms;
-                    desk.recorder.tables().read_ends(READER, in_time);
-                    desk.wake = Some(desk.now + self.rng.between(self.spec.reads / 2, self.spec.reads * 3 / 2));
+                if let Some(read) = self.read.take_if(|read| read.is_complete()) {
+                    let in_time = (cx.now - read.since) / 1_000 < self.spec.tombstones_stay_ms;
+                    cx.recorder.tables().read_ends(READER, in_time);
+                    cx.wake = Some(cx.now + self.rng.between(self.spec.reads / 2, self.spec.reads * 3 / 2));
                 }
             }
-            (Reading::Assign, Ok(Outcome::Assigned { progress })) => {
+            (ReaderCall::Assign, Ok(Outcome::Assigned { progress })) => {
                 if let Some(read) = &mut self.read {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (Reading::Poll, Ok(Outcome::Polled { records, progress })) => {
-                records.iter().for_each(|record| self.met(record, READER, desk));
-                // Now and then it rests, for almost as long as tombstones stay.
-                let rests = self.rng.per_mille(30);
-                let rest = if rests { self.spec.tombstones_stay_ms * self.rng.between(300, 800) } else { 0 };
-                // Others wait for the last read to end.
-                let pause = if self.draining { 1 } else { self.spec.thinks + rest };
-                desk.wake = Some(desk.now + pause);
+            (ReaderCall::Poll, Ok(Outcome::Polled { records, progress })) => {
+                records.iter().for_each(|record| self.record_seen(record, READER, cx));
+                // Sometimes stall for most of `delete.retention.ms`.
+                let stalls = self.rng.per_mille(30);
+                let stall = if stalls { self.spec.tombstones_stay_ms * self.rng.between(300, 800) } else { 0 };
+                // The end of the run waits for the last read, so do not pause.
+                let pause = if self.draining { 1 } else { self.spec.thinks + stall };
+                cx.wake = Some(cx.now + pause);
                 if let Some(read) = &mut self.read {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
             (_, Err(failure)) => {
-                Read::fails(self.read.as_mut(), &failure);
-                desk.wake = Some(desk.now + AGAIN);
+                Scan::on_failure(self.read.as_mut(), &failure);
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
             }
         }
     }
@@ -336,114 +346,116 @@ impl Program for Reader {
     }
 
     fn idle(&self) -> bool {
-        self.draining && self.doing.is_idle() && self.read.is_none()
+        self.draining && self.pending.is_idle() && self.read.is_none()
     }
 
     fn waiting_for(&self) -> String {
-        format!("{:?}, read {:?} (reader of a table)", self.doing.first(), self.read)
+        format!("{:?}, read {:?} (reader of a table)", self.pending.first(), self.read)
     }
 }
 
-/// So many records are written between two reads, each of so many bytes: enough to make any log dirty.
-const SWEEP: u64 = 25;
-const SWEEP_BYTES: usize = 5_000;
-/// Microseconds between two of them.
-const SWEEP_PAUSE: u64 = 20_000;
+/// The number and the size of the records written between two reads. They are enough to exceed any dirty ratio.
+const FILLER_RECORDS: u64 = 25;
+const FILLER_BYTES: usize = 5_000;
+/// The interval between those records, in microseconds.
+const FILLER_PAUSE: u64 = 20_000;
 
 #[derive(Debug)]
-enum Sweeping {
-    /// Where the topic ends at first.
+enum CheckCall {
+    /// Lists the initial end offset.
     End,
     Write,
-    Read(Reading),
+    Scan(ReaderCall),
 }
 
-/// Writes to the topic until of what stood there before there is one record of each key left, and no tombstone.
+/// Writes to the topic until the records that preceded the check are compacted to at most one per key, without
+/// tombstones.
 #[derive(Debug)]
-pub(super) struct Sweeper {
+pub(super) struct CompactionCheck {
     config: Config,
-    doing: Underway<Sweeping>,
-    /// Where the topic ended at first.
-    old: Option<Offset>,
+    pending: PendingCalls<CheckCall>,
+    /// The end offset when the check started.
+    initial_end: Option<Offset>,
     written: u64,
-    read: Option<Read>,
-    /// Of what stood before that, this read met these keys, and at last this record that has to go.
+    read: Option<Scan>,
+    /// The keys that the current read has found below `initial_end`. `uncompacted` is the last record there that
+    /// compaction must still remove.
     keys: BTreeSet<Bytes>,
-    left: Option<Offset>,
+    uncompacted: Option<Offset>,
     done: bool,
 }
 
-impl Sweeper {
+impl CompactionCheck {
     pub(super) fn new(config: Config) -> Self {
-        let (doing, keys) = (Underway::default(), BTreeSet::new());
-        Self { config, doing, old: None, written: 0, read: None, keys, left: None, done: false }
+        let (pending, keys) = (PendingCalls::default(), BTreeSet::new());
+        Self { config, pending, initial_end: None, written: 0, read: None, keys, uncompacted: None, done: false }
     }
 }
 
-impl Program for Sweeper {
+impl Program for CompactionCheck {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() || self.done {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() || self.done {
             return;
         }
-        let (doing, operation) = if self.old.is_none() {
-            (Sweeping::End, Read::next(None, 0).1)
-        } else if self.read.is_none() && self.written < SWEEP {
+        let (pending, operation) = if self.initial_end.is_none() {
+            (CheckCall::End, Scan::next(None, 0).1)
+        } else if self.read.is_none() && self.written < FILLER_RECORDS {
             let key = Some(Bytes::from(format!("sweep-{}", self.written % 2)));
-            let value = Some(Bytes::from(vec![b's'; SWEEP_BYTES]));
-            let record = Record { key, value, headers: Vec::new(), timestamp: Some(desk.clocks.wall) };
-            (Sweeping::Write, Operation::Produce { topic: TOPIC.to_owned(), partition: Some(0), record })
+            let value = Some(Bytes::from(vec![b's'; FILLER_BYTES]));
+            let record = Record { key, value, headers: Vec::new(), timestamp: Some(cx.clocks.wall) };
+            (CheckCall::Write, Operation::Produce { topic: TOPIC.to_owned(), partition: Some(0), record })
         } else {
-            let (reading, operation) = Read::next(self.read.as_ref(), 500);
-            (Sweeping::Read(reading), operation)
+            let (reading, operation) = Scan::next(self.read.as_ref(), 500);
+            (CheckCall::Scan(reading), operation)
         };
-        self.doing.begin(doing, operation, desk);
+        self.pending.begin(pending, operation, cx);
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        desk.wake = Some(desk.now + 1);
-        match (self.doing.end(call), result) {
-            (Sweeping::End, Ok(Outcome::Offset { offset, .. })) => {
-                self.old = Some(offset.unwrap_or(Offset(0)));
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        cx.wake = Some(cx.now + 1);
+        match (self.pending.end(call), result) {
+            (CheckCall::End, Ok(Outcome::Offset { offset, .. })) => {
+                self.initial_end = Some(offset.unwrap_or(Offset(0)));
             }
-            // Its writer never came to it.
+            // The writer never created the topic.
             (_, Err(Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. })) => self.done = true,
-            (Sweeping::Write, Ok(Outcome::Produced { .. })) => {
+            (CheckCall::Write, Ok(Outcome::Produced { .. })) => {
                 self.written += 1;
-                desk.wake = Some(desk.now + SWEEP_PAUSE);
+                cx.wake = Some(cx.now + FILLER_PAUSE);
             }
-            (Sweeping::Read(Reading::End), Ok(Outcome::Offset { offset, .. })) => {
-                // What was written while it was read is no matter.
+            (CheckCall::Scan(ReaderCall::End), Ok(Outcome::Offset { offset, .. })) => {
+                // Records written during the read are irrelevant.
                 if self.read.take().is_some() {
-                    (self.done, self.written) = (self.left.is_none(), 0);
+                    (self.done, self.written) = (self.uncompacted.is_none(), 0);
                 } else {
-                    self.read = Some(Read { since: desk.now, end: offset.unwrap_or(Offset(0)), position: None });
-                    (self.keys, self.left) = (BTreeSet::new(), None);
+                    self.read = Some(Scan { since: cx.now, end: offset.unwrap_or(Offset(0)), position: None });
+                    (self.keys, self.uncompacted) = (BTreeSet::new(), None);
                 }
             }
-            (Sweeping::Read(Reading::Assign), Ok(Outcome::Assigned { progress })) => {
+            (CheckCall::Scan(ReaderCall::Assign), Ok(Outcome::Assigned { progress })) => {
                 if let Some(read) = &mut self.read {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (Sweeping::Read(Reading::Poll), Ok(Outcome::Polled { records, progress })) => {
-                for record in records.into_iter().filter(|record| Some(record.offset) < self.old) {
-                    let again = !self.keys.insert(record.key.unwrap_or_default());
-                    if again || record.value.is_none() {
-                        self.left = Some(record.offset);
+            (CheckCall::Scan(ReaderCall::Poll), Ok(Outcome::Polled { records, progress })) => {
+                for record in records.into_iter().filter(|record| Some(record.offset) < self.initial_end) {
+                    let duplicate = !self.keys.insert(record.key.unwrap_or_default());
+                    if duplicate || record.value.is_none() {
+                        self.uncompacted = Some(record.offset);
                     }
                 }
                 if let Some(read) = &mut self.read {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
             (_, Err(failure)) => {
-                Read::fails(self.read.as_mut(), &failure);
-                desk.wake = Some(desk.now + AGAIN);
+                Scan::on_failure(self.read.as_mut(), &failure);
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
             }
         }
     }
@@ -455,7 +467,7 @@ impl Program for Sweeper {
     }
 
     fn waiting_for(&self) -> String {
-        match self.left {
+        match self.uncompacted {
             Some(offset) => format!("compaction to take the record of the table at offset {offset}"),
             None => "the table to be written and read".to_owned(),
         }

@@ -1,4 +1,4 @@
-//! A client that reads: takes up partitions from the start, polls, seeks now and then, asks for offsets.
+//! A consumer without a group. It assigns itself partitions and polls them, and sometimes seeks or lists offsets.
 
 use std::collections::BTreeMap;
 
@@ -10,59 +10,58 @@ use tidelog_core::time::{Duration, Timestamp};
 use tidelog_properties::history::{self, OpId, Which};
 
 use crate::scenario::ConsumerSpec;
-use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 150_000;
-/// One thought in so many thousand gives up all partitions and takes up others.
-const REASSIGN: u64 = 4;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 150_000;
+/// The share of turns in which the consumer replaces its assignment.
+const REASSIGN_PER_MILLE: u64 = 4;
 
 #[derive(Debug)]
-enum Doing {
+enum Call {
     Assign,
-    Seek { topic: String, partition: i32, told: i64 },
+    Seek { topic: String, partition: i32, offset_hint: i64 },
     Poll(Vec<(String, i32, OpId)>),
     Offsets(OpId),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Consumer {
     spec: ConsumerSpec,
-    /// The longest it waits in a poll, if it is patient: microseconds.
-    patience: Option<u64>,
+    /// The maximum wait of a poll in microseconds, if the consumer uses long timeouts.
+    max_poll_wait: Option<u64>,
     config: Config,
     rng: Rng,
-    doing: Underway<Doing>,
+    pending: PendingCalls<Call>,
     positions: BTreeMap<(String, i32), i64>,
-    known: usize,
-    /// Started again: it goes on from where it was.
+    known_partitions: usize,
+    /// Whether the consumer was restarted and has yet to restore its positions.
     resumes: bool,
     draining: bool,
 }
 
-fn kept(progress: &[Progress]) -> BTreeMap<(String, i32), i64> {
+fn positions_of(progress: &[Progress]) -> BTreeMap<(String, i32), i64> {
     progress.iter().map(|at| ((at.topic.clone(), at.partition), at.position.0)).collect()
 }
 
 impl Consumer {
-    pub(super) fn new(spec: ConsumerSpec, patience: Option<u64>, config: Config, rng: Rng) -> Self {
+    pub(super) fn new(spec: ConsumerSpec, max_poll_wait: Option<u64>, config: Config, rng: Rng) -> Self {
         Self {
             spec,
-            patience,
+            max_poll_wait,
             config,
             rng,
-            doing: Underway::default(),
+            pending: PendingCalls::default(),
             positions: BTreeMap::new(),
-            known: 0,
+            known_partitions: 0,
             resumes: false,
             draining: false,
         }
     }
 
-    fn assign(&mut self, desk: &mut WorkloadContext<'_>) {
-        let all = desk.shared.partitions();
-        self.known = all.len();
+    fn assign(&mut self, cx: &mut WorkloadContext<'_>) {
+        let all = cx.shared.partitions();
+        self.known_partitions = all.len();
         let mut chosen: Vec<(String, i32)> = all.iter().filter(|_| self.rng.per_mille(700)).cloned().collect();
         if chosen.is_empty() {
             chosen.extend(self.rng.pick(&all).cloned());
@@ -73,47 +72,47 @@ impl Consumer {
         let from = if self.rng.per_mille(850) { OffsetSpec::Earliest } else { OffsetSpec::Latest };
         let partitions = chosen.into_iter().map(|(topic, partition)| Assignment { topic, partition, from }).collect();
         self.positions.clear();
-        self.doing.begin(Doing::Assign, Operation::Assign { partitions }, desk);
+        self.pending.begin(Call::Assign, Operation::Assign { partitions }, cx);
     }
 
-    /// Takes up what it read in its life before, where it was.
-    fn resume(&mut self, desk: &mut WorkloadContext<'_>) {
+    /// Restores the assignment and the positions of the previous incarnation.
+    fn resume(&mut self, cx: &mut WorkloadContext<'_>) {
         let positions = std::mem::take(&mut self.positions);
         let from = |at| OffsetSpec::Offset(Offset(at));
         let partitions = positions
             .into_iter()
             .map(|((topic, partition), at)| Assignment { topic, partition, from: from(at) })
             .collect();
-        self.doing.begin(Doing::Assign, Operation::Assign { partitions }, desk);
+        self.pending.begin(Call::Assign, Operation::Assign { partitions }, cx);
     }
 
-    fn poll(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn poll(&mut self, cx: &mut WorkloadContext<'_>) {
         let polls = self
             .positions
             .iter()
             .map(|((topic, partition), from)| {
-                (topic.clone(), *partition, desk.recorder.poll(topic, *partition, *from, false))
+                (topic.clone(), *partition, cx.recorder.poll(topic, *partition, *from, false))
             })
             .collect();
         let max_records = self.rng.between(1, 200) as usize;
-        let max_wait = match self.patience {
+        let max_wait = match self.max_poll_wait {
             Some(longest) => Duration::from_micros(self.rng.between(longest / 10, longest)),
             None => Duration::from_millis(self.rng.between(10, 300)),
         };
-        self.doing.begin(Doing::Poll(polls), Operation::Poll { max_records, max_wait }, desk);
+        self.pending.begin(Call::Poll(polls), Operation::Poll { max_records, max_wait }, cx);
     }
 
-    /// One partition of those it reads, and its position.
+    /// Picks an assigned partition, and returns it with its position.
     fn some_partition(&mut self) -> Option<((String, i32), i64)> {
         let nth = self.rng.below(self.positions.len() as u64) as usize;
-        self.positions.iter().nth(nth).map(|(place, at)| (place.clone(), *at))
+        self.positions.iter().nth(nth).map(|(topic_partition, at)| (topic_partition.clone(), *at))
     }
 
-    fn seek(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn seek(&mut self, cx: &mut WorkloadContext<'_>) {
         let Some(((topic, partition), at)) = self.some_partition() else {
             return;
         };
-        let (told, from) = match self.rng.below(4) {
+        let (offset_hint, from) = match self.rng.below(4) {
             0 => (-1, OffsetSpec::Earliest),
             1 => (-1, OffsetSpec::Latest),
             _ => {
@@ -121,12 +120,12 @@ impl Consumer {
                 (to, OffsetSpec::Offset(Offset(to)))
             }
         };
-        let doing = Doing::Seek { topic: topic.clone(), partition, told };
+        let pending = Call::Seek { topic: topic.clone(), partition, offset_hint };
         let to = Assignment { topic, partition, from };
-        self.doing.begin(doing, Operation::Seek { to }, desk);
+        self.pending.begin(pending, Operation::Seek { to }, cx);
     }
 
-    fn ask(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn list_offsets(&mut self, cx: &mut WorkloadContext<'_>) {
         let Some(((topic, partition), _)) = self.some_partition() else {
             return;
         };
@@ -134,12 +133,12 @@ impl Consumer {
             0 => (Which::Earliest, OffsetSpec::Earliest),
             1 | 2 => (Which::Latest, OffsetSpec::Latest),
             _ => {
-                let time = desk.clocks.wall.0 - self.rng.below(20_000) as i64;
+                let time = cx.clocks.wall.0 - self.rng.below(20_000) as i64;
                 (Which::Time(time), OffsetSpec::Timestamp(Timestamp(time)))
             }
         };
-        let op = desk.recorder.offsets(&topic, partition, which);
-        self.doing.begin(Doing::Offsets(op), Operation::ListOffsets { topic, partition, at }, desk);
+        let op = cx.recorder.offsets(&topic, partition, which);
+        self.pending.begin(Call::Offsets(op), Operation::ListOffsets { topic, partition, at }, cx);
     }
 }
 
@@ -148,90 +147,90 @@ impl Program for Consumer {
         self.config.clone()
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
-        self.doing = Underway::default();
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        self.pending = PendingCalls::default();
         self.resumes = true;
-        another_life(&self.config, life)
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn pause(&self) -> Option<u64> {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() || self.draining {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() || self.draining {
             return;
         }
-        let partitions = desk.shared.partitions().len();
+        let partitions = cx.shared.partitions().len();
         if std::mem::take(&mut self.resumes) && !self.positions.is_empty() {
-            self.resume(desk);
+            self.resume(cx);
         } else if self.positions.is_empty()
-            || (self.known < partitions && self.rng.per_mille(100))
-            || self.rng.per_mille(REASSIGN)
+            || (self.known_partitions < partitions && self.rng.per_mille(100))
+            || self.rng.per_mille(REASSIGN_PER_MILLE)
         {
-            self.assign(desk);
+            self.assign(cx);
         } else if self.rng.per_mille(self.spec.seeks) {
-            self.seek(desk);
+            self.seek(cx);
         } else if self.rng.per_mille(self.spec.asks) {
-            self.ask(desk);
+            self.list_offsets(cx);
         } else {
-            self.poll(desk);
+            self.poll(cx);
         }
-        if self.doing.is_idle() {
-            desk.wake = Some(desk.now + AGAIN);
+        if self.pending.is_idle() {
+            cx.wake = Some(cx.now + RETRY_BACKOFF);
         }
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let doing = self.doing.end(call);
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let pending = self.pending.end(call);
         let mut pause = self.rng.between(1, self.spec.pause);
-        match (doing, result) {
-            (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
-                // What failed left nothing assigned, so only what succeeded is worth writing down.
+        match (pending, result) {
+            (Call::Assign, Ok(Outcome::Assigned { progress })) => {
+                // A failed call assigns nothing, so the history records only successes.
                 for at in &progress {
-                    desk.recorder.assigned(&at.topic, at.partition);
+                    cx.recorder.assigned(&at.topic, at.partition);
                 }
-                self.positions = kept(&progress);
+                self.positions = positions_of(&progress);
             }
-            (Doing::Seek { topic, partition, told }, Ok(Outcome::Assigned { progress })) => {
-                desk.recorder.sought(&topic, partition, told);
-                self.positions = kept(&progress);
+            (Call::Seek { topic, partition, offset_hint }, Ok(Outcome::Assigned { progress })) => {
+                cx.recorder.seeked(&topic, partition, offset_hint);
+                self.positions = positions_of(&progress);
             }
-            (Doing::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
-                self.positions = kept(&progress);
+            (Call::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
+                self.positions = positions_of(&progress);
                 for (topic, partition, op) in polls {
                     let next = self.positions.get(&(topic.clone(), partition)).copied();
                     let Some(next) = next else {
                         panic!("a poll of {topic}-{partition} gave no progress there");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
-                    desk.recorder.polled(op, here, next);
+                    cx.recorder.polled(op, here, next);
                 }
             }
-            (Doing::Offsets(op), Ok(Outcome::Offset { offset, timestamp, .. })) => {
+            (Call::Offsets(op), Ok(Outcome::Offset { offset, timestamp, .. })) => {
                 let outcome = history::Outcome::Offsets {
                     offset: offset.map(|offset| offset.0),
                     timestamp: timestamp.map(|timestamp| timestamp.0),
                 };
-                desk.recorder.end(op, outcome);
+                cx.recorder.end(op, outcome);
             }
-            (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
-            (doing, Err(failure)) => {
-                pause = AGAIN;
+            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Err(failure)) => {
+                pause = RETRY_BACKOFF;
                 let out_of_range = matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. });
-                match doing {
-                    Doing::Assign | Doing::Seek { .. } => self.positions.clear(),
-                    Doing::Poll(polls) => {
-                        polls.into_iter().for_each(|(_, _, op)| desk.recorder.fail_poll(op, &failure));
+                match pending {
+                    Call::Assign | Call::Seek { .. } => self.positions.clear(),
+                    Call::Poll(polls) => {
+                        polls.into_iter().for_each(|(_, _, op)| cx.recorder.fail_poll(op, &failure));
                         if out_of_range {
                             self.positions.clear();
                         }
                     }
-                    Doing::Offsets(op) => desk.recorder.fail(op, &failure),
+                    Call::Offsets(op) => cx.recorder.fail(op, &failure),
                 }
             }
         }
-        desk.wake = Some(desk.now + pause);
+        cx.wake = Some(cx.now + pause);
     }
 
     fn drain(&mut self) {
@@ -239,17 +238,17 @@ impl Program for Consumer {
     }
 
     fn idle(&self) -> bool {
-        self.draining && self.doing.is_idle()
+        self.draining && self.pending.is_idle()
     }
 
     fn waiting_for(&self) -> String {
-        let what = match self.doing.first() {
-            Some(Doing::Assign) => "an assignment",
-            Some(Doing::Seek { .. }) => "a seek",
-            Some(Doing::Poll(_)) => "a poll",
-            Some(Doing::Offsets(_)) => "an offset",
+        let description = match self.pending.first() {
+            Some(Call::Assign) => "an assignment",
+            Some(Call::Seek { .. }) => "a seek",
+            Some(Call::Poll(_)) => "a poll",
+            Some(Call::Offsets(_)) => "an offset",
             None => "nothing",
         };
-        format!("{what} (consumer)")
+        format!("{description} (consumer)")
     }
 }

@@ -1,7 +1,8 @@
-//! A consumer in a group. Whatever polls give it counts as done; where the group stands is what it, or its client by itself, committed.
+//! A member of a consumer group. Every record that a poll returns counts as consumed. Offsets are committed explicitly
+//! or by auto-commit.
 //!
-//! The last one of a group comes after the heal, when all others are gone: it reads on from where they stopped, to the end of every partition.
-//! What nobody did by then was skipped.
+//! After the faults have ended and all other members have left, a final member resumes from the committed offsets and
+//! reads every partition to its end. A record that no member has consumed by then was skipped.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +13,13 @@ use tidelog_core::time::Duration;
 
 use crate::scenario::GroupSpec;
 use crate::workload::incarnations::number;
-use crate::workload::program::{Program, Underway, WorkloadContext, another_life};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
-/// Microseconds until it tries again what failed.
-const AGAIN: u64 = 100_000;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Doing {
+enum Call {
     Subscribe,
     Poll,
     Commit,
@@ -26,40 +27,39 @@ enum Doing {
     End,
 }
 
-/// Who it is in its group.
+/// Identifies a member within the scenario.
 #[derive(Clone, Debug)]
-pub(super) struct Who {
-    /// Which group of the run.
+pub(super) struct MemberSlot {
+    /// The index of the group.
     pub(super) group: u32,
-    /// Which of its members; none is the last one.
+    /// The index of the member, or `None` for the final member.
     pub(super) nth: Option<u32>,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Member {
-    who: Who,
+pub(super) struct GroupMember {
+    slot: MemberSlot,
     spec: GroupSpec,
     topics: Vec<String>,
     config: Config,
     rng: Rng,
-    doing: Underway<Doing>,
+    pending: PendingCalls<Call>,
     subscribed: bool,
     draining: bool,
-    /// Of the last one: where partitions end, and how far it is.
+    /// The end offset of each partition. Only the final member tracks them.
     ends: BTreeMap<(String, i32), i64>,
     progress: Vec<Progress>,
 }
 
-impl Member {
-    pub(super) fn new(who: Who, spec: GroupSpec, topics: Vec<String>, config: Config, rng: Rng) -> Self {
+impl GroupMember {
+    pub(super) fn new(slot: MemberSlot, spec: GroupSpec, topics: Vec<String>, config: Config, rng: Rng) -> Self {
         Self {
-            who,
+            slot,
             spec,
             topics,
             config,
             rng,
-            doing: Underway::default(),
+            pending: PendingCalls::default(),
             subscribed: false,
             draining: false,
             ends: BTreeMap::new(),
@@ -68,7 +68,7 @@ impl Member {
     }
 
     fn subscription(&self) -> Operation {
-        let instance = self.who.nth.filter(|_| self.spec.named).map(|nth| format!("member-{nth}"));
+        let instance = self.slot.nth.filter(|_| self.spec.named).map(|nth| format!("member-{nth}"));
         let session = Duration::from_micros(self.spec.session);
         let group = GroupConfig {
             instance,
@@ -77,118 +77,120 @@ impl Member {
             rebalance: Duration::from_micros(self.spec.rebalance),
             assignors: self.spec.assignors(),
             reset: OffsetSpec::Earliest,
-            ..GroupConfig::new(format!("group-{}", self.who.group))
+            ..GroupConfig::new(format!("group-{}", self.slot.group))
         };
         Operation::Subscribe { topics: self.topics.clone(), group }
     }
 
-    /// A partition whose end the last one does not know.
-    fn unknown_end(&self, desk: &WorkloadContext<'_>) -> Option<(String, i32)> {
-        let lasting = |(topic, _): &(String, i32)| desk.shared.topic(topic).is_some_and(|topic| !topic.recreated);
-        let mut places = desk.shared.partitions().into_iter().filter(lasting);
-        places.find(|place| self.who.nth.is_none() && !self.ends.contains_key(place))
+    /// Returns a partition whose end offset the final member has yet to list.
+    fn unknown_end(&self, cx: &WorkloadContext<'_>) -> Option<(String, i32)> {
+        let lasting = |(topic, _): &(String, i32)| cx.shared.topic(topic).is_some_and(|topic| !topic.recreated);
+        let mut topic_partitions = cx.shared.partitions().into_iter().filter(lasting);
+        topic_partitions.find(|topic_partition| self.slot.nth.is_none() && !self.ends.contains_key(topic_partition))
     }
 
-    /// What the last one has yet to read.
+    /// Returns a partition that the final member has not read to its end.
     fn unread(&self) -> Option<&(String, i32)> {
-        let behind = |(place, end): &(&(String, i32), &i64)| {
-            let at = self.progress.iter().find(|at| (&at.topic, at.partition) == (&place.0, place.1));
+        let behind = |(topic_partition, end): &(&(String, i32), &i64)| {
+            let at =
+                self.progress.iter().find(|at| (&at.topic, at.partition) == (&topic_partition.0, topic_partition.1));
             at.is_none_or(|at| at.position.0 < **end)
         };
-        self.ends.iter().find(behind).map(|(place, _)| place)
+        self.ends.iter().find(behind).map(|(topic_partition, _)| topic_partition)
     }
 }
 
-impl Program for Member {
+impl Program for GroupMember {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
-        (self.doing, self.subscribed) = (Underway::default(), false);
-        another_life(&self.config, life)
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        (self.pending, self.subscribed) = (PendingCalls::default(), false);
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn pause(&self) -> Option<u64> {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() {
             return;
         }
         let max_wait = Duration::from_millis(self.rng.between(10, 300));
-        // The last one reads all that is left, and has so long for it.
-        let max_records = if self.who.nth.is_some() { self.rng.between(1, 200) as usize } else { 1_000 };
-        let (doing, operation) = if let Some((topic, partition)) = self.unknown_end(desk) {
-            (Doing::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest })
+        // The final member must read the whole backlog before a deadline.
+        let max_records = if self.slot.nth.is_some() { self.rng.between(1, 200) as usize } else { 1_000 };
+        let (pending, operation) = if let Some((topic, partition)) = self.unknown_end(cx) {
+            (Call::End, Operation::ListOffsets { topic, partition, at: OffsetSpec::Latest })
         } else if self.draining && !self.subscribed {
             return;
         } else if !self.subscribed {
-            (Doing::Subscribe, self.subscription())
-        } else if self.draining || (self.who.nth.is_some() && self.rng.per_mille(self.spec.leaves)) {
-            (Doing::Leave, Operation::Unsubscribe { for_good: false })
+            (Call::Subscribe, self.subscription())
+        } else if self.draining || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves)) {
+            (Call::Leave, Operation::Unsubscribe { for_good: false })
         } else if self.rng.per_mille(self.spec.commits) {
-            (Doing::Commit, Operation::Commit { at: None })
+            (Call::Commit, Operation::Commit { at: None })
         } else {
-            (Doing::Poll, Operation::Poll { max_records, max_wait })
+            (Call::Poll, Operation::Poll { max_records, max_wait })
         };
-        self.doing.begin(doing, operation, desk);
+        self.pending.begin(pending, operation, cx);
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let doing = self.doing.end(call);
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let pending = self.pending.end(call);
         let mut pause = self.rng.between(1, self.spec.pause);
-        match (doing, result) {
-            (Doing::Subscribe, Ok(Outcome::Subscribed)) => self.subscribed = true,
-            (Doing::Leave, Ok(Outcome::Unsubscribed)) => {
+        match (pending, result) {
+            (Call::Subscribe, Ok(Outcome::Subscribed)) => self.subscribed = true,
+            (Call::Leave, Ok(Outcome::Unsubscribed)) => {
                 self.subscribed = false;
                 pause = self.rng.between(1, self.spec.session);
             }
-            (Doing::Commit, Ok(Outcome::Committed { .. })) => {}
-            (Doing::Poll, Ok(Outcome::Polled { records, progress })) => {
-                desk.recorder.reads(records.len());
+            (Call::Commit, Ok(Outcome::Committed { .. })) => {}
+            (Call::Poll, Ok(Outcome::Polled { records, progress })) => {
+                cx.recorder.reads(records.len());
                 let values = records.iter().filter_map(|record| number(record.value.as_deref()));
-                desk.shared.add_consumed(self.who.group, values);
+                cx.shared.add_consumed(self.slot.group, values);
                 self.progress = progress;
-                if self.who.nth.is_none() {
+                if self.slot.nth.is_none() {
                     self.draining = self.unread().is_none();
                     pause = 1;
                 } else if self.rng.per_mille(self.spec.sleeps) {
                     pause = self.spec.rebalance + self.spec.session;
                 }
             }
-            (Doing::End, Ok(Outcome::Offset { offset, .. })) => {
-                let place = self.unknown_end(desk).expect("it was asked for");
-                self.ends.extend(offset.map(|end| (place, end.0)));
+            (Call::End, Ok(Outcome::Offset { offset, .. })) => {
+                let topic_partition = self.unknown_end(cx).expect("it was asked for");
+                self.ends.extend(offset.map(|end| (topic_partition, end.0)));
                 pause = 1;
             }
-            (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
-            (doing, Err(failure)) => {
-                pause = AGAIN;
+            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Err(failure)) => {
+                pause = RETRY_BACKOFF;
                 let ends = |error| matches!(error, ErrorCode::FencedInstanceId | ErrorCode::InvalidRequest);
-                // Another of its name took its place, or it is in no group since it was told so.
+                // The member was fenced by another with the same instance id, or an earlier error already removed it
+                // from the group.
                 let gone = matches!(&failure, Failure::Definite { error, .. } if ends(*error));
-                self.subscribed &= !(gone || matches!(doing, Doing::Subscribe | Doing::Leave));
+                self.subscribed &= !(gone || matches!(pending, Call::Subscribe | Call::Leave));
             }
         }
-        desk.wake = Some(desk.now + pause);
+        cx.wake = Some(cx.now + pause);
     }
 
     fn drain(&mut self) {
-        self.draining |= self.who.nth.is_some();
+        self.draining |= self.slot.nth.is_some();
     }
 
     fn idle(&self) -> bool {
-        self.draining && self.doing.is_idle() && !self.subscribed
+        self.draining && self.pending.is_idle() && !self.subscribed
     }
 
     fn waiting_for(&self) -> String {
-        let what = match (self.doing.first(), self.unread()) {
+        let description = match (self.pending.first(), self.unread()) {
             (None, None) => "nothing".to_owned(),
             (_, Some((topic, partition))) => format!("the end of {topic}-{partition}"),
-            (Some(doing), None) => format!("the end of {doing:?}"),
+            (Some(pending), None) => format!("the end of {pending:?}"),
         };
-        format!("{what} (member of group-{})", self.who.group)
+        format!("{description} (member of group-{})", self.slot.group)
     }
 }

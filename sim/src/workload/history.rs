@@ -1,4 +1,4 @@
-//! What clients did and saw, written down for the judge of histories.
+//! Records the operations of all clients and their results, for the history checker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::report::digest::Digest;
 use crate::report::finding::Finding;
 use crate::workload::incarnations::{TopicIncarnations, label, number};
 
-/// Writes down operations as they are invoked and end.
+/// Records the invocation and the completion of each operation.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     history: History,
@@ -22,19 +22,19 @@ pub(crate) struct Recorder {
     acked: u64,
     polled: u64,
     incarnations: TopicIncarnations,
-    /// Which life of a topic a consumer read last in a partition.
+    /// The topic incarnation that each consumer last read, by consumer, topic and partition.
     reading: BTreeMap<(u64, String, i32), TopicId>,
-    /// Of compacted topics.
+    /// The checker for compacted topics.
     tables: Tables,
-    /// Of connectors.
+    /// The checker for Connect.
     rows: Rows,
 }
 
-/// The client that acts now.
+/// The client to which operations are currently attributed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Actor(u64);
 
-/// The digest of what consumers must see of a record.
+/// Hashes the parts of a record that consumers must receive unchanged.
 fn digest(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[(String, Option<bytes::Bytes>)], timestamp: i64) -> u64 {
     let mut digest = Digest::default();
     let mut part = |bytes: Option<&[u8]>| match bytes {
@@ -61,13 +61,13 @@ fn hash(key: Option<&[u8]>) -> u64 {
 }
 
 impl Recorder {
-    /// Everything from now on is done by this client at this moment.
+    /// Sets the time and the client of subsequent operations.
     pub(crate) fn at(&mut self, now: u64, process: u64) {
         self.now = now;
         self.process = Actor(process);
     }
 
-    /// A number no other record has.
+    /// Returns a new, unique record value.
     pub(crate) fn value(&mut self) -> u64 {
         self.values += 1;
         self.values
@@ -77,42 +77,42 @@ impl Recorder {
         self.history.invoke(Process(self.process.0), self.now, op)
     }
 
-    /// Names whose topics are deleted and made again.
+    /// Sets the names of the topics that are deleted and recreated.
     pub(crate) fn set_recreated_topics(&mut self, names: BTreeSet<String>) {
         self.incarnations = TopicIncarnations::new(names);
     }
 
-    /// Where records went that were produced by name.
+    /// Returns the tracker of which topic incarnation received each record.
     pub(crate) fn incarnations(&mut self) -> &mut TopicIncarnations {
         &mut self.incarnations
     }
 
-    /// A topic that will not be the only one of its name was made.
-    pub(crate) fn topic_made(&mut self, id: OpId, name: &str, topic: TopicId) {
+    /// Labels the creation of a recreated topic with the id of the new incarnation.
+    pub(crate) fn topic_created(&mut self, id: OpId, name: &str, topic: TopicId) {
         self.history.relabel(id, &label(name, topic));
     }
 
-    /// What is written to compacted topics, and read of them.
+    /// Returns the checker for compacted topics.
     pub(crate) fn tables(&mut self) -> &mut Tables {
         &mut self.tables
     }
 
-    /// What connectors have to carry, and what came of it.
+    /// Returns the checker for Connect.
     pub(crate) fn rows(&mut self) -> &mut Rows {
         &mut self.rows
     }
 
-    /// Any operation but a send or a poll begins.
+    /// Records the invocation of an operation other than a send or a poll.
     pub(crate) fn begin(&mut self, op: Op) -> OpId {
         self.invoke(op)
     }
 
-    /// An operation ends.
+    /// Records the completion of an operation.
     pub(crate) fn end(&mut self, id: OpId, outcome: Outcome) {
         self.history.complete(id, self.now, outcome);
     }
 
-    /// An operation fails.
+    /// Records the failure of an operation.
     pub(crate) fn fail(&mut self, id: OpId, failure: &Failure) {
         self.end(
             id,
@@ -125,23 +125,24 @@ impl Recorder {
         );
     }
 
-    /// A poll of several partitions fails: only those it is about are told why.
+    /// Records the failure of a poll for one of its partitions. An out-of-range error is attributed only to the
+    /// partition that it names.
     pub(crate) fn fail_poll(&mut self, id: OpId, failure: &Failure) {
-        let about = match (self.history.record(id).map(|record| &record.op), failure) {
+        let affected = match (self.history.record(id).map(|record| &record.op), failure) {
             (Some(Op::Poll(poll)), Failure::Definite { error: ErrorCode::OffsetOutOfRange, message }) => {
                 message.contains(&format!("of {}/{} is", poll.topic, poll.partition))
             }
             (_, Failure::Definite { .. } | Failure::Unknown { .. }) => true,
         };
-        if about {
+        if affected {
             self.fail(id, failure);
         } else {
             self.end(id, Outcome::Failed { error: "another partition of the poll failed".to_owned() });
         }
     }
 
-    /// A record is handed to the client.
-    pub(crate) fn send(&mut self, how: &Sending<'_>, record: &Record, value: u64) -> OpId {
+    /// Records that a record was passed to the Kafka client.
+    pub(crate) fn send(&mut self, how: &SendOptions<'_>, record: &Record, value: u64) -> OpId {
         let timestamp = record.timestamp.map_or(0, |timestamp| timestamp.0);
         let id = self.invoke(Op::Send(Send {
             producer: self.process.0,
@@ -155,20 +156,20 @@ impl Recorder {
             digest: digest(record.key.as_deref(), record.value.as_deref(), &record.headers, timestamp),
         }));
         if how.may_repeat {
-            // The client does not tell when it sends a record again: every record of one that may, may come twice.
+            // The client does not report retries, so assume one for every record that may be duplicated.
             self.history.retry(id, self.now);
         }
         id
     }
 
-    /// A record was acknowledged by this partition.
-    pub(crate) fn landed(&mut self, id: OpId, partition: i32) {
+    /// Asserts that a record was acknowledged by the expected partition.
+    pub(crate) fn assert_partition(&mut self, id: OpId, partition: i32) {
         if let Some(Op::Send(send)) = self.history.record(id).map(|record| &record.op) {
             assert_eq!(send.partition, partition, "the client chose the partition that the Java client chooses");
         }
     }
 
-    /// A record was acknowledged.
+    /// Records the acknowledgement of a record.
     pub(crate) fn sent(&mut self, id: OpId, offset: Option<i64>, acks: i16) {
         if acks != 0 {
             self.acked += 1;
@@ -176,38 +177,40 @@ impl Recorder {
         let sent = self.history.record(id).map(|record| &record.op);
         if let Some(Op::Send(Send { topic, value, .. })) = sent
             && self.incarnations.is_recreated(topic)
-            && let Some(life) = self.incarnations.of(*value)
+            && let Some(incarnation) = self.incarnations.of(*value)
         {
-            let label = label(topic, life);
+            let label = label(topic, incarnation);
             self.history.relabel(id, &label);
         }
         self.end(id, Outcome::Sent { offset });
     }
 
-    /// A poll of one partition begins.
+    /// Records the invocation of a poll of one partition.
     pub(crate) fn poll(&mut self, topic: &str, partition: i32, from_offset: i64, is_final: bool) -> OpId {
         let consumer = self.process.0;
         self.invoke(Op::Poll(Poll { consumer, topic: topic.to_owned(), partition, from_offset, is_final }))
     }
 
-    /// A poll of one partition returns.
+    /// Records the result of a poll of one partition.
     ///
-    /// Where a name has had several topics, it is written down as a poll of the one that answered. Empty ones tell nothing there.
+    /// For a recreated topic, the poll is attributed to the incarnation that returned the records. An empty result does
+    /// not identify one, and is ignored.
     pub(crate) fn polled<'a>(&mut self, id: OpId, records: impl Iterator<Item = &'a Consumed>, next: i64) {
         let records: Vec<&Consumed> = records.collect();
-        let asked = self.history.record(id).map(|record| &record.op);
+        let invoked = self.history.record(id).map(|record| &record.op);
         let mut id = id;
-        if let Some(Op::Poll(poll)) = asked
+        if let Some(Op::Poll(poll)) = invoked
             && self.incarnations.is_recreated(&poll.topic)
         {
             let mut poll = poll.clone();
-            let Some(life) = records.first().map(|record| record.topic_id).filter(|id| *id != TopicId::ZERO) else {
+            let Some(incarnation) = records.first().map(|record| record.topic_id).filter(|id| *id != TopicId::ZERO)
+            else {
                 return;
             };
-            assert!(records.iter().all(|record| record.topic_id == life), "a fetch is answered by one topic");
-            let place = (poll.consumer, poll.topic.clone(), poll.partition);
-            poll.topic = label(&poll.topic, life);
-            if self.reading.insert(place, life) != Some(life) {
+            assert!(records.iter().all(|record| record.topic_id == incarnation), "a fetch is answered by one topic");
+            let key = (poll.consumer, poll.topic.clone(), poll.partition);
+            poll.topic = label(&poll.topic, incarnation);
+            if self.reading.insert(key, incarnation) != Some(incarnation) {
                 let (consumer, topic, partition) = (poll.consumer, poll.topic.clone(), poll.partition);
                 let assign = self.invoke(Op::Assign { consumer, topic, partition });
                 self.end(assign, Outcome::Done);
@@ -227,7 +230,7 @@ impl Recorder {
         self.end(id, Outcome::Polled { records, next });
     }
 
-    /// A consumer has taken up a partition.
+    /// Records that the consumer was assigned a partition.
     pub(crate) fn assigned(&mut self, topic: &str, partition: i32) {
         let consumer = self.process.0;
         self.reading.remove(&(consumer, topic.to_owned(), partition));
@@ -235,56 +238,55 @@ impl Recorder {
         self.end(id, Outcome::Done);
     }
 
-    /// A consumer has moved; `offset` is negative if the broker said where to.
-    pub(crate) fn sought(&mut self, topic: &str, partition: i32, offset: i64) {
+    /// Records a seek. `offset` is negative if the broker resolved the position.
+    pub(crate) fn seeked(&mut self, topic: &str, partition: i32, offset: i64) {
         let consumer = self.process.0;
         self.reading.remove(&(consumer, topic.to_owned(), partition));
         let id = self.invoke(Op::Seek { consumer, topic: topic.to_owned(), partition, offset });
         self.end(id, Outcome::Done);
     }
 
-    /// A client asks for an offset.
+    /// Records the invocation of a ListOffsets call.
     pub(crate) fn offsets(&mut self, topic: &str, partition: i32, which: Which) -> OpId {
         self.invoke(Op::Offsets { topic: topic.to_owned(), partition, which })
     }
 
-    /// What is wrong with what clients saw.
+    /// Checks the history, the compacted topics and the Connect output, and returns all violations.
     pub(crate) fn check(&self) -> Vec<Finding> {
-        let of_clients = tidelog_properties::check_history(&self.history).into_iter();
-        let violations = of_clients.chain(self.tables.violations()).chain(self.rows.violations());
+        let from_history = tidelog_properties::check_history(&self.history).into_iter();
+        let violations = from_history.chain(self.tables.violations()).chain(self.rows.violations());
         violations.map(Finding::from).collect()
     }
 
-    /// The history itself.
     pub(crate) fn history(&self) -> &History {
         &self.history
     }
 
-    /// Records acknowledged so far.
+    /// Returns the number of records acknowledged so far.
     pub(crate) fn acked(&self) -> u64 {
         self.acked
     }
 
-    /// A member of a group reads so many records.
+    /// Counts records that a group member has read.
     pub(crate) fn reads(&mut self, records: usize) {
         self.polled += records as u64;
     }
 
-    /// Records read so far.
+    /// Returns the number of records read so far.
     pub(crate) fn records_polled(&self) -> u64 {
         self.polled
     }
 }
 
-/// How a record is sent.
+/// The parameters of a send.
 #[derive(Debug)]
-pub(crate) struct Sending<'a> {
+pub(crate) struct SendOptions<'a> {
     pub(crate) idempotent: bool,
     pub(crate) acks: i16,
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
-    /// Whether the key chose the partition.
+    /// Whether the key selects the partition.
     pub(crate) by_key: bool,
-    /// Whether the client may send it again without the broker knowing that it is the same.
+    /// Whether the client may retry the record in a way that the broker cannot deduplicate.
     pub(crate) may_repeat: bool,
 }

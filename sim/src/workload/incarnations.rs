@@ -1,9 +1,9 @@
-//! Into which life of a topic a record went: a topic that is deleted and made again has another life, with another id.
+//! Determines which incarnation of a recreated topic received each record. Each incarnation has its own topic id.
 //!
-//! Clients produce by name, and a broker that is behind may still take records into a topic that was deleted and made again
-//! elsewhere. The acknowledgement does not say which it was, but the simulator sees the metadata image of the broker: if that had
-//! the same topic under the name when the request came and when it was answered, that topic took the record, for an image never
-//! goes back within a life of a broker, and ids are never given twice.
+//! Clients produce by name, and a broker with stale metadata may still append to an incarnation that has been deleted.
+//! The acknowledgement does not identify the incarnation, but the simulator can inspect the broker's metadata image. If
+//! the name maps to the same id at the request and at the response, that incarnation received the record: an image
+//! never goes back while a broker runs, and topic ids are never reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,29 +12,28 @@ use tidelog_core::id::{ConnId, RequestId, TopicId};
 use tidelog_core::kafka::batch::{Batch, Check, views};
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, ResponseBody};
 
-/// The number in a value, if the value is one of ours.
+/// Returns the unique number at the start of a record value, if it has one.
 pub(crate) fn number(value: Option<&[u8]>) -> Option<u64> {
     let head = value?.first_chunk::<8>()?;
     Some(u64::from_be_bytes(*head))
 }
 
-/// One partition of a produce request under way.
+/// One partition of a Produce request in flight.
 #[derive(Debug)]
-struct Part {
+struct PendingPartition {
     topic: String,
     partition: i32,
     id: TopicId,
     values: Vec<u64>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct TopicIncarnations {
-    /// Names that had, or will have, more than one topic.
+    /// The names of the topics that are deleted and recreated.
     recreated: BTreeSet<String>,
-    open: BTreeMap<(u32, ConnId, RequestId), Vec<Part>>,
-    /// Which topics acknowledged a value.
-    took: BTreeMap<u64, BTreeSet<TopicId>>,
+    open: BTreeMap<(u32, ConnId, RequestId), Vec<PendingPartition>>,
+    /// The incarnations that acknowledged each record value.
+    acknowledged_by: BTreeMap<u64, BTreeSet<TopicId>>,
 }
 
 fn values(batch: &Batch) -> Vec<u64> {
@@ -47,8 +46,15 @@ impl TopicIncarnations {
         Self { recreated, ..Self::default() }
     }
 
-    /// A request is about to be taken by a broker.
-    pub(crate) fn on_request(&mut self, place: u32, broker: &Broker, conn: ConnId, id: RequestId, request: &Request) {
+    /// Must be called just before a broker handles a request.
+    pub(crate) fn on_request(
+        &mut self,
+        broker_index: u32,
+        broker: &Broker,
+        conn: ConnId,
+        id: RequestId,
+        request: &Request,
+    ) {
         let RequestBody::Produce(produce) = &request.body else {
             return;
         };
@@ -62,19 +68,19 @@ impl TopicIncarnations {
                 }
                 if let Some((id, _)) = broker.inspect().topic(&topic.name) {
                     let (topic, partition) = (topic.name.clone(), partition.index);
-                    parts.push(Part { topic, partition, id, values: values(batch) });
+                    parts.push(PendingPartition { topic, partition, id, values: values(batch) });
                 }
             }
         }
         if !parts.is_empty() {
-            self.open.insert((place, conn, id), parts);
+            self.open.insert((broker_index, conn, id), parts);
         }
     }
 
-    /// A broker has answered.
+    /// Must be called when a broker sends a response.
     pub(crate) fn on_response(
         &mut self,
-        place: u32,
+        broker_index: u32,
         broker: &Broker,
         conn: ConnId,
         id: RequestId,
@@ -83,37 +89,37 @@ impl TopicIncarnations {
         let ResponseBody::Produce(response) = body else {
             return;
         };
-        for part in self.open.remove(&(place, conn, id)).unwrap_or_default() {
+        for part in self.open.remove(&(broker_index, conn, id)).unwrap_or_default() {
             let of_topic = response.responses.iter().filter(|topic| topic.name == part.topic);
             let mut of_partition = of_topic.flat_map(|topic| &topic.partition_responses);
-            let good = of_partition
-                .any(|answer| answer.index == part.partition && answer.error_code == ErrorCode::None.code());
-            if good && broker.inspect().topic(&part.topic).is_some_and(|(now, _)| now == part.id) {
+            let succeeded = of_partition
+                .any(|result| result.index == part.partition && result.error_code == ErrorCode::None.code());
+            if succeeded && broker.inspect().topic(&part.topic).is_some_and(|(now, _)| now == part.id) {
                 part.values.iter().for_each(|value| {
-                    self.took.entry(*value).or_default().insert(part.id);
+                    self.acknowledged_by.entry(*value).or_default().insert(part.id);
                 });
             }
         }
     }
 
-    /// The process at this place is gone, and what it was asked with it.
-    pub(crate) fn on_broker_exit(&mut self, place: u32) {
-        self.open.retain(|(at, ..), _| *at != place);
+    /// Discards the pending requests of a broker whose process has exited.
+    pub(crate) fn on_broker_exit(&mut self, broker_index: u32) {
+        self.open.retain(|(at, ..), _| *at != broker_index);
     }
 
-    /// Whether a name may have several topics over time.
+    /// Whether the topic with this name is deleted and recreated.
     pub(crate) fn is_recreated(&self, name: &str) -> bool {
         self.recreated.contains(name)
     }
 
-    /// The topic that took a value, if it can only have been that one.
+    /// Returns the incarnation that acknowledged a value, if exactly one did.
     pub(crate) fn of(&self, value: u64) -> Option<TopicId> {
-        let ids = self.took.get(&value)?;
+        let ids = self.acknowledged_by.get(&value)?;
         if ids.len() == 1 { ids.first().copied() } else { None }
     }
 }
 
-/// What histories call a life of a topic.
+/// Returns the name under which histories record a topic incarnation.
 pub(crate) fn label(name: &str, id: TopicId) -> String {
     format!("{name}#{id}")
 }

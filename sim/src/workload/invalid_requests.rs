@@ -1,36 +1,34 @@
-//! After the heal: makes every mistake for which Kafka has an error, one after the other, and asks any broker.
+//! A liveness check that sends a fixed list of invalid requests, one at a time, each to a random broker.
 //!
-//! It goes on whatever it is told: [`tidelog_properties::fields::invalid_requests`] judges the answers.
+//! The workload ignores the responses. [`tidelog_properties::fields::invalid_requests`] checks their error codes.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::SUPPORTED;
 use tidelog_core::rng::Rng;
 use tidelog_properties::fields::invalid_requests;
 
-use super::raw_connections::Lines;
+use super::raw_connections::RawConnections;
 use crate::workload::program::{Program, WorkloadContext};
 
-/// Microseconds until it asks another broker, if one is not there.
-const AGAIN: u64 = 100_000;
+/// The delay before trying another broker after a connection failure, in microseconds.
+const RETRY_BACKOFF: u64 = 100_000;
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Novice {
+pub(super) struct InvalidRequests {
     brokers: u32,
     config: Config,
     rng: Rng,
-    lines: Lines<()>,
-    /// How many mistakes were answered.
-    made: usize,
+    connections: RawConnections<()>,
+    completed_requests: usize,
 }
 
-impl Novice {
+impl InvalidRequests {
     pub(super) fn new(brokers: u32, config: Config, rng: Rng) -> Self {
-        Self { brokers, config, rng, lines: Lines::new(), made: 0 }
+        Self { brokers, config, rng, connections: RawConnections::new(), completed_requests: 0 }
     }
 }
 
-impl Program for Novice {
+impl Program for InvalidRequests {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -39,34 +37,38 @@ impl Program for Novice {
         true
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let Some(mistake) = invalid_requests::all().nth(self.made).filter(|_| !self.lines.wait()) else { return };
-        let served = SUPPORTED.iter().find(|(api, ..)| *api == mistake.api_key());
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        let Some(request) =
+            invalid_requests::all().nth(self.completed_requests).filter(|_| !self.connections.has_pending())
+        else {
+            return;
+        };
+        let served = SUPPORTED.iter().find(|(api, ..)| *api == request.api_key());
         let newest = served.map(|(.., newest)| *newest).expect("it asks for what is served");
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-        let conn = self.lines.to(node, &mut desk.net_effects);
-        self.lines.send(conn, newest, mistake, (), &mut desk.net_effects);
+        let conn = self.connections.get_or_open(node, &mut cx.net_effects);
+        self.connections.send(conn, newest, request, (), &mut cx.net_effects);
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        let answers = self.lines.heard(input, &mut desk.net_effects).len();
-        self.made += answers;
-        if !self.lines.wait() {
-            desk.wake = Some(desk.now + if answers > 0 { 1 } else { AGAIN });
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        let responses = self.connections.handle(input, &mut cx.net_effects).len();
+        self.completed_requests += responses;
+        if !self.connections.has_pending() {
+            cx.wake = Some(cx.now + if responses > 0 { 1 } else { RETRY_BACKOFF });
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        self.made == invalid_requests::all().len()
+        self.completed_requests == invalid_requests::all().len()
     }
 
     fn waiting_for(&self) -> String {
-        format!("the answer to its mistake {} of {}", self.made + 1, invalid_requests::all().len())
+        format!("the answer to its mistake {} of {}", self.completed_requests + 1, invalid_requests::all().len())
     }
 }

@@ -1,5 +1,5 @@
-//! After the heal: a consumer that has read everything and waits for more, in fetches that wait for long. What it is given, and when,
-//! it posts on the board.
+//! The consumer of the long-poll liveness check. It waits at the end of every partition in long fetches, and notes in
+//! the shared state when it receives each record.
 
 use std::collections::BTreeMap;
 
@@ -8,94 +8,93 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::OpId;
 
-use crate::workload::program::{Program, Underway, WorkloadContext};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext};
 
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 100_000;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 100_000;
 
 #[derive(Debug)]
-enum Doing {
+enum Call {
     Assign,
     Poll(Vec<(String, i32, OpId)>),
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Listener {
+pub(super) struct LongPollConsumer {
     config: Config,
     wait: u64,
-    doing: Underway<Doing>,
+    pending: PendingCalls<Call>,
     positions: BTreeMap<(String, i32), i64>,
     from: OffsetSpec,
 }
 
-impl Listener {
+impl LongPollConsumer {
     pub(super) fn new(config: Config, wait: u64) -> Self {
-        Self { config, wait, doing: Underway::default(), positions: BTreeMap::new(), from: OffsetSpec::Latest }
+        Self { config, wait, pending: PendingCalls::default(), positions: BTreeMap::new(), from: OffsetSpec::Latest }
     }
 }
 
-impl Program for Listener {
+impl Program for LongPollConsumer {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.doing.is_idle() {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.pending.is_idle() {
             return;
         }
         if self.positions.is_empty() {
             let from = self.from;
-            let all = desk.shared.partitions().into_iter();
+            let all = cx.shared.partitions().into_iter();
             let partitions = all.map(|(topic, partition)| Assignment { topic, partition, from }).collect();
-            self.doing.begin(Doing::Assign, Operation::Assign { partitions }, desk);
+            self.pending.begin(Call::Assign, Operation::Assign { partitions }, cx);
             return;
         }
         let polls = self.positions.iter().map(|((topic, partition), from)| {
-            (topic.clone(), *partition, desk.recorder.poll(topic, *partition, *from, false))
+            (topic.clone(), *partition, cx.recorder.poll(topic, *partition, *from, false))
         });
-        let (polls, max_wait) = (Doing::Poll(polls.collect()), Duration::from_micros(self.wait));
-        self.doing.begin(polls, Operation::Poll { max_records: 500, max_wait }, desk);
+        let (polls, max_wait) = (Call::Poll(polls.collect()), Duration::from_micros(self.wait));
+        self.pending.begin(polls, Operation::Poll { max_records: 500, max_wait }, cx);
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let doing = self.doing.end(call);
-        desk.wake = Some(desk.now + 1);
-        match (doing, result) {
-            (Doing::Assign, Ok(Outcome::Assigned { progress })) => {
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let pending = self.pending.end(call);
+        cx.wake = Some(cx.now + 1);
+        match (pending, result) {
+            (Call::Assign, Ok(Outcome::Assigned { progress })) => {
                 for at in &progress {
-                    desk.recorder.assigned(&at.topic, at.partition);
+                    cx.recorder.assigned(&at.topic, at.partition);
                     if self.from == OffsetSpec::Earliest {
-                        desk.shared.set_log_start(&at.topic, at.partition, at.position.0);
+                        cx.shared.set_log_start(&at.topic, at.partition, at.position.0);
                     }
                 }
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
             }
-            (Doing::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
+            (Call::Poll(polls), Ok(Outcome::Polled { records, progress })) => {
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
                 for (topic, partition, op) in polls {
                     let Some(next) = self.positions.get(&(topic.clone(), partition)).copied() else {
                         panic!("a poll of {topic}-{partition} gave no progress there");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
-                    desk.recorder.polled(op, here, next);
+                    cx.recorder.polled(op, here, next);
                 }
                 for record in records {
-                    desk.shared.received((record.topic, record.partition, record.offset.0), desk.now);
+                    cx.shared.received((record.topic, record.partition, record.offset.0), cx.now);
                 }
             }
-            (doing, Ok(other)) => panic!("{doing:?} gave {other:?}"),
-            (doing, Err(failure)) => {
-                desk.wake = Some(desk.now + AGAIN);
+            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Err(failure)) => {
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
                 if matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) {
-                    // What it waited for is over already.
+                    // The records at its position have been deleted.
                     self.positions.clear();
                     self.from = OffsetSpec::Earliest;
                 }
-                match doing {
-                    Doing::Assign => {}
-                    Doing::Poll(polls) => {
-                        polls.into_iter().for_each(|(_, _, op)| desk.recorder.fail_poll(op, &failure));
+                match pending {
+                    Call::Assign => {}
+                    Call::Poll(polls) => {
+                        polls.into_iter().for_each(|(_, _, op)| cx.recorder.fail_poll(op, &failure));
                     }
                 }
             }
@@ -105,12 +104,12 @@ impl Program for Listener {
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        // It listens for as long as the act lasts.
+        // It polls until the check ends, and never delays the run.
         true
     }
 
     fn ready(&self) -> bool {
-        matches!(self.doing.first(), Some(Doing::Poll(_)))
+        matches!(self.pending.first(), Some(Call::Poll(_)))
     }
 
     fn waiting_for(&self) -> String {

@@ -1,73 +1,72 @@
-//! Consumers that no library would be: in a group of their own they join and are gone before they know their id, never ask what they are to
-//! do, share a name with others, go on as members of generations that are over, and ask brokers that coordinate no longer.
+//! Consumer group members that misuse the protocol in ways that no client library does.
 //!
-//! They do not care what comes of it: [`tidelog_properties::ConsumerGroups`] judges what they are told.
+//! In a group of their own, they disconnect before they receive a member id, skip SyncGroup, share instance ids, keep
+//! using old generations, and send requests to former coordinators. The workload checks nothing itself:
+//! [`tidelog_properties::ConsumerGroups`] checks the responses.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::raw_connections::Lines;
+use super::raw_connections::RawConnections;
 use super::raw_member::{
-    COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions,
+    COMMIT_VERSION, FETCH_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
 };
 use crate::scenario::GroupSpec;
 use crate::workload::program::{Program, WorkloadContext};
 
 const FIND_VERSION: i16 = 6;
-/// So many share each name.
-const NAMES: u64 = 2;
+/// The number of instance ids that the static members share.
+const INSTANCE_IDS: u64 = 2;
 
-/// What a request was about.
+/// The purpose of a request.
 #[derive(Debug)]
-enum About {
+enum Purpose {
     Coordinator,
-    Positions,
-    /// It was sent by the consumer with this number.
-    Consumer(u64),
+    Offsets,
+    /// A request of the member with this number.
+    Member(u64),
 }
 
-/// One of them.
 #[derive(Debug)]
-struct Stray {
+struct Member {
     number: u64,
-    consumer: Consumer,
+    consumer: RawMember,
     conn: Option<u64>,
-    waits: bool,
+    request_pending: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Strays {
+pub(super) struct MisbehavingMembers {
     spec: GroupSpec,
     group: String,
     brokers: u32,
     config: Config,
     rng: Rng,
-    lines: Lines<About>,
+    connections: RawConnections<Purpose>,
     coordinator: Option<i32>,
-    strays: Vec<Stray>,
-    /// How many there were.
-    last: u64,
-    /// What was committed last: no offset is committed twice.
+    members: Vec<Member>,
+    /// The number of the most recently added member.
+    last_number: u64,
+    /// The last offset committed. Each commit uses a new offset.
     offset: i64,
     draining: bool,
 }
 
-impl Strays {
+impl MisbehavingMembers {
     pub(super) fn new(spec: GroupSpec, group: u32, brokers: u32, config: Config, rng: Rng) -> Self {
         let group = format!("strays-{group}");
-        let (lines, strays) = (Lines::new(), Vec::new());
+        let (connections, members) = (RawConnections::new(), Vec::new());
         Self {
             spec,
             group,
             brokers,
             config,
             rng,
-            lines,
+            connections,
             coordinator: None,
-            strays,
-            last: 0,
+            members,
+            last_number: 0,
             offset: 0,
             draining: false,
         }
@@ -77,38 +76,38 @@ impl Strays {
         self.rng.between(1, u64::from(self.brokers)) as i32
     }
 
-    fn recruit(&mut self) {
-        while self.strays.len() < self.spec.strays as usize {
-            self.last += 1;
+    fn add_members(&mut self) {
+        while self.members.len() < self.spec.strays as usize {
+            self.last_number += 1;
             let millis = |micros: u64| (micros / 1_000) as i32;
             let (session, rebalance) = (millis(self.spec.session), millis(self.spec.rebalance));
-            let mut consumer = Consumer::new(self.group.clone(), session, rebalance);
-            consumer.instance = self.rng.per_mille(400).then(|| format!("name-{}", self.rng.below(NAMES)));
-            self.strays.push(Stray { number: self.last, consumer, conn: None, waits: false });
+            let mut consumer = RawMember::new(self.group.clone(), session, rebalance);
+            consumer.instance = self.rng.per_mille(400).then(|| format!("name-{}", self.rng.below(INSTANCE_IDS)));
+            self.members.push(Member { number: self.last_number, consumer, conn: None, request_pending: false });
         }
     }
 
-    /// One of them does something, whether it makes sense or not.
-    fn act(&mut self, coordinator: i32, desk: &mut WorkloadContext<'_>) {
-        let at = self.rng.below(self.strays.len() as u64) as usize;
+    /// Lets a random member send a request, whether or not it is valid in the member's state.
+    fn send_random_request(&mut self, coordinator: i32, cx: &mut WorkloadContext<'_>) {
+        let at = self.rng.below(self.members.len() as u64) as usize;
         let chance = self.rng.below(1_000);
-        let places = desk.shared.partitions();
-        let Some(place) = self.rng.pick(&places).cloned() else { return };
-        let Stray { number, consumer, conn, waits } = &mut self.strays[at];
-        if *waits {
-            // Whoever waits may give up, and nobody hears of it.
+        let topic_partitions = cx.shared.partitions();
+        let Some(topic_partition) = self.rng.pick(&topic_partitions).cloned() else { return };
+        let Member { number, consumer, conn, request_pending } = &mut self.members[at];
+        if *request_pending {
+            // A member may disconnect while its request is pending, without leaving the group.
             if chance < 50 {
-                conn.take().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
-                self.strays.swap_remove(at);
+                conn.take().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
+                self.members.swap_remove(at);
             }
             return;
         }
         let (version, body) = match chance {
             0..30 => {
-                self.strays.swap_remove(at);
+                self.members.swap_remove(at);
                 return;
             }
-            // Older versions know no names, and take in whoever was not told its id.
+            // Older versions have no instance ids, and admit a member without first assigning it an id.
             _ if consumer.generation < 0 && consumer.id.is_empty() => {
                 let oldest = if consumer.instance.is_some() { 5 } else { 1 };
                 (self.rng.between(oldest, JOIN_VERSION as u64) as i16, consumer.join())
@@ -120,40 +119,40 @@ impl Strays {
             400..430 => (5, consumer.leave()),
             _ => {
                 self.offset += 1;
-                // As one does that has not read yet that another generation began.
+                // Sometimes commit with the previous generation, like a member that has missed a rebalance.
                 let behind = i32::from(chance > 900 && consumer.generation > 1);
                 let generation = consumer.generation - behind;
-                (COMMIT_VERSION, Consumer { generation, ..consumer.clone() }.commit(place, self.offset))
+                (COMMIT_VERSION, RawMember { generation, ..consumer.clone() }.commit(topic_partition, self.offset))
             }
         };
-        let known = conn.filter(|conn| self.lines.all().contains(conn));
-        let line = known.unwrap_or_else(|| self.lines.open(coordinator, &mut desk.net_effects));
-        (*conn, *waits) = (Some(line), true);
-        self.lines.send(line, version, &body, About::Consumer(*number), &mut desk.net_effects);
+        let known = conn.filter(|conn| self.connections.all().contains(conn));
+        let conn_id = known.unwrap_or_else(|| self.connections.open(coordinator, &mut cx.net_effects));
+        (*conn, *request_pending) = (Some(conn_id), true);
+        self.connections.send(conn_id, version, &body, Purpose::Member(*number), &mut cx.net_effects);
     }
 
-    fn learn(&mut self, number: u64, answer: &ResponseBody) {
-        let Some(stray) = self.strays.iter_mut().find(|stray| stray.number == number) else { return };
-        stray.waits = false;
-        let stubborn = self.rng.per_mille(600);
-        match stray.consumer.heard(answer) {
+    fn handle_member_response(&mut self, number: u64, response: &ResponseBody) {
+        let Some(member) = self.members.iter_mut().find(|member| member.number == number) else { return };
+        member.request_pending = false;
+        let ignores_error = self.rng.per_mille(600);
+        match member.consumer.handle_response(response) {
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
                 self.coordinator = None;
-                stray.conn = None;
+                member.conn = None;
             }
-            // It goes on as if nothing had happened, or begins anew.
-            ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId if !stubborn => {
-                (stray.consumer.id, stray.consumer.generation) = (String::new(), -1);
+            // The member either ignores the error or rejoins.
+            ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId if !ignores_error => {
+                (member.consumer.id, member.consumer.generation) = (String::new(), -1);
             }
-            ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress if !stubborn => {
-                stray.consumer.generation = -1
+            ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress if !ignores_error => {
+                member.consumer.generation = -1
             }
             _ => {}
         }
     }
 }
 
-impl Program for Strays {
+impl Program for MisbehavingMembers {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -162,9 +161,9 @@ impl Program for Strays {
         true
     }
 
-    fn restarted(&mut self, _life: u64) -> Config {
-        self.lines.forget();
-        self.strays.clear();
+    fn restarted(&mut self, _incarnation: u64) -> Config {
+        self.connections.reset();
+        self.members.clear();
         self.config.clone()
     }
 
@@ -172,54 +171,56 @@ impl Program for Strays {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.draining {
             return;
         }
-        self.recruit();
+        self.add_members();
         if self.coordinator.is_none() || self.rng.per_mille(20) {
             let node = self.any_broker();
-            let conn = self.lines.to(node, &mut desk.net_effects);
-            self.lines.send(
+            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
+            self.connections.send(
                 conn,
                 FIND_VERSION,
                 &find_coordinator(&self.group),
-                About::Coordinator,
-                &mut desk.net_effects,
+                Purpose::Coordinator,
+                &mut cx.net_effects,
             );
         }
         if self.rng.per_mille(200) {
-            // Whoever coordinated once may still think so.
+            // A former coordinator may not know yet that it was replaced.
             let node = self.any_broker();
-            let body = positions(&self.group);
-            let conn = self.lines.to(node, &mut desk.net_effects);
-            self.lines.send(conn, FETCH_VERSION, &body, About::Positions, &mut desk.net_effects);
+            let body = offset_fetch(&self.group);
+            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
+            self.connections.send(conn, FETCH_VERSION, &body, Purpose::Offsets, &mut cx.net_effects);
         }
         if let Some(coordinator) = self.coordinator {
-            self.act(coordinator, desk);
+            self.send_random_request(coordinator, cx);
         }
-        desk.wake = Some(desk.now + self.rng.between(1, self.spec.pause));
+        cx.wake = Some(cx.now + self.rng.between(1, self.spec.pause));
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         let gone = match &input {
             Input::Disconnected { conn } => Some(*conn),
             _ => None,
         };
-        for stray in self.strays.iter_mut().filter(|stray| gone.is_some() && stray.conn == gone) {
-            (stray.conn, stray.waits) = (None, false);
+        for member in self.members.iter_mut().filter(|member| gone.is_some() && member.conn == gone) {
+            (member.conn, member.request_pending) = (None, false);
         }
-        for (about, body) in self.lines.heard(input, &mut desk.net_effects) {
-            match (about, body) {
-                (About::Coordinator, ResponseBody::FindCoordinator(told)) => self.coordinator = coordinator(&told),
-                (About::Consumer(number), told) => self.learn(number, &told),
-                (About::Positions, _) => {}
-                (about, told) => panic!("{about:?} is answered with {told:?}"),
+        for (purpose, body) in self.connections.handle(input, &mut cx.net_effects) {
+            match (purpose, body) {
+                (Purpose::Coordinator, ResponseBody::FindCoordinator(response)) => {
+                    self.coordinator = coordinator(&response)
+                }
+                (Purpose::Member(number), response) => self.handle_member_response(number, &response),
+                (Purpose::Offsets, _) => {}
+                (purpose, response) => panic!("{purpose:?} is answered with {response:?}"),
             }
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 

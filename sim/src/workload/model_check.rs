@@ -1,7 +1,9 @@
-//! After the heal: sends drawn requests, right and wrong, in every version, and holds each answer against [the model's](Model).
+//! The model check: sends random valid and invalid requests in every API version, and compares each response with the
+//! reference [`Model`].
 //!
-//! It asks one thing at a time, when the cluster is at rest, and judges the answer when it is at rest again. If a leader changed in
-//! between, nobody can say what was right: the exam ends there without a finding. An exam of fewer requests is the beginning of a longer one.
+//! It runs after the faults have ended. It sends one request at a time while the cluster is stable, and checks the
+//! response once the cluster is stable again. If a leader changed in between, the correct response is unknown, and the
+//! check is aborted without a finding. A check with fewer requests is a prefix of a longer one.
 
 mod draw;
 
@@ -10,126 +12,129 @@ use tidelog_core::kafka::{RequestHeader, ResponseBody, decode_request, encode_re
 use tidelog_core::rng::Rng;
 use tidelog_properties::model::{Cluster, Exchange, Model};
 
-use self::draw::{Question, Syllabus};
-use super::raw_connections::Lines;
+use self::draw::{GeneratedRequest, RequestGenerator};
+use super::raw_connections::RawConnections;
 use crate::scenario::{SECOND, Scenario};
 use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::shared_state::{MODEL_CHECK_CLIENT_ID, ModelCheckResult};
 
-/// Microseconds until it looks again whether the cluster is at rest.
-const LOOK_AGAIN: u64 = 5_000;
-/// For so many it waits for that.
-const REST_WITHIN: u64 = 10 * SECOND;
-/// So often it asks again what a broker may not have heard yet, each time after a pause that is longer by so many microseconds.
-const REPEATS_MAX: u64 = 12;
-const REPEAT_AFTER: u64 = 50_000;
+/// The interval between checks for a stable cluster, in microseconds.
+const POLL_INTERVAL: u64 = 5_000;
+/// The maximum wait for a stable cluster, in microseconds.
+const STABLE_TIMEOUT: u64 = 10 * SECOND;
+/// The maximum number of retries of a request whose response may reflect stale metadata. The backoff grows by
+/// [`RETRY_BACKOFF_STEP`] microseconds each time.
+const RETRIES_MAX: u64 = 12;
+const RETRY_BACKOFF_STEP: u64 = 50_000;
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Examiner {
+pub(super) struct ModelChecker {
     config: Config,
     rng: Rng,
-    syllabus: Syllabus,
-    lines: Lines<()>,
-    /// None until the cluster was first at rest.
+    generator: RequestGenerator,
+    connections: RawConnections<()>,
+    /// `None` until the cluster is first stable.
     model: Option<Model>,
     requests: u32,
-    /// How many were answered rightly.
+    /// The number of responses that matched the model.
     passed: u32,
-    /// The one that was not yet, when it was sent, and how often before.
-    question: Option<Question>,
+    /// The request that has not passed yet. `sent` and `retries` refer to it.
+    current: Option<GeneratedRequest>,
     sent: u64,
-    repeats: u64,
-    /// Its answer, until that is judged.
+    retries: u64,
+    /// The request and its response, until they are checked.
     exchange: Option<Exchange>,
-    restless_since: Option<u64>,
-    over: bool,
+    unstable_since: Option<u64>,
+    finished: bool,
 }
 
-impl Examiner {
+impl ModelChecker {
     pub(super) fn new(scenario: &Scenario, requests: u32, config: Config, mut rng: Rng) -> Self {
         Self {
             config,
-            syllabus: Syllabus::new(scenario, &mut rng),
+            generator: RequestGenerator::new(scenario, &mut rng),
             rng,
-            lines: Lines::named(MODEL_CHECK_CLIENT_ID),
+            connections: RawConnections::named(MODEL_CHECK_CLIENT_ID),
             model: None,
             requests,
             passed: 0,
-            question: None,
+            current: None,
             sent: 0,
-            repeats: 0,
+            retries: 0,
             exchange: None,
-            restless_since: None,
-            over: false,
+            unstable_since: None,
+            finished: false,
         }
     }
 
-    /// Judges the last answer and asks on. Gives how the exam ended, if it did.
-    fn go_on(&mut self, desk: &mut WorkloadContext<'_>) -> Option<ModelCheckResult> {
-        let Some(cluster) = desk.shared.model_check.cluster.take() else {
-            desk.wake = Some(desk.now + LOOK_AGAIN);
-            let late = desk.now > *self.restless_since.get_or_insert(desk.now) + REST_WITHIN;
+    /// Checks the last response and sends the next request. Returns the result if the model check has ended.
+    fn advance(&mut self, cx: &mut WorkloadContext<'_>) -> Option<ModelCheckResult> {
+        let Some(cluster) = cx.shared.model_check.cluster.take() else {
+            cx.wake = Some(cx.now + POLL_INTERVAL);
+            let late = cx.now > *self.unstable_since.get_or_insert(cx.now) + STABLE_TIMEOUT;
             return late.then_some(ModelCheckResult::Aborted("the cluster does not come to rest"));
         };
-        if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && desk.now < self.sent + REST_WITHIN {
-            desk.wake = Some(desk.now + LOOK_AGAIN);
+        if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && cx.now < self.sent + STABLE_TIMEOUT {
+            cx.wake = Some(cx.now + POLL_INTERVAL);
             return None;
         }
-        self.restless_since = None;
+        self.unstable_since = None;
         let model = self.model.get_or_insert_with(|| Model::new(cluster.clone()));
         if !is_steady(model.cluster(), &cluster) {
             return Some(ModelCheckResult::Aborted("a leader or the feature level has changed"));
         }
         if let Some(exchange) = self.exchange.take() {
-            let away = cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
+            let off_preferred_leader =
+                cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
             match model.check(&exchange, cluster) {
-                Ok(()) => (self.question, self.repeats, self.passed) = (None, 0, self.passed + 1),
-                Err(unlike) if unlike.hearsay && self.repeats < REPEATS_MAX => {
-                    self.repeats += 1;
-                    desk.wake = Some(desk.now + self.repeats * REPEAT_AFTER);
+                Ok(()) => (self.current, self.retries, self.passed) = (None, 0, self.passed + 1),
+                Err(mismatch) if mismatch.hearsay && self.retries < RETRIES_MAX => {
+                    self.retries += 1;
+                    cx.wake = Some(cx.now + self.retries * RETRY_BACKOFF_STEP);
                     return None;
                 }
-                Err(_) if away => return Some(ModelCheckResult::Aborted("a leader may be handing over")),
-                Err(mut unlike) => {
-                    unlike.violation.evidence.push(format!("it is request {} of the exam", self.passed + 1));
-                    return Some(ModelCheckResult::Failed(unlike.violation));
+                Err(_) if off_preferred_leader => {
+                    return Some(ModelCheckResult::Aborted("a leader may be handing over"));
+                }
+                Err(mut mismatch) => {
+                    mismatch.violation.evidence.push(format!("it is request {} of the exam", self.passed + 1));
+                    return Some(ModelCheckResult::Failed(mismatch.violation));
                 }
             }
         }
         if self.passed == self.requests {
             return Some(ModelCheckResult::Passed);
         }
-        let question = self.question.get_or_insert_with(|| self.syllabus.draw(model, &mut self.rng));
-        let conn = self.lines.to(question.node, &mut desk.net_effects);
-        self.lines.send(conn, question.version, &question.body, (), &mut desk.net_effects);
-        self.sent = desk.now;
+        let current = self.current.get_or_insert_with(|| self.generator.draw(model, &mut self.rng));
+        let conn = self.connections.get_or_open(current.node, &mut cx.net_effects);
+        self.connections.send(conn, current.version, &current.body, (), &mut cx.net_effects);
+        self.sent = cx.now;
         None
     }
 
-    fn answered(&mut self, told: ResponseBody, now: u64) {
-        let Question { node, version, body } = self.question.as_ref().expect("it asked");
+    fn on_response(&mut self, response: ResponseBody, now: u64) {
+        let GeneratedRequest { node, version, body } = self.current.as_ref().expect("it asked");
         let header =
             RequestHeader { api_key: body.api_key(), api_version: *version, correlation_id: 0, client_id: None };
         let frame = encode_request(&header, body).concat().split_off(4);
         let request = decode_request(frame.into()).expect("its broker could read it");
-        self.exchange = Some(Exchange { node: *node, request, told, took_ms: (now - self.sent) / 1_000 });
+        self.exchange = Some(Exchange { node: *node, request, told: response, took_ms: (now - self.sent) / 1_000 });
     }
 
-    fn end(&mut self, grade: ModelCheckResult, desk: &mut WorkloadContext<'_>) {
-        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
-        (self.over, desk.shared.model_check.result) = (true, Some(grade));
+    fn end(&mut self, result: ModelCheckResult, cx: &mut WorkloadContext<'_>) {
+        self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
+        (self.finished, cx.shared.model_check.result) = (true, Some(result));
     }
 }
 
-/// Whether what is still there is led as it was, at the same feature level.
+/// Whether the feature level, the controller and the placement of all remaining partitions are unchanged.
 fn is_steady(before: &Cluster, after: &Cluster) -> bool {
     let mut topics = before.topics.iter();
     let same = topics.all(|(name, (_, placed))| after.topics.get(name).is_none_or(|(_, now)| now.starts_with(placed)));
     same && before.controller == after.controller && before.level == after.level
 }
 
-impl Program for Examiner {
+impl Program for ModelChecker {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -138,33 +143,33 @@ impl Program for Examiner {
         true
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.over
-            && !self.lines.wait()
-            && let Some(grade) = self.go_on(desk)
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.finished
+            && !self.connections.has_pending()
+            && let Some(result) = self.advance(cx)
         {
-            self.end(grade, desk);
+            self.end(result, cx);
         }
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        if matches!(input, Input::Disconnected { .. }) && !self.over {
-            return self.end(ModelCheckResult::Aborted("a connection has closed"), desk);
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        if matches!(input, Input::Disconnected { .. }) && !self.finished {
+            return self.end(ModelCheckResult::Aborted("a connection has closed"), cx);
         }
-        if let Some(((), told)) = self.lines.heard(input, &mut desk.net_effects).pop() {
-            self.answered(told, desk.now);
-            desk.wake = Some(desk.now + 1);
+        if let Some(((), response)) = self.connections.handle(input, &mut cx.net_effects).pop() {
+            self.on_response(response, cx.now);
+            cx.wake = Some(cx.now + 1);
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        self.over
+        self.finished
     }
 
     fn waiting_for(&self) -> String {

@@ -1,5 +1,8 @@
-//! A process with several Kafka clients, each with a program of its own: they live and die together, as those of a worker that runs many
-//! tasks. To the world it is one client that speaks to brokers itself; the connections of all bear names of their own there.
+//! Runs several programs in one process, each with its own Kafka client. They crash and restart together, like the
+//! tasks of one worker.
+//!
+//! The simulator sees a single raw program. The connection ids of the inner clients are interleaved to keep them
+//! distinct.
 
 use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Outcome};
 use tidelog_core::mutants::Mutants;
@@ -7,96 +10,93 @@ use tidelog_core::time::Instant;
 
 use crate::workload::program::{Program, WorkloadContext};
 
-/// A Kafka client, and who uses it.
+/// A program and its Kafka client.
 #[derive(Debug)]
-struct Part {
+struct HostedClient {
     program: Box<dyn Program>,
     client: Client,
-    /// When the client is to be woken, by the clock of the process.
+    /// The next wake-up of the Kafka client, on the process's clock.
     alarm: Option<Instant>,
-    /// When the program is.
-    thinks: Option<u64>,
+    /// The next wake-up of the program, in virtual time.
+    program_wake: Option<u64>,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Process {
-    parts: Vec<Part>,
+pub(super) struct MultiClientProcess {
+    parts: Vec<HostedClient>,
     mutants: Mutants,
 }
 
-impl Process {
-    /// A process with these programs, of which there is at least one.
+impl MultiClientProcess {
+    /// Creates a process. `programs` must not be empty.
     pub(super) fn new(programs: Vec<Box<dyn Program>>, mutants: Mutants) -> Self {
         let part = |program: Box<dyn Program>| {
             let client = Client::new(Config { mutants, ..program.config() });
-            Part { program, client, alarm: None, thinks: Some(0) }
+            HostedClient { program, client, alarm: None, program_wake: Some(0) }
         };
         Self { parts: programs.into_iter().map(part).collect(), mutants }
     }
 
-    /// Lets a program think, and hands its calls to its Kafka client.
-    fn think(
+    /// Invokes a callback of the `nth` program, and passes the resulting calls to its Kafka client.
+    fn run_program(
         &mut self,
         nth: usize,
-        desk: &mut WorkloadContext<'_>,
-        thought: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>),
+        cx: &mut WorkloadContext<'_>,
+        callback: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>),
     ) {
         let part = &mut self.parts[nth];
         let mut own = WorkloadContext {
-            now: desk.now,
-            clocks: desk.clocks,
-            recorder: &mut *desk.recorder,
-            shared: &mut *desk.shared,
+            now: cx.now,
+            clocks: cx.clocks,
+            recorder: &mut *cx.recorder,
+            shared: &mut *cx.shared,
             calls: Vec::new(),
             net_effects: Vec::new(),
             wake: None,
         };
-        thought(part.program.as_mut(), &mut own);
+        callback(part.program.as_mut(), &mut own);
         let WorkloadContext { calls, wake, .. } = own;
-        part.thinks = wake.or(part.thinks);
+        part.program_wake = wake.or(part.program_wake);
         for (call, operation) in calls {
-            self.step(nth, Input::Call { call, operation }, desk);
+            self.step(nth, Input::Call { call, operation }, cx);
         }
     }
 
-    fn step(&mut self, nth: usize, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn step(&mut self, nth: usize, input: Input, cx: &mut WorkloadContext<'_>) {
         let (count, mut effects) = (self.parts.len() as u64, Vec::new());
         let outer = |conn: u64| conn * count + nth as u64;
-        self.parts[nth].client.step(desk.clocks, input, &mut effects);
+        self.parts[nth].client.step(cx.clocks, input, &mut effects);
         for effect in effects {
             match effect {
                 Effect::Connect { conn, host, port } => {
-                    desk.net_effects.push(Effect::Connect { conn: outer(conn), host, port });
+                    cx.net_effects.push(Effect::Connect { conn: outer(conn), host, port });
                 }
-                Effect::Transmit { conn, bytes } => {
-                    desk.net_effects.push(Effect::Transmit { conn: outer(conn), bytes })
-                }
-                Effect::Disconnect { conn } => desk.net_effects.push(Effect::Disconnect { conn: outer(conn) }),
+                Effect::Transmit { conn, bytes } => cx.net_effects.push(Effect::Transmit { conn: outer(conn), bytes }),
+                Effect::Disconnect { conn } => cx.net_effects.push(Effect::Disconnect { conn: outer(conn) }),
                 Effect::WakeAt(moment) => self.parts[nth].alarm = Some(moment),
                 Effect::Completed { call, result } => {
-                    self.think(nth, desk, |program, desk| program.completed(call, result, desk));
+                    self.run_program(nth, cx, |program, cx| program.completed(call, result, cx));
                 }
             }
         }
     }
 
-    /// Does what is due, and says when it wants to wake again.
-    fn attend(&mut self, desk: &mut WorkloadContext<'_>) {
+    /// Wakes the clients and programs that are due, and sets the next wake-up.
+    fn run_due(&mut self, cx: &mut WorkloadContext<'_>) {
         for nth in 0..self.parts.len() {
-            if self.parts[nth].alarm.take_if(|at| *at <= desk.clocks.mono).is_some() {
-                self.step(nth, Input::Wake, desk);
+            if self.parts[nth].alarm.take_if(|at| *at <= cx.clocks.mono).is_some() {
+                self.step(nth, Input::Wake, cx);
             }
-            if self.parts[nth].thinks.take_if(|at| *at <= desk.now).is_some() {
-                self.think(nth, desk, |program, desk| program.wake(desk));
+            if self.parts[nth].program_wake.take_if(|at| *at <= cx.now).is_some() {
+                self.run_program(nth, cx, |program, cx| program.wake(cx));
             }
         }
-        let times = self.parts.iter().flat_map(|part| [part.thinks, part.alarm.map(|at| desk.when(at))]);
-        desk.wake = times.flatten().min();
+        let times = self.parts.iter().flat_map(|part| [part.program_wake, part.alarm.map(|at| cx.when(at))]);
+        cx.wake = times.flatten().min();
     }
 }
 
-impl Program for Process {
+impl Program for MultiClientProcess {
     fn config(&self) -> Config {
         self.parts[0].program.config()
     }
@@ -105,11 +105,11 @@ impl Program for Process {
         true
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        self.attend(desk);
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.run_due(cx);
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         let count = self.parts.len() as u64;
         let inner = |conn: u64| (conn / count, (conn % count) as usize);
         let (nth, input) = match input {
@@ -120,19 +120,19 @@ impl Program for Process {
                 unreachable!("its clients are woken and called by it alone")
             }
         };
-        self.step(nth, input, desk);
-        self.attend(desk);
+        self.step(nth, input, cx);
+        self.run_due(cx);
     }
 
     fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
         unreachable!("the world has no client of it that could end {call:?}")
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
+    fn restarted(&mut self, incarnation: u64) -> Config {
         for part in &mut self.parts {
-            let config = part.program.restarted(life);
+            let config = part.program.restarted(incarnation);
             part.client = Client::new(Config { mutants: self.mutants, ..config });
-            (part.alarm, part.thinks) = (None, Some(0));
+            (part.alarm, part.program_wake) = (None, Some(0));
         }
         self.config()
     }

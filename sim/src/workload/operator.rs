@@ -1,5 +1,5 @@
-//! The operator: looks every now and then which brokers ask to become voters of the controller, and admits them. Where brokers began as an
-//! older version, it raises the feature level, as soon as that is allowed.
+//! Acts as the cluster's operator. It periodically describes the controller quorum and admits brokers that have applied
+//! to become voters. In an upgrade run, it also raises the feature level as soon as all brokers support it.
 
 use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, QuorumMember};
 use tidelog_core::id::{DirectoryId, NodeId};
@@ -8,34 +8,33 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
 use crate::scenario::SECOND;
-use crate::workload::program::{Calls, Program, WorkloadContext, another_life};
+use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Operator {
     config: Config,
     rng: Rng,
     calls: Calls,
     busy: bool,
-    /// The feature level is still to be raised to this one.
-    upgrades: Option<FeatureLevel>,
+    /// The feature level to upgrade to, until the upgrade succeeds.
+    target_level: Option<FeatureLevel>,
 }
 
 impl Operator {
-    pub(super) fn new(mut config: Config, rng: Rng, upgrades: Option<FeatureLevel>) -> Self {
+    pub(super) fn new(mut config: Config, rng: Rng, target_level: Option<FeatureLevel>) -> Self {
         config.request_timeout = Duration::from_millis(2_000);
         config.delivery_timeout = Duration::from_millis(4_000);
-        Self { config, rng, calls: Calls::default(), busy: false, upgrades }
+        Self { config, rng, calls: Calls::default(), busy: false, target_level }
     }
 
-    fn ask(&mut self, operation: Operation, desk: &mut WorkloadContext<'_>) {
+    fn call_client(&mut self, operation: Operation, cx: &mut WorkloadContext<'_>) {
         self.busy = true;
-        desk.calls.push((self.calls.mint(), operation));
+        cx.calls.push((self.calls.next_id(), operation));
     }
 
-    fn rest(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn sleep(&mut self, cx: &mut WorkloadContext<'_>) {
         self.busy = false;
-        desk.wake = Some(desk.now + self.rng.between(SECOND / 2, 3 * SECOND));
+        cx.wake = Some(cx.now + self.rng.between(SECOND / 2, 3 * SECOND));
     }
 }
 
@@ -44,39 +43,39 @@ impl Program for Operator {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.busy {
             return;
         }
-        let raise = self.upgrades.filter(|_| self.rng.per_mille(500)).map(|level| Operation::Upgrade { level });
-        self.ask(raise.unwrap_or(Operation::DescribeQuorum), desk);
+        let raise = self.target_level.filter(|_| self.rng.per_mille(500)).map(|level| Operation::Upgrade { level });
+        self.call_client(raise.unwrap_or(Operation::DescribeQuorum), cx);
     }
 
-    fn completed(&mut self, _call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        self.upgrades = self.upgrades.filter(|_| !matches!(result, Ok(Outcome::Upgraded)));
+    fn completed(&mut self, _call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        self.target_level = self.target_level.filter(|_| !matches!(result, Ok(Outcome::Upgraded)));
         let Ok(Outcome::Quorum { members, .. }) = result else {
-            return self.rest(desk);
+            return self.sleep(cx);
         };
-        // Now this one, now that: a broker that cannot be admitted does not keep others from it.
-        let asks = |member: &&QuorumMember| !member.voter && member.end.is_none();
-        let asking = members.iter().filter(asks).filter(|member| member.directory != DirectoryId::ZERO);
-        let asking = self.rng.pick(&asking.collect::<Vec<_>>()).copied();
-        match asking.and_then(|member| Some((u32::try_from(member.node).ok()?, member.directory))) {
-            Some((node, directory)) => self.ask(Operation::Admit { node: NodeId(node), directory }, desk),
-            None => self.rest(desk),
+        // Pick at random, so that a broker that cannot be admitted does not block the others.
+        let is_applicant = |member: &&QuorumMember| !member.voter && member.end.is_none();
+        let applicant = members.iter().filter(is_applicant).filter(|member| member.directory != DirectoryId::ZERO);
+        let applicant = self.rng.pick(&applicant.collect::<Vec<_>>()).copied();
+        match applicant.and_then(|member| Some((u32::try_from(member.node).ok()?, member.directory))) {
+            Some((node, directory)) => self.call_client(Operation::Admit { node: NodeId(node), directory }, cx),
+            None => self.sleep(cx),
         }
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
+    fn restarted(&mut self, incarnation: u64) -> Config {
         self.busy = false;
-        another_life(&self.config, life)
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        // It goes on for as long as the run does; a broker that it forgot is noticed when brokers are looked at.
-        self.upgrades.is_none()
+        // The operator runs until the end. The final checks of the brokers detect one that was never admitted.
+        self.target_level.is_none()
     }
 
     fn waiting_for(&self) -> String {

@@ -1,4 +1,4 @@
-//! A client that writes records now and then, to every topic that stands.
+//! A producer that writes records to random partitions of all topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,12 @@ use tidelog_properties::history::OpId;
 
 use crate::random::streams;
 use crate::scenario::{ProducerSpec, Scenario};
-use crate::workload::history::Sending;
-use crate::workload::program::{Calls, Program, WorkloadContext, another_life};
+use crate::workload::history::SendOptions;
+use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};
 
-/// Records that may wait for their answer; beyond it the producer holds its breath.
+/// The producer stops sending while this many records are unacknowledged.
 const WAITING_MAX: usize = 200;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Producer {
     spec: ProducerSpec,
@@ -25,28 +24,29 @@ pub(super) struct Producer {
     calls: Calls,
     waiting: BTreeMap<CallId, OpId>,
     draining: bool,
-    odd: OddTimes,
-    /// Partitions forget producers: what is sent again may stand twice, and an old copy may break a sequence.
-    forgets: bool,
+    bad_timestamps: BadTimestamps,
+    /// Whether partitions expire producer state. If so, a retried record may be stored twice, and a delayed duplicate
+    /// may break a sequence.
+    producers_expire: bool,
 }
 
-/// Records of times that cannot be, for topics that refuse them.
+/// Generates out-of-range timestamps for topics that reject them.
 #[derive(Debug)]
-pub(super) struct OddTimes {
+pub(super) struct BadTimestamps {
     topics: BTreeSet<String>,
     rng: Rng,
 }
 
-impl OddTimes {
+impl BadTimestamps {
     pub(super) fn new(scenario: &Scenario, producer: u64) -> Self {
         let topics = scenario.topics.iter().filter(|topic| topic.bounds_times()).map(|topic| topic.name.clone());
         Self { topics: topics.collect(), rng: Rng::stream(scenario.seed, &[streams::TIMESTAMPS, producer]) }
     }
 
-    /// What a record says of its time that is sent to this topic now.
+    /// Returns the timestamp for a record that is sent to `topic` now.
     fn stamp(&mut self, topic: &str, now: Timestamp) -> Timestamp {
         const MINUTE_MS: u64 = 60_000;
-        if !self.topics.contains(topic) || !self.rng.per_mille(ODD_TIMES) {
+        if !self.topics.contains(topic) || !self.rng.per_mille(BAD_TIMESTAMPS_PER_MILLE) {
             return now;
         }
         let off = self.rng.between(61 * MINUTE_MS, 300 * MINUTE_MS) as i64;
@@ -54,10 +54,11 @@ impl OddTimes {
     }
 }
 
-/// So many in a thousand records for a topic that bounds times have one that cannot be, if clocks are right.
-const ODD_TIMES: u64 = 30;
+/// The share of records with an out-of-range timestamp, in topics that limit timestamps.
+const BAD_TIMESTAMPS_PER_MILLE: u64 = 30;
 
-/// A record that carries its number, and is told from others in every part.
+/// Builds a record that carries the unique number `value`. Its key, headers and padding are derived from that number
+/// too.
 pub(super) fn record(value: u64, padding: u64, wall: tidelog_core::time::Timestamp, rng: &mut Rng) -> Record {
     let mut bytes = BytesMut::with_capacity(8 + padding as usize);
     bytes.put_u64(value);
@@ -74,7 +75,13 @@ pub(super) fn record(value: u64, padding: u64, wall: tidelog_core::time::Timesta
 }
 
 impl Producer {
-    pub(super) fn new(spec: ProducerSpec, mut config: Config, mut rng: Rng, odd: OddTimes, forgets: bool) -> Self {
+    pub(super) fn new(
+        spec: ProducerSpec,
+        mut config: Config,
+        mut rng: Rng,
+        bad_timestamps: BadTimestamps,
+        producers_expire: bool,
+    ) -> Self {
         config.idempotent = spec.idempotent;
         config.acks = spec.acks;
         config.linger = Duration::from_micros(spec.linger);
@@ -82,44 +89,54 @@ impl Producer {
         if !spec.idempotent && rng.per_mille(500) {
             config.retries = 0;
         }
-        Self { spec, config, rng, calls: Calls::default(), waiting: BTreeMap::new(), draining: false, odd, forgets }
+        Self {
+            spec,
+            config,
+            rng,
+            calls: Calls::default(),
+            waiting: BTreeMap::new(),
+            draining: false,
+            bad_timestamps,
+            producers_expire,
+        }
     }
 
-    fn produce(&mut self, desk: &mut WorkloadContext<'_>) {
-        let partitions = desk.shared.partitions();
+    fn produce(&mut self, cx: &mut WorkloadContext<'_>) {
+        let partitions = cx.shared.partitions();
         let Some((topic, partition)) = self.rng.pick(&partitions).cloned() else {
             return;
         };
-        let value = desk.recorder.value();
+        let value = cx.recorder.value();
         let padding = self.rng.below(u64::from(self.spec.padding) + 1);
-        let stamp = self.odd.stamp(&topic, desk.clocks.wall);
+        let stamp = self.bad_timestamps.stamp(&topic, cx.clocks.wall);
         let mut record = record(value, padding, stamp, &mut self.rng);
-        let stays = desk.shared.topic(&topic).filter(|known| !known.recreated);
-        let by_key = self.spec.keyed && stays.is_some();
+        let permanent = cx.shared.topic(&topic).filter(|known| !known.recreated);
+        let by_key = self.spec.keyed && permanent.is_some();
         let mut partition = partition;
-        if let (true, Some(known)) = (by_key, stays) {
+        if let (true, Some(known)) = (by_key, permanent) {
             let key = Bytes::from(format!("key-{}", self.rng.below(40)));
             partition = java_partition(&key, known.partitions);
             record.key = Some(key);
         }
-        let how = Sending {
-            idempotent: self.spec.idempotent && !self.forgets,
+        let how = SendOptions {
+            idempotent: self.spec.idempotent && !self.producers_expire,
             acks: self.spec.acks,
             topic: &topic,
             partition,
-            may_repeat: (!self.spec.idempotent && self.config.retries > 0) || (self.spec.idempotent && self.forgets),
+            may_repeat: (!self.spec.idempotent && self.config.retries > 0)
+                || (self.spec.idempotent && self.producers_expire),
             by_key,
         };
-        let op = desk.recorder.send(&how, &record, value);
-        let call = self.calls.mint();
+        let op = cx.recorder.send(&how, &record, value);
+        let call = self.calls.next_id();
         self.waiting.insert(call, op);
         let partition = (!by_key).then_some(partition);
-        desk.calls.push((call, Operation::Produce { topic, partition, record }));
+        cx.calls.push((call, Operation::Produce { topic, partition, record }));
     }
 }
 
-/// A failure of a producer that left out sequences, and is told so: nothing to complain of.
-fn expected(failure: Failure) -> Failure {
+/// Rewrites a sequence error that the scenario provoked, so that the history checker does not report it.
+fn mask_sequence_error(failure: Failure) -> Failure {
     let without = |text: String| text.replace(SEQUENCE_BROKEN, "a part of its sequence was left out");
     match failure {
         Failure::Definite { error, message } => Failure::Definite { error, message: without(message) },
@@ -127,7 +144,8 @@ fn expected(failure: Failure) -> Failure {
     }
 }
 
-/// The partition Kafka's Java client gives a key: murmur2 under the seed 0x9747b28c, without its sign, modulo.
+/// Returns the partition that Kafka's Java client selects for a key: its murmur2 hash with seed 0x9747b28c, with the
+/// sign bit cleared, modulo `partitions`.
 fn java_partition(key: &[u8], partitions: i32) -> i32 {
     const MIX: u32 = 0x5bd1_e995;
     let mut hash = 0x9747_b28c ^ key.len() as u32;
@@ -152,38 +170,40 @@ impl Program for Producer {
         self.config.clone()
     }
 
-    fn restarted(&mut self, life: u64) -> Config {
+    fn restarted(&mut self, incarnation: u64) -> Config {
         self.waiting.clear();
-        another_life(&self.config, life)
+        config_for_incarnation(&self.config, incarnation)
     }
 
     fn pause(&self) -> Option<u64> {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.draining {
             return;
         }
         if self.waiting.len() < WAITING_MAX {
             let burst = if self.rng.per_mille(30) { self.rng.between(2, 20) } else { 1 };
-            (0..burst).for_each(|_| self.produce(desk));
+            (0..burst).for_each(|_| self.produce(cx));
         }
-        desk.wake = Some(desk.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2).max(100));
+        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2).max(100));
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let Some(op) = self.waiting.remove(&call) else {
             panic!("the client ended {call:?}, which nobody asked for");
         };
         match result {
             Ok(Outcome::Produced { partition, offset, .. }) => {
-                desk.recorder.landed(op, partition);
-                desk.recorder.sent(op, offset.map(|offset| offset.0), self.spec.acks);
+                cx.recorder.assert_partition(op, partition);
+                cx.recorder.sent(op, offset.map(|offset| offset.0), self.spec.acks);
             }
             Ok(other) => panic!("a produce gave {other:?}"),
-            Err(failure) if self.spec.skips > 0 || self.forgets => desk.recorder.fail(op, &expected(failure)),
-            Err(failure) => desk.recorder.fail(op, &failure),
+            Err(failure) if self.spec.skips > 0 || self.producers_expire => {
+                cx.recorder.fail(op, &mask_sequence_error(failure))
+            }
+            Err(failure) => cx.recorder.fail(op, &failure),
         }
     }
 

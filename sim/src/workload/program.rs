@@ -1,4 +1,7 @@
-//! What a client process does with its Kafka client: calls out, results in. The client decides how.
+//! The interface between the simulator and a workload.
+//!
+//! A [`Program`] issues calls to a Kafka client and receives their results. A raw program speaks the Kafka protocol
+//! itself instead.
 
 use std::collections::BTreeMap;
 
@@ -10,74 +13,76 @@ use crate::scenario::Scenario;
 use crate::workload::history::Recorder;
 use crate::workload::shared_state::SharedState;
 
-/// What lies before a program while it thinks.
+/// The inputs and outputs of one callback of a [`Program`].
 pub(crate) struct WorkloadContext<'a> {
-    /// Virtual microseconds.
+    /// The virtual time, in microseconds.
     pub(crate) now: u64,
-    /// The clocks of its host.
+    /// The clocks of the client's host.
     pub(crate) clocks: Now,
-    /// Where it writes down what it does.
+    /// The history of client operations.
     pub(crate) recorder: &'a mut Recorder,
-    /// What all programs know.
+    /// The state shared by all workloads.
     pub(crate) shared: &'a mut SharedState,
-    /// Calls for its Kafka client.
+    /// Output: calls to the Kafka client.
     pub(crate) calls: Vec<(CallId, Operation)>,
-    /// Of a program that speaks to brokers itself: what it does on its connections.
+    /// Output of a raw program: connections to open or close, and bytes to send.
     pub(crate) net_effects: Vec<Effect>,
-    /// When it wants to think again, if nothing happens before, in virtual microseconds.
+    /// Output: the time of the next [`Program::wake`], in virtual microseconds.
     pub(crate) wake: Option<u64>,
 }
 
-/// A clock runs slower than time by less than a part in so many.
+/// A host's clock is slow by less than one part in this many.
 const DRIFT: u64 = 16;
 
 impl WorkloadContext<'_> {
-    /// When the clock of its host has certainly reached a moment, in virtual microseconds.
+    /// Returns a virtual time, in microseconds, by which the host's clock has certainly reached `moment`.
     pub(crate) fn when(&self, moment: Instant) -> u64 {
         let Duration(left) = moment.since(self.clocks.mono);
         self.now + left + left / DRIFT + 1
     }
 }
 
-/// A program that uses a Kafka client.
+/// The application logic of a simulated client.
 pub(crate) trait Program: std::fmt::Debug {
-    /// How its Kafka client behaves.
+    /// Returns the configuration of the program's Kafka client.
     fn config(&self) -> Config;
-    /// It is started, or the moment has come that it asked for.
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>);
-    /// After how long it may act again if it lets a turn pass, in microseconds; nothing if it never does.
+    /// Called when the program starts, and at the time that it set in [`WorkloadContext::wake`].
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>);
+    /// Returns the delay until the next turn after a skipped one, in microseconds. `None` means that the program's
+    /// turns are never skipped.
     fn pause(&self) -> Option<u64> {
         None
     }
-    /// A call has ended.
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>);
-    /// Whether it has no use for a Kafka client, and speaks to brokers itself.
+    /// Called when a call to the Kafka client completes.
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>);
+    /// Whether the program speaks the Kafka protocol itself and has no Kafka client.
     fn is_raw(&self) -> bool {
         false
     }
-    /// Of one that speaks itself: something has happened on its connections.
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        let _ = desk;
+    /// Called for each event on the connections of a raw program.
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        let _ = cx;
         panic!("nobody listens to {input:?}");
     }
-    /// Its process was killed, and will wake again as a new one. Gives how the new one's Kafka client behaves.
-    fn restarted(&mut self, life: u64) -> Config {
-        let _ = life;
+    /// Called after the process was killed, before the new incarnation wakes. Returns the configuration of the new
+    /// Kafka client.
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        let _ = incarnation;
         self.config()
     }
-    /// From now on it begins nothing new, and only finishes what it began.
+    /// Tells the program to finish its pending work and start nothing new.
     fn drain(&mut self);
-    /// Whether it has nothing left to do.
+    /// Whether the program has no work left.
     fn idle(&self) -> bool;
-    /// Whether what it is for has begun.
+    /// Whether the program has finished its setup.
     fn ready(&self) -> bool {
         true
     }
-    /// What it waits for, in a few words.
+    /// Describes what the program is waiting for, as a phrase that follows "waits for".
     fn waiting_for(&self) -> String;
 }
 
-/// The Kafka client of a program, with timeouts that suit a cluster full of faults.
+/// Draws a Kafka client configuration, with timeouts suited to a cluster under faults.
 pub(crate) fn client_config(scenario: &Scenario, name: &str, rng: &mut Rng) -> Config {
     let mut bootstrap: Vec<(String, u16)> =
         (1..=scenario.brokers).map(|node| (format!("broker-{node}"), 9092)).collect();
@@ -96,51 +101,52 @@ pub(crate) fn client_config(scenario: &Scenario, name: &str, rng: &mut Rng) -> C
     config
 }
 
-/// The configuration of a client in another life: as before, but for what it draws.
-pub(crate) fn another_life(config: &Config, life: u64) -> Config {
-    Config { seed: Rng::stream(config.seed, &[life]).next_u64(), ..config.clone() }
+/// Returns the configuration for a new incarnation of a client. Only the seed differs.
+pub(crate) fn config_for_incarnation(config: &Config, incarnation: u64) -> Config {
+    Config { seed: Rng::stream(config.seed, &[incarnation]).next_u64(), ..config.clone() }
 }
 
-/// Numbers the calls of a program.
+/// Allocates call ids.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     next: u64,
 }
 
 impl Calls {
-    pub(crate) fn mint(&mut self) -> CallId {
+    pub(crate) fn next_id(&mut self) -> CallId {
         self.next += 1;
         CallId(self.next)
     }
 }
 
-/// The calls of a program that are out, and what it made each for.
+/// The pending calls of a program, each with a tag that describes its purpose.
 #[derive(Debug)]
-pub(crate) struct Underway<T> {
+pub(crate) struct PendingCalls<T> {
     calls: Calls,
     out: BTreeMap<CallId, T>,
 }
 
-impl<T> Default for Underway<T> {
+impl<T> Default for PendingCalls<T> {
     fn default() -> Self {
         Self { calls: Calls::default(), out: BTreeMap::new() }
     }
 }
 
-impl<T> Underway<T> {
-    /// Makes a call.
-    pub(crate) fn begin(&mut self, what: T, operation: Operation, desk: &mut WorkloadContext<'_>) {
-        let call = self.calls.mint();
-        self.out.insert(call, what);
-        desk.calls.push((call, operation));
+impl<T> PendingCalls<T> {
+    /// Issues a call.
+    pub(crate) fn begin(&mut self, tag: T, operation: Operation, cx: &mut WorkloadContext<'_>) {
+        let call = self.calls.next_id();
+        self.out.insert(call, tag);
+        cx.calls.push((call, operation));
     }
 
-    /// A call has ended. Panics if it was never made, or has ended before: the client promises that.
+    /// Removes a completed call and returns its tag. Panics if the call is not pending, because the client must
+    /// complete each call exactly once.
     pub(crate) fn end(&mut self, call: CallId) -> T {
         self.out.remove(&call).unwrap_or_else(|| panic!("the client ended {call:?}, which nobody asked for"))
     }
 
-    /// Nobody will answer: the process was killed. Gives what was out.
+    /// Abandons all pending calls after the process was killed, and returns their tags.
     pub(crate) fn forget(&mut self) -> impl Iterator<Item = T> {
         std::mem::take(&mut self.out).into_values()
     }
@@ -149,7 +155,7 @@ impl<T> Underway<T> {
         self.out.is_empty()
     }
 
-    /// What the oldest is for.
+    /// Returns the tag of the oldest pending call.
     pub(crate) fn first(&self) -> Option<&T> {
         self.out.values().next()
     }

@@ -1,7 +1,7 @@
-//! The inquirer: asks brokers now and then what no other client of a run asks, in any version that they serve.
+//! Sends requests that no other workload sends, in every supported version.
 //!
-//! It uses the answers only to choose which broker to ask next: their fields are judged by [`tidelog_properties::fields`], and
-//! other checkers see to it that each question is answered.
+//! The workload uses responses only to choose the next broker. [`tidelog_properties::fields`] checks their fields, and
+//! the oracles check that every request gets a response.
 
 use std::collections::BTreeMap;
 
@@ -15,45 +15,44 @@ use tidelog_core::kafka::{RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::limits::CONNECTION_REQUESTS_MAX;
 use tidelog_core::rng::Rng;
 
-use super::raw_connections::Lines;
+use super::raw_connections::RawConnections;
 use crate::workload::program::{Program, WorkloadContext};
 
-/// What has a configuration.
+/// Config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// The endpoints that clients connect to.
+/// The endpoint type of brokers in DescribeCluster.
 const BROKERS: i8 = 1;
 
-/// So many inquirers in a thousand flood brokers now and then.
-const FLOODERS: u64 = 150;
-/// Such a one does so after so many questions in a thousand.
-const FLOODS: u64 = 40;
-/// So many questions are more than a broker reads of one connection while none of them is answered.
-const FLOOD: usize = CONNECTION_REQUESTS_MAX + 50;
+/// The share of runs with this workload in which it also floods brokers.
+const FLOODING_RUNS_PER_MILLE: u64 = 150;
+/// The share of requests that are followed by a flood in such a run.
+const FLOODS_PER_MILLE: u64 = 40;
+/// More requests than a broker reads from one connection while the first is pending.
+const FLOOD_REQUESTS: usize = CONNECTION_REQUESTS_MAX + 50;
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Inquirer {
-    /// The mean time between two questions, in microseconds.
+pub(super) struct RareRequests {
+    /// The mean time between two requests, in microseconds.
     pause: u64,
     brokers: u32,
     config: Config,
     rng: Rng,
-    /// Says when it floods a broker, if it ever does.
+    /// The random stream that triggers floods, if the run has them.
     floods: Option<Rng>,
-    lines: Lines<()>,
+    connections: RawConnections<()>,
     /// The leader of each partition, and its epoch.
     leaders: BTreeMap<(String, i32), (i32, i32)>,
 }
 
-impl Inquirer {
+impl RareRequests {
     pub(super) fn new(pause: u64, brokers: u32, config: Config, (rng, mut floods): (Rng, Rng)) -> Self {
-        let floods = floods.per_mille(FLOODERS).then_some(floods);
-        Self { pause, brokers, config, rng, floods, lines: Lines::new(), leaders: BTreeMap::new() }
+        let floods = floods.per_mille(FLOODING_RUNS_PER_MILLE).then_some(floods);
+        Self { pause, brokers, config, rng, floods, connections: RawConnections::new(), leaders: BTreeMap::new() }
     }
 
-    /// The next question, and which broker to ask.
-    fn question(&mut self, topics: &[(String, i32)]) -> (i32, RequestBody) {
+    /// Draws the next request and the broker to send it to.
+    fn next_request(&mut self, topics: &[(String, i32)]) -> (i32, RequestBody) {
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
         let topic = self.rng.pick(topics).map(|(name, _)| name.clone()).unwrap_or_default();
         let body = match self.rng.below(12) {
@@ -65,7 +64,7 @@ impl Inquirer {
             2 | 3 => self.configs(node, topic).into(),
             4 => ApiVersionsRequest::default().into(),
             5 => quorum().into(),
-            6 => self.rehearsal(topic).into(),
+            6 => self.validate_topic(topic).into(),
             7 | 8 => MetadataRequest {
                 topics: None,
                 include_cluster_authorized_operations: self.rng.per_mille(500),
@@ -78,22 +77,23 @@ impl Inquirer {
         (node, body)
     }
 
-    /// Asks a leader what it has to ask others for, and behind that so much that it stops reading for a while.
+    /// Sometimes sends a leader a request that it must confirm with its followers, followed by enough requests to make
+    /// it pause reading the connection.
     fn flood(&mut self, out: &mut Vec<Effect>) {
         let leaders: Vec<_> = self.leaders.iter().filter(|(_, leader)| leader.0 > 0).collect();
         let Some(floods) = self.floods.as_mut().filter(|_| !leaders.is_empty()) else { return };
-        if !floods.per_mille(FLOODS) {
+        if !floods.per_mille(FLOODS_PER_MILLE) {
             return;
         }
         let ((topic, partition), (leader, leader_epoch)) = leaders[floods.below(leaders.len() as u64) as usize];
-        let asked =
+        let wanted =
             OffsetForLeaderPartition { partition: *partition, current_leader_epoch: -1, leader_epoch: *leader_epoch };
-        let topics = vec![OffsetForLeaderTopic { topic: topic.clone(), partitions: vec![asked] }];
+        let topics = vec![OffsetForLeaderTopic { topic: topic.clone(), partitions: vec![wanted] }];
         let first = RequestBody::from(OffsetForLeaderEpochRequest { replica_id: -1, topics });
-        let conn = self.lines.to(*leader, out);
-        self.lines.send(conn, served(&first).1, &first, (), out);
+        let conn = self.connections.get_or_open(*leader, out);
+        self.connections.send(conn, served(&first).1, &first, (), out);
         let then = RequestBody::from(ApiVersionsRequest::default());
-        (0..FLOOD).for_each(|_| self.lines.send(conn, 0, &then, (), out));
+        (0..FLOOD_REQUESTS).for_each(|_| self.connections.send(conn, 0, &then, (), out));
     }
 
     fn configs(&mut self, node: i32, topic: String) -> DescribeConfigsRequest {
@@ -110,8 +110,8 @@ impl Inquirer {
         }
     }
 
-    /// What would come of a topic, if it were made: one that exists, or one that is never made.
-    fn rehearsal(&mut self, topic: String) -> CreateTopicsRequest {
+    /// Builds a validate-only CreateTopics request, for an existing topic or for one that is never created.
+    fn validate_topic(&mut self, topic: String) -> CreateTopicsRequest {
         let value = Some(self.rng.between(1, 1_000_000).to_string());
         let topic = CreatableTopic {
             name: if self.rng.per_mille(300) { topic } else { "rehearsed".to_owned() },
@@ -123,19 +123,20 @@ impl Inquirer {
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, validate_only: true }
     }
 
-    /// Where an epoch ended, mostly one that there was, and mostly asked of the leader.
+    /// Builds an OffsetForLeaderEpoch request, usually for a past or current epoch and addressed to the leader.
     fn epoch_end(&mut self, node: i32) -> (i32, RequestBody) {
-        let leaders: Vec<_> = self.leaders.iter().map(|(place, leader)| (place.clone(), *leader)).collect();
+        let leaders: Vec<_> =
+            self.leaders.iter().map(|(topic_partition, leader)| (topic_partition.clone(), *leader)).collect();
         let ((topic, partition), (leader, epoch)) = self.rng.pick(&leaders).cloned().unwrap_or_default();
         let leader_epoch = self.rng.between(0, epoch.unsigned_abs().into()) as i32 + i32::from(self.rng.per_mille(50));
-        let asked = OffsetForLeaderPartition { partition, current_leader_epoch: -1, leader_epoch };
-        let topics = vec![OffsetForLeaderTopic { topic, partitions: vec![asked] }];
+        let wanted = OffsetForLeaderPartition { partition, current_leader_epoch: -1, leader_epoch };
+        let topics = vec![OffsetForLeaderTopic { topic, partitions: vec![wanted] }];
         let body = OffsetForLeaderEpochRequest { replica_id: -1, topics };
         (if leader > 0 { leader } else { node }, body.into())
     }
 }
 
-/// The versions of a request that brokers serve.
+/// Returns the lowest and highest supported version of a request.
 fn served(body: &RequestBody) -> (i16, i16) {
     let served = SUPPORTED.iter().find(|(api, ..)| *api == body.api_key());
     served.map(|(_, low, high)| (*low, *high)).expect("it asks for what is served")
@@ -148,7 +149,7 @@ fn quorum() -> DescribeQuorumRequest {
     }
 }
 
-impl Program for Inquirer {
+impl Program for RareRequests {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -157,8 +158,8 @@ impl Program for Inquirer {
         true
     }
 
-    fn restarted(&mut self, _life: u64) -> Config {
-        self.lines.forget();
+    fn restarted(&mut self, _incarnation: u64) -> Config {
+        self.connections.reset();
         self.config.clone()
     }
 
@@ -166,21 +167,21 @@ impl Program for Inquirer {
         Some(self.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let (node, body) = self.question(&desk.shared.partitions());
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        let (node, body) = self.next_request(&cx.shared.partitions());
         let (low, high) = served(&body);
         let version = self.rng.between(low as u64, high as u64) as i16;
-        let out: &mut Vec<Effect> = &mut desk.net_effects;
-        let conn = self.lines.to(node, out);
-        self.lines.send(conn, version, &body, (), out);
+        let out: &mut Vec<Effect> = &mut cx.net_effects;
+        let conn = self.connections.get_or_open(node, out);
+        self.connections.send(conn, version, &body, (), out);
         self.flood(out);
-        desk.wake = Some(desk.now + self.rng.between(self.pause / 2, self.pause * 3 / 2));
+        cx.wake = Some(cx.now + self.rng.between(self.pause / 2, self.pause * 3 / 2));
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        for ((), body) in self.lines.heard(input, &mut desk.net_effects) {
-            let ResponseBody::Metadata(told) = body else { continue };
-            for topic in told.topics {
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        for ((), body) in self.connections.handle(input, &mut cx.net_effects) {
+            let ResponseBody::Metadata(metadata) = body else { continue };
+            for topic in metadata.topics {
                 let Some(name) = topic.name else { continue };
                 for partition in topic.partitions {
                     let leader = (partition.leader_id, partition.leader_epoch);
@@ -190,14 +191,14 @@ impl Program for Inquirer {
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 
     fn drain(&mut self) {}
 
     fn idle(&self) -> bool {
-        // It goes on for as long as the run does: what it is told then, every broker knows for sure.
+        // The workload runs until the end, so that it also gets responses when all brokers have current metadata.
         true
     }
 

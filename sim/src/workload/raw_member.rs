@@ -1,4 +1,5 @@
-//! A consumer in a group as its requests show it: whoever sends them by hand says when, and what comes of it.
+//! A consumer group member at the protocol level. It builds requests and tracks responses, and the calling workload
+//! decides what to send and when.
 
 use tidelog_core::kafka::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
@@ -7,31 +8,30 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
-/// The newest versions in which members, and partitions by name, are as they are written here.
+/// The newest API versions that identify members, and topics by name, as these requests do.
 pub(super) const JOIN_VERSION: i16 = 9;
 pub(super) const COMMIT_VERSION: i16 = 9;
 pub(super) const FETCH_VERSION: i16 = 9;
-/// Up to this version a coordinator takes a consumer in before it was told its id (KIP-394).
-pub(super) const JOIN_UNTOLD_VERSION: i16 = 3;
+/// Up to this version, JoinGroup admits a member without first returning `MEMBER_ID_REQUIRED` (KIP-394).
+pub(super) const JOIN_WITHOUT_ID_VERSION: i16 = 3;
 
-/// See the module.
 #[derive(Clone, Debug)]
-pub(super) struct Consumer {
+pub(super) struct RawMember {
     pub(super) group: String,
     pub(super) instance: Option<String>,
-    /// The id that it was given, if it was.
+    /// The member id. Empty until the coordinator assigns one.
     pub(super) id: String,
-    /// The generation that it knows; -1 of none.
+    /// The last known generation, or -1.
     pub(super) generation: i32,
-    /// Of a leader, whom it has to give something to do.
+    /// The ids of all members, if this member is the group leader.
     pub(super) members: Vec<String>,
-    /// Whether it knows what to do in its generation.
+    /// Whether the member has received its assignment for `generation`.
     pub(super) assigned: bool,
     pub(super) session_ms: i32,
     pub(super) rebalance_ms: i32,
 }
 
-impl Consumer {
+impl RawMember {
     pub(super) fn new(group: String, session_ms: i32, rebalance_ms: i32) -> Self {
         let (id, generation, members) = (String::new(), -1, Vec::new());
         Self { group, instance: None, id, generation, members, assigned: false, session_ms, rebalance_ms }
@@ -52,7 +52,7 @@ impl Consumer {
         request.into()
     }
 
-    /// What it assigns names the generation and the member, so that no two are the same.
+    /// Builds a SyncGroup request. Each assignment contains the generation and the member id, so that all are distinct.
     pub(super) fn sync(&self) -> RequestBody {
         let assignment = |member: &String| SyncGroupRequestAssignment {
             member_id: member.clone(),
@@ -102,44 +102,44 @@ impl Consumer {
         request.into()
     }
 
-    /// Learns from an answer; gives the error that it says.
-    pub(super) fn heard(&mut self, answer: &ResponseBody) -> ErrorCode {
-        let code = match answer {
-            ResponseBody::JoinGroup(told) => {
-                if !told.member_id.is_empty() {
-                    self.id.clone_from(&told.member_id);
+    /// Updates the member's state from a response, and returns the response's error code.
+    pub(super) fn handle_response(&mut self, response: &ResponseBody) -> ErrorCode {
+        let code = match response {
+            ResponseBody::JoinGroup(body) => {
+                if !body.member_id.is_empty() {
+                    self.id.clone_from(&body.member_id);
                 }
-                if told.error_code == 0 {
-                    (self.generation, self.assigned) = (told.generation_id, false);
-                    self.members = told.members.iter().map(|member| member.member_id.clone()).collect();
+                if body.error_code == 0 {
+                    (self.generation, self.assigned) = (body.generation_id, false);
+                    self.members = body.members.iter().map(|member| member.member_id.clone()).collect();
                 }
-                told.error_code
+                body.error_code
             }
-            ResponseBody::SyncGroup(told) => {
-                self.assigned |= told.error_code == 0;
-                told.error_code
+            ResponseBody::SyncGroup(body) => {
+                self.assigned |= body.error_code == 0;
+                body.error_code
             }
-            ResponseBody::Heartbeat(told) => told.error_code,
-            ResponseBody::LeaveGroup(told) => told.error_code,
-            ResponseBody::OffsetCommit(told) => told.topics[0].partitions[0].error_code,
+            ResponseBody::Heartbeat(body) => body.error_code,
+            ResponseBody::LeaveGroup(body) => body.error_code,
+            ResponseBody::OffsetCommit(body) => body.topics[0].partitions[0].error_code,
             other => panic!("a consumer does not ask for {other:?}"),
         };
         ErrorCode::from_code(code).expect("a broker answers with an error that is one")
     }
 }
 
-/// Asks where a group stands, in [`FETCH_VERSION`].
-pub(super) fn positions(group: &str) -> RequestBody {
+/// Builds an OffsetFetch request, in [`FETCH_VERSION`], for all committed offsets of a group.
+pub(super) fn offset_fetch(group: &str) -> RequestBody {
     let group = OffsetFetchRequestGroup { group_id: group.to_owned(), member_epoch: -1, ..Default::default() };
     OffsetFetchRequest { groups: vec![group], ..Default::default() }.into()
 }
 
-/// Asks who coordinates a group, in version 4 or later.
+/// Builds a FindCoordinator request for a group, in version 4 or later.
 pub(super) fn find_coordinator(group: &str) -> RequestBody {
     FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() }.into()
 }
 
-/// Who it is, if there is one.
-pub(super) fn coordinator(answer: &FindCoordinatorResponse) -> Option<i32> {
-    answer.coordinators.first().filter(|one| one.error_code == 0).map(|one| one.node_id)
+/// Returns the coordinator's node id, if the lookup succeeded.
+pub(super) fn coordinator(response: &FindCoordinatorResponse) -> Option<i32> {
+    response.coordinators.first().filter(|one| one.error_code == 0).map(|one| one.node_id)
 }

@@ -1,9 +1,11 @@
-//! A client that writes the batches of idempotent producers by hand, and does what our own client never does: five in flight before
-//! anything was answered, duplicates of any age, gaps, epochs that begin anywhere, sequences that go round, batches that come again on
-//! another connection, several partitions in one request.
+//! A client that builds the batches of idempotent producers itself, to send sequences that tidelog's own client never
+//! sends.
 //!
-//! It knows what may come of each act only as far as it goes on from there: what is right is judged by
-//! [`tidelog_properties::producers`], which sees every batch come and every entry applied.
+//! These include five batches in flight before the first response, duplicates of any age, gaps, epochs that start at
+//! any sequence number, sequence wraparound, retries on another connection, and several partitions in one request.
+//!
+//! The workload interprets responses only as far as it needs to continue. [`tidelog_properties::producers`] checks
+//! them, using every batch received and every entry applied.
 
 mod writer;
 
@@ -18,56 +20,54 @@ use tidelog_core::rng::Rng;
 
 use crate::scenario::RawSpec;
 use crate::workload::program::{Program, WorkloadContext};
-use crate::workload::raw_connections::Lines;
-use writer::{Books, Key, Place, Writer};
+use crate::workload::raw_connections::RawConnections;
+use writer::{BatchKey, BatchStore, PartitionName, Writer};
 
-/// The version of Metadata requests, and of those for producer ids, which let a producer say what it has (KIP-360).
+/// The API versions of Metadata and InitProducerId. The latter lets a producer send its current id and epoch (KIP-360).
 const METADATA_VERSION: i16 = 12;
 const PRODUCER_ID_VERSION: i16 = 4;
-/// Of a thousand requests those from here on ask for acknowledgements that there are not.
-const NO_ACKS_FROM: u64 = 990;
-/// The most connections at a time.
-const LINES_MAX: usize = 6;
+/// A roll of `0..1000` at or above this value sends an invalid `acks`.
+const INVALID_ACKS_FROM: u64 = 990;
+const CONNECTIONS_MAX: usize = 6;
 
-/// What a request was about.
+/// The purpose of a request.
 #[derive(Debug)]
-enum About {
+enum Purpose {
     Leaders,
     ProducerId,
-    Batches(Vec<Key>),
+    Batches(Vec<BatchKey>),
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Raw {
+pub(super) struct RawProducer {
     spec: RawSpec,
     brokers: u32,
     config: Config,
     rng: Rng,
-    lines: Lines<About>,
-    /// Ids that were given and not used yet.
+    connections: RawConnections<Purpose>,
+    /// Producer ids that are allocated but not yet used.
     ids: Vec<i64>,
-    leaders: BTreeMap<Place, i32>,
+    leaders: BTreeMap<PartitionName, i32>,
     writers: Vec<Writer>,
-    /// Writers that are silent, and may come back.
+    /// Idle writers, which may resume later.
     retired: Vec<Writer>,
-    books: Books,
+    store: BatchStore,
     draining: bool,
 }
 
-impl Raw {
+impl RawProducer {
     pub(super) fn new(spec: RawSpec, brokers: u32, config: Config, rng: Rng) -> Self {
         Self {
             spec,
             brokers,
             config,
             rng,
-            lines: Lines::new(),
+            connections: RawConnections::new(),
             ids: Vec::new(),
             leaders: BTreeMap::new(),
             writers: Vec::new(),
             retired: Vec::new(),
-            books: Books::default(),
+            store: BatchStore::default(),
             draining: false,
         }
     }
@@ -76,101 +76,101 @@ impl Raw {
         self.rng.between(1, u64::from(self.brokers)) as i32
     }
 
-    /// Asks what it needs to know, now and then.
-    fn ask(&mut self, out: &mut Vec<Effect>) {
+    /// Requests producer ids and metadata when they are needed, and sometimes when they are not.
+    fn refresh_ids_and_leaders(&mut self, out: &mut Vec<Effect>) {
         if self.ids.len() < 2 || self.rng.per_mille(20) {
-            let has =
+            let current =
                 self.rng.pick(&self.writers).filter(|_| self.ids.len() == 1).map(|writer| (writer.id, writer.epoch));
-            let (producer_id, producer_epoch) = has.unwrap_or((-1, -1));
+            let (producer_id, producer_epoch) = current.unwrap_or((-1, -1));
             let body = InitProducerIdRequest { producer_id, producer_epoch, ..InitProducerIdRequest::default() };
             let node = self.any_broker();
-            let conn = self.lines.to(node, out);
-            self.lines.send(conn, PRODUCER_ID_VERSION, &body.into(), About::ProducerId, out);
+            let conn = self.connections.get_or_open(node, out);
+            self.connections.send(conn, PRODUCER_ID_VERSION, &body.into(), Purpose::ProducerId, out);
         }
         if self.leaders.is_empty() || self.rng.per_mille(150) {
             let body = MetadataRequest { topics: None, ..MetadataRequest::default() };
             let node = self.any_broker();
-            let conn = self.lines.to(node, out);
-            self.lines.send(conn, METADATA_VERSION, &body.into(), About::Leaders, out);
+            let conn = self.connections.get_or_open(node, out);
+            self.connections.send(conn, METADATA_VERSION, &body.into(), Purpose::Leaders, out);
         }
     }
 
-    /// Sees to it that there are writers: under a new id, or one that was silent for a while.
-    fn recruit(&mut self, desk: &WorkloadContext<'_>) {
+    /// Fills up the active writers with new or idle ones, and sometimes retires one.
+    fn rotate_writers(&mut self, cx: &WorkloadContext<'_>) {
         while self.writers.len() < self.spec.writers as usize {
             if !self.retired.is_empty() && self.rng.per_mille(600) {
                 let at = self.rng.below(self.retired.len() as u64) as usize;
                 let mut writer = self.retired.swap_remove(at);
-                writer.comes_back();
+                writer.resume();
                 self.writers.push(writer);
                 continue;
             }
-            let places = desk.shared.partitions();
-            let (Some(place), Some(id)) = (self.rng.pick(&places).cloned(), self.ids.pop()) else {
+            let partitions = cx.shared.partitions();
+            let (Some(topic_partition), Some(id)) = (self.rng.pick(&partitions).cloned(), self.ids.pop()) else {
                 return;
             };
-            self.writers.push(Writer::new(place, id));
+            self.writers.push(Writer::new(topic_partition, id));
         }
         if self.rng.per_mille(120) {
             let at = self.rng.below(self.writers.len() as u64) as usize;
             let writer = self.writers.swap_remove(at);
-            // Its id writes elsewhere, too, as ids do.
+            // Real producers use one id for several partitions.
             if self.rng.per_mille(300) {
-                let places = desk.shared.partitions();
-                let place = self.rng.pick(&places).cloned();
-                self.retired.extend(place.map(|place| Writer::new(place, writer.id)));
+                let partitions = cx.shared.partitions();
+                let topic_partition = self.rng.pick(&partitions).cloned();
+                self.retired.extend(topic_partition.map(|topic_partition| Writer::new(topic_partition, writer.id)));
             }
             self.retired.push(writer);
         }
     }
 
-    /// One or two writers act; what they write to one broker may share its requests.
-    fn act(&mut self, desk: &mut WorkloadContext<'_>) {
-        let mut acts: Vec<(i32, bool, Vec<Key>)> = Vec::new();
+    /// Sends the next batches of one or two writers. Batches for the same broker may share requests.
+    fn send_batches(&mut self, cx: &mut WorkloadContext<'_>) {
+        let mut rounds: Vec<(i32, bool, Vec<BatchKey>)> = Vec::new();
         let first = self.rng.below(self.writers.len().max(1) as u64) as usize;
         let both = usize::from(self.rng.per_mille(400));
         for at in (first..=first + both).take(self.writers.len()) {
             let at = at % self.writers.len();
-            let place = self.writers[at].place.clone();
-            let leader = self.leaders.get(&place).copied().filter(|_| !self.rng.per_mille(30));
+            let topic_partition = self.writers[at].topic_partition.clone();
+            let leader = self.leaders.get(&topic_partition).copied().filter(|_| !self.rng.per_mille(30));
             let node = leader.unwrap_or_else(|| self.rng.between(1, u64::from(self.brokers)) as i32);
-            let act = self.writers[at].act(&mut self.books, &mut self.rng, desk);
-            acts.push((node, act.elsewhere, act.batches));
+            let sends = self.writers[at].next_sends(&mut self.store, &mut self.rng, cx);
+            rounds.push((node, sends.new_connection, sends.batches));
         }
-        let mut out = std::mem::take(&mut desk.net_effects);
-        if let [(one, _, first), (other, _, second)] = acts.as_mut_slice()
+        let mut out = std::mem::take(&mut cx.net_effects);
+        if let [(one, _, first), (other, _, second)] = rounds.as_mut_slice()
             && one == other
             && self.rng.per_mille(700)
         {
             let second = std::mem::take(second);
             let (node, first) = (*one, std::mem::take(first));
-            let conn = self.lines.to(node, &mut out);
+            let conn = self.connections.get_or_open(node, &mut out);
             for at in 0..first.len().max(second.len()) {
                 let both = first.get(at).into_iter().chain(second.get(at)).cloned().collect();
                 self.send(conn, both, &mut out);
             }
         }
-        for (node, elsewhere, batches) in acts {
-            let mut conn = self.lines.to(node, &mut out);
-            if elsewhere && !batches.is_empty() {
+        for (node, new_connection, batches) in rounds {
+            let mut conn = self.connections.get_or_open(node, &mut out);
+            if new_connection && !batches.is_empty() {
                 if self.rng.per_mille(500) {
-                    self.lines.cut(conn, &mut out);
+                    self.connections.close(conn, &mut out);
                 }
-                conn = self.lines.open(node, &mut out);
+                conn = self.connections.open(node, &mut out);
             }
             batches.into_iter().for_each(|batch| self.send(conn, vec![batch], &mut out));
         }
-        for conn in self.lines.all().iter().rev().skip(LINES_MAX) {
-            self.lines.cut(*conn, &mut out);
+        for conn in self.connections.all().iter().rev().skip(CONNECTIONS_MAX) {
+            self.connections.close(*conn, &mut out);
         }
-        desk.net_effects = out;
+        cx.net_effects = out;
     }
 
-    fn send(&mut self, conn: u64, batches: Vec<Key>, out: &mut Vec<Effect>) {
+    fn send(&mut self, conn: u64, batches: Vec<BatchKey>, out: &mut Vec<Effect>) {
         let mut topic_data: Vec<TopicProduceData> = Vec::new();
         for key in &batches {
-            let Some(bytes) = self.books.bytes(key) else { continue };
-            let (name, index) = key.place.clone();
+            let Some(bytes) = self.store.bytes(key) else { continue };
+            let (name, index) = key.topic_partition.clone();
             let data = PartitionProduceData { index, records: Some(Records(vec![bytes])) };
             match topic_data.last_mut().filter(|topic| topic.name == name) {
                 Some(topic) => topic.partition_data.push(data),
@@ -183,27 +183,27 @@ impl Raw {
         }
         let acks = match self.rng.below(1_000) {
             leader if leader < self.spec.leader_acks => 1,
-            NO_ACKS_FROM.. => 2,
+            INVALID_ACKS_FROM.. => 2,
             _ => -1,
         };
         let timeout_ms = self.rng.between(500, 5_000) as i32;
         let version = self.rng.between(3, 11) as i16;
         let body = ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data };
-        self.lines.send(conn, version, &RequestBody::Produce(body), About::Batches(batches), out);
+        self.connections.send(conn, version, &RequestBody::Produce(body), Purpose::Batches(batches), out);
     }
 
-    fn produced(&mut self, batches: Vec<Key>, response: &ProduceResponse, desk: &mut WorkloadContext<'_>) {
-        let answers = response.responses.iter().flat_map(|topic| {
-            topic.partition_responses.iter().map(move |answer| ((topic.name.clone(), answer.index), answer))
+    fn produced(&mut self, batches: Vec<BatchKey>, response: &ProduceResponse, cx: &mut WorkloadContext<'_>) {
+        let responses = response.responses.iter().flat_map(|topic| {
+            topic.partition_responses.iter().map(move |result| ((topic.name.clone(), result.index), result))
         });
-        for (key, (place, answer)) in batches.iter().zip(answers) {
-            assert_eq!(key.place, place, "each partition is answered, in the order of the request");
-            let error = ErrorCode::from_code(answer.error_code).expect("a broker answers with an error that is one");
+        for (key, (topic_partition, result)) in batches.iter().zip(responses) {
+            assert_eq!(key.topic_partition, topic_partition, "each partition is answered, in the order of the request");
+            let error = ErrorCode::from_code(result.error_code).expect("a broker answers with an error that is one");
             if error == ErrorCode::None {
-                self.books.taken(key, answer.base_offset, desk);
+                self.store.acknowledge(key, result.base_offset, cx);
             }
             if let Some(writer) = self.writers.iter_mut().find(|writer| writer.wrote(key)) {
-                writer.told(key, error);
+                writer.on_result(key, error);
             }
             if matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition) {
                 self.leaders.clear();
@@ -212,7 +212,7 @@ impl Raw {
     }
 }
 
-impl Program for Raw {
+impl Program for RawProducer {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -221,8 +221,8 @@ impl Program for Raw {
         true
     }
 
-    fn restarted(&mut self, _life: u64) -> Config {
-        self.lines.forget();
+    fn restarted(&mut self, _incarnation: u64) -> Config {
+        self.connections.reset();
         self.config.clone()
     }
 
@@ -230,27 +230,27 @@ impl Program for Raw {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.draining {
             return;
         }
-        let mut out = std::mem::take(&mut desk.net_effects);
-        self.ask(&mut out);
-        desk.net_effects = out;
-        self.recruit(desk);
+        let mut out = std::mem::take(&mut cx.net_effects);
+        self.refresh_ids_and_leaders(&mut out);
+        cx.net_effects = out;
+        self.rotate_writers(cx);
         if !self.writers.is_empty() && !self.leaders.is_empty() {
-            self.act(desk);
+            self.send_batches(cx);
         }
-        desk.wake = Some(desk.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
+        cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        let mut out = std::mem::take(&mut desk.net_effects);
-        let answers = self.lines.heard(input, &mut out);
-        desk.net_effects = out;
-        for (about, body) in answers {
-            match (about, body) {
-                (About::Leaders, ResponseBody::Metadata(response)) => {
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        let mut out = std::mem::take(&mut cx.net_effects);
+        let responses = self.connections.handle(input, &mut out);
+        cx.net_effects = out;
+        for (purpose, body) in responses {
+            match (purpose, body) {
+                (Purpose::Leaders, ResponseBody::Metadata(response)) => {
                     for topic in response.topics {
                         let Some(name) = topic.name else { continue };
                         for partition in topic.partitions.iter().filter(|partition| partition.leader_id > 0) {
@@ -258,18 +258,18 @@ impl Program for Raw {
                         }
                     }
                 }
-                (About::ProducerId, ResponseBody::InitProducerId(response)) => {
+                (Purpose::ProducerId, ResponseBody::InitProducerId(response)) => {
                     if response.error_code == 0 {
                         self.ids.push(response.producer_id);
                     }
                 }
-                (About::Batches(batches), ResponseBody::Produce(response)) => self.produced(batches, &response, desk),
-                (about, body) => panic!("a request about {about:?} was answered with {body:?}"),
+                (Purpose::Batches(batches), ResponseBody::Produce(response)) => self.produced(batches, &response, cx),
+                (purpose, body) => panic!("a request about {purpose:?} was answered with {body:?}"),
             }
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 
@@ -278,7 +278,7 @@ impl Program for Raw {
     }
 
     fn idle(&self) -> bool {
-        self.draining && !self.lines.wait()
+        self.draining && !self.connections.has_pending()
     }
 
     fn waiting_for(&self) -> String {

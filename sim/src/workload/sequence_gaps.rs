@@ -1,9 +1,9 @@
-//! Real gaps: a producer that leaves out sequences, as if some of its batches had never been sent.
+//! Injects gaps into a producer's sequence numbers, as if some of its batches had never been sent.
 //!
-//! Its client knows nothing of it: the numbers of a producer's batches are moved on where they reach a broker, from one batch on
-//! for the rest of that epoch and partition, however often and on whatever connection each comes. A broker that knows the producer
-//! must refuse what follows the gap, and so must one that knows nothing of it, unless the producer may continue in mid-sequence.
-//! The client then begins a new epoch.
+//! The Kafka client is unaware of this. Sequence numbers are shifted as batches reach a broker, from one batch on for
+//! the rest of that epoch and partition, including retries on any connection. A broker that has state for the producer
+//! must reject the batch after the gap. So must a broker without state, unless the producer is allowed to start in
+//! mid-sequence. The client then starts a new epoch.
 
 use std::collections::BTreeMap;
 
@@ -11,60 +11,61 @@ use tidelog_core::kafka::batch::Batch;
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::rng::Rng;
 
-/// How many sequences are left out: more than a run has, so that nothing that was moved falls on what was not.
+/// The size of a gap. It exceeds the number of records in a run, so shifted sequence numbers never collide with
+/// unshifted ones.
 const GAP: i32 = 1 << 20;
-/// How much likelier a gap is at the beginning of a producer.
-const AT_BEGINNING: u64 = 60;
+/// How many times more likely a gap is before a producer's first batch.
+const FIRST_BATCH_FACTOR: u64 = 60;
 
-/// One sequence of batches: topic, partition, producer and epoch.
-type Run = (String, i32, i64, i16);
+/// Topic, partition, producer id and producer epoch.
+type SequenceKey = (String, i32, i64, i16);
 
-/// Of one producer. See the module.
+/// The gaps of one producer.
 #[derive(Debug)]
 pub(crate) struct SequenceGaps {
     per_mille: u64,
     rng: Rng,
-    /// The last batch that was seen, and the first that was moved.
-    runs: BTreeMap<Run, (i32, Option<i32>)>,
+    /// The base sequence of the newest batch seen, and of the first shifted batch.
+    sequences: BTreeMap<SequenceKey, (i32, Option<i32>)>,
 }
 
 impl SequenceGaps {
-    /// Leaves out what comes before so many in a thousand batches.
+    /// Creates an injector that puts a gap before `per_mille` of every thousand batches.
     pub(crate) fn new(per_mille: u64, rng: Rng) -> Self {
-        Self { per_mille, rng, runs: BTreeMap::new() }
+        Self { per_mille, rng, sequences: BTreeMap::new() }
     }
 
-    /// A request has come. Gives whether a gap begins with it.
+    /// Shifts the batches of an incoming request. Returns whether a new gap starts in it.
     pub(crate) fn apply(&mut self, request: &mut Request) -> bool {
         let RequestBody::Produce(produce) = &request.body else { return false };
         let partitions = produce
             .topic_data
             .iter()
             .flat_map(|topic| topic.partition_data.iter().map(move |partition| (topic.name.clone(), partition.index)));
-        let mut begins = false;
+        let mut starts_gap = false;
         for ((topic, partition), batch) in partitions.zip(&mut request.batches) {
             if let Ok(batch) = batch {
-                begins |= self.batch((topic, partition), batch);
+                starts_gap |= self.batch((topic, partition), batch);
             }
         }
-        begins
+        starts_gap
     }
 
     fn batch(&mut self, (topic, partition): (String, i32), batch: &mut Batch) -> bool {
         let Some(id) = batch.producer_id() else { return false };
         let (first, epoch) = (batch.base_sequence(), batch.producer_epoch());
-        let run = self.runs.get(&(topic.clone(), partition, id.0, epoch)).copied();
-        let (last, mut moved) = run.unwrap_or((-1, None));
-        let mut begins = false;
+        let state = self.sequences.get(&(topic.clone(), partition, id.0, epoch)).copied();
+        let (last, mut shifted_from) = state.unwrap_or((-1, None));
+        let mut starts_gap = false;
         if first > last {
-            let likelier = if first == 0 && epoch == 0 { AT_BEGINNING } else { 1 };
-            begins = self.rng.per_mille(self.per_mille * likelier) && moved.is_none();
-            moved = moved.or(begins.then_some(first));
-            self.runs.insert((topic, partition, id.0, epoch), (first, moved));
+            let factor = if first == 0 && epoch == 0 { FIRST_BATCH_FACTOR } else { 1 };
+            starts_gap = self.rng.per_mille(self.per_mille * factor) && shifted_from.is_none();
+            shifted_from = shifted_from.or(starts_gap.then_some(first));
+            self.sequences.insert((topic, partition, id.0, epoch), (first, shifted_from));
         }
-        if moved.is_some_and(|from| from <= first) {
+        if shifted_from.is_some_and(|from| from <= first) {
             *batch = batch.with_base_sequence(first.wrapping_add(GAP) & i32::MAX);
         }
-        begins
+        starts_gap
     }
 }

@@ -1,57 +1,58 @@
-//! What all clients of a run know: which topics exist.
+//! State that the workloads share with each other and with the simulator, such as the list of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_properties::Violation;
 use tidelog_properties::model::Cluster;
 
-/// The client id of the examiner.
 pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
-/// What the world and the examiner tell each other.
+/// The state that the simulator and the model check client exchange.
 #[derive(Debug, Default)]
 pub(crate) struct ModelCheck {
-    /// Which client it is, once there is one.
+    /// The index of the model check client, once it has started.
     pub(crate) client: Option<u32>,
-    /// Whenever it wakes: the cluster, if that is at rest.
+    /// A snapshot of the cluster, if it is stable. The simulator sets it before each wake-up of the client.
     pub(crate) cluster: Option<Cluster>,
     pub(crate) result: Option<ModelCheckResult>,
 }
 
-/// How an exam ended.
+/// The result of the model check.
 #[derive(Debug)]
 pub(crate) enum ModelCheckResult {
     Passed,
-    /// This happened, after which the model cannot say what is right.
+    /// The model cannot predict further responses, for the given reason.
     Aborted(&'static str),
     Failed(Violation),
 }
 
-/// A topic that stands.
+/// A topic that has been created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) partitions: i32,
-    /// Whether it is deleted now and then, and made again.
+    /// Whether the topic is deleted and recreated during the run.
     pub(crate) recreated: bool,
 }
 
-/// The topics that stand, in the order in which they were first made. One that is deleted stays until it is made again:
-/// clients learn of a deletion from brokers.
+/// The state shared by all workloads of a run.
+///
+/// Topics are listed in order of first creation. A deleted topic stays listed, so clients learn of the deletion from
+/// brokers only.
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,
-    /// Records that were acknowledged to the prober, and given to the listener, and when: microseconds.
+    /// When each record was acknowledged to the write probe and received by the long-poll consumer, in microseconds.
     acked: BTreeMap<RecordPosition, u64>,
     received: BTreeMap<RecordPosition, u64>,
-    /// Where logs began when the listener had to go on from there: what came before is over.
+    /// The log start offsets at which the long-poll consumer had to resume. Earlier records were deleted.
     log_starts: BTreeMap<(String, i32), i64>,
-    /// Whether there is a listener.
+    /// Whether a long-poll consumer has started.
     long_poll_active: bool,
-    /// The values of records that members of each group have dealt with.
+    /// For each consumer group, the record values that its members have consumed.
     consumed: BTreeMap<u32, BTreeSet<u64>>,
 }
 
@@ -59,7 +60,7 @@ pub(crate) struct SharedState {
 pub(crate) type RecordPosition = (String, i32, i64);
 
 impl SharedState {
-    /// The admin client asks for a topic with fewer replicas than planned: no disk may be lost from now on.
+    /// Records that a topic will have fewer replicas than planned. No disk may be lost from now on.
     pub(crate) fn expect_few_replicas(&mut self) {
         self.few_replicas = true;
     }
@@ -68,12 +69,12 @@ impl SharedState {
         self.few_replicas
     }
 
-    /// The admin client is to delete a topic at once, if any may be deleted.
+    /// Requests an immediate deletion of a topic, if the scenario deletes any.
     pub(crate) fn request_deletion(&mut self) {
         self.deletion_requested = true;
     }
 
-    /// Whether that is so. Asked once.
+    /// Returns whether a deletion was requested, and clears the request.
     pub(crate) fn take_deletion_request(&mut self) -> bool {
         std::mem::take(&mut self.deletion_requested)
     }
@@ -84,38 +85,38 @@ impl SharedState {
         }
     }
 
-    /// A topic has more partitions now.
+    /// Records that partitions were added to a topic.
     pub(crate) fn grow(&mut self, name: &str, partitions: i32) {
         for topic in self.topics.iter_mut().filter(|topic| topic.name == name) {
             topic.partitions = topic.partitions.max(partitions);
         }
     }
 
-    /// A listener begins: what was heard before does not count.
+    /// Starts a long-poll check and discards the data of the previous one.
     pub(crate) fn start_long_poll(&mut self) {
         (self.long_poll_active, self.acked, self.received, self.log_starts) =
             (true, BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     }
 
-    /// A record was acknowledged to the prober.
+    /// Records an acknowledgement to the write probe.
     pub(crate) fn acked(&mut self, record: RecordPosition, now: u64) {
         if self.long_poll_active {
             self.acked.insert(record, now);
         }
     }
 
-    /// A record was given to the listener.
+    /// Records a delivery to the long-poll consumer.
     pub(crate) fn received(&mut self, record: RecordPosition, now: u64) {
         self.received.insert(record, now);
     }
 
-    /// The listener goes on from here, where the log begins.
+    /// Records that the long-poll consumer resumes at the log start offset `offset`.
     pub(crate) fn set_log_start(&mut self, topic: &str, partition: i32, offset: i64) {
         self.log_starts.insert((topic.to_owned(), partition), offset);
     }
 
-    /// The first record that was acknowledged and not heard within `limit` microseconds, as far as can be said at `now`; and whether
-    /// all that was acknowledged was heard.
+    /// Returns the first acknowledged record that the long-poll consumer did not receive within `limit` microseconds,
+    /// as of `now`, and whether it has received all acknowledged records.
     pub(crate) fn overdue(&self, limit: u64, now: u64) -> (Option<(&RecordPosition, u64)>, bool) {
         let retained = |(topic, partition, offset): &RecordPosition| {
             self.log_starts.get(&(topic.clone(), *partition)).is_none_or(|start| start <= offset)
@@ -127,18 +128,18 @@ impl SharedState {
         (expected.find(late).map(|(record, at)| (record, *at)), all)
     }
 
-    /// A member of a group has dealt with these records.
+    /// Records that a member of `group` has consumed these values.
     pub(crate) fn add_consumed(&mut self, group: u32, values: impl Iterator<Item = u64>) {
         self.consumed.entry(group).or_default().extend(values);
     }
 
-    /// What the members of a group have dealt with.
+    /// Returns the values that the members of `group` have consumed.
     pub(crate) fn consumed_by(&self, group: u32) -> &BTreeSet<u64> {
         static NOTHING: BTreeSet<u64> = BTreeSet::new();
         self.consumed.get(&group).unwrap_or(&NOTHING)
     }
 
-    /// Every partition of every topic.
+    /// Returns every partition of every topic.
     pub(crate) fn partitions(&self) -> Vec<(String, i32)> {
         let each = |topic: &Topic| {
             let name = topic.name.clone();
@@ -147,7 +148,6 @@ impl SharedState {
         self.topics.iter().flat_map(each).collect()
     }
 
-    /// The topic of this name.
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.iter().find(|topic| topic.name == name)
     }

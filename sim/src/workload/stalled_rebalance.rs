@@ -1,193 +1,203 @@
-//! After the heal: a consumer gets its part of a group although others hold it up as far as they may. One asks for an id and never comes,
-//! one is gone before it knows its id, and the leader never says who does what. Then it commits for longer than its session, says nothing
-//! else, and is still a member.
+//! A liveness check in which a new member must get its assignment although other members stall the rebalance as long as
+//! they can.
+//!
+//! One member requests an id and never joins, one disconnects before it receives its id, and the group leader never
+//! sends SyncGroup. Once assigned, the new member sends only commits for longer than its session timeout, and must
+//! remain in the group.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::raw_connections::Lines;
-use super::raw_member::{COMMIT_VERSION, Consumer, JOIN_UNTOLD_VERSION, JOIN_VERSION, coordinator, find_coordinator};
+use super::raw_connections::RawConnections;
+use super::raw_member::{
+    COMMIT_VERSION, JOIN_VERSION, JOIN_WITHOUT_ID_VERSION, RawMember, coordinator, find_coordinator,
+};
 use crate::scenario::SECOND;
 use crate::workload::program::{Program, WorkloadContext};
 
-/// How long the others wait for one that does not join again, or never asks for its part, in milliseconds.
+/// The rebalance timeout, in milliseconds. It limits the wait for a missing JoinGroup or SyncGroup.
 const REBALANCE_MS: i32 = 2_000;
-/// How long the newcomer may be silent, in milliseconds.
+/// The session timeout of the new member, in milliseconds.
 const SESSION_MS: i32 = 2_000;
-/// Nobody waits for the others to be given up: that takes so many milliseconds.
-const FOR_EVER_MS: i32 = 120_000;
-/// Microseconds between two commits, and how many there are: they last longer than the session.
+/// The timeout of the stalling members, in milliseconds. The check fails if the coordinator waits for it.
+const LONG_TIMEOUT_MS: i32 = 120_000;
+/// The interval between commits, in microseconds. All [`COMMITS`] together outlast the session timeout.
 const COMMIT_EVERY: u64 = SECOND / 2;
 const COMMITS: u32 = 7;
-/// Microseconds between two steps of the others.
+/// The interval between steps of the stalling members, in microseconds.
 const STEP: u64 = SECOND / 10;
 
-/// Who asked.
+/// The sender of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Who {
-    /// Nobody yet: where is the coordinator?
-    Finder,
-    /// It leads, and says nothing.
-    Idler,
-    /// It asks for an id.
-    Stranger,
-    /// It joins, and is gone.
-    Ghost,
-    Newcomer,
+enum Sender {
+    /// No member: the request is FindCoordinator.
+    CoordinatorLookup,
+    /// Becomes the group leader and never sends SyncGroup.
+    SilentLeader,
+    /// Requests a member id and never uses it.
+    PendingMember,
+    /// Joins and disconnects before the response.
+    DisconnectedMember,
+    NewMember,
 }
 
-/// What comes next, when it is time.
+/// The action at the next wake-up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Next {
     Find,
-    /// The ghost goes, and the newcomer comes.
-    Come,
-    /// The idler joins again.
-    Return,
+    /// Close the connection of the disconnecting member, and let the new member join.
+    JoinNewMember,
+    /// Let the silent leader rejoin.
+    RejoinLeader,
     Commit,
-    /// An answer is waited for.
+    /// Wait for a response.
     Nothing,
     Done,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Newcomer {
+pub(super) struct StalledRebalance {
     brokers: u32,
     config: Config,
     rng: Rng,
-    lines: Lines<Who>,
+    connections: RawConnections<Sender>,
     next: Next,
     attempt: u32,
     coordinator: i32,
-    idler: Consumer,
-    consumer: Consumer,
-    ghost: u64,
+    silent_leader: RawMember,
+    consumer: RawMember,
+    disconnected_conn: u64,
     commits: u32,
-    /// As a leader it has joined again as it was, which begins another generation.
-    again: Option<i32>,
+    /// The generation in which the new member, as leader, rejoined with unchanged metadata. That must start a new
+    /// generation.
+    rejoined_generation: Option<i32>,
 }
 
-impl Newcomer {
+impl StalledRebalance {
     pub(super) fn new(brokers: u32, config: Config, rng: Rng) -> Self {
-        let nobody = Consumer::new(String::new(), 0, 0);
+        let placeholder = RawMember::new(String::new(), 0, 0);
         Self {
             brokers,
             config,
             rng,
-            lines: Lines::new(),
+            connections: RawConnections::new(),
             next: Next::Find,
             attempt: 0,
             coordinator: 0,
-            idler: nobody.clone(),
-            consumer: nobody,
-            ghost: 0,
+            silent_leader: placeholder.clone(),
+            consumer: placeholder,
+            disconnected_conn: 0,
             commits: 0,
-            again: None,
+            rejoined_generation: None,
         }
     }
 
-    /// Another group, from the beginning: what was to come has not.
-    fn begin_anew(&mut self, desk: &mut WorkloadContext<'_>) {
-        self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
+    /// Restarts the sequence with a new group, after an unexpected response.
+    fn start_over(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
         self.attempt += 1;
         let group = format!("newcomers-{}", self.attempt);
-        self.idler = Consumer::new(group.clone(), FOR_EVER_MS, REBALANCE_MS);
-        self.consumer = Consumer::new(group, SESSION_MS, REBALANCE_MS);
-        (self.commits, self.again, self.next) = (0, None, Next::Find);
-        desk.wake = Some(desk.now + STEP);
+        self.silent_leader = RawMember::new(group.clone(), LONG_TIMEOUT_MS, REBALANCE_MS);
+        self.consumer = RawMember::new(group, SESSION_MS, REBALANCE_MS);
+        (self.commits, self.rejoined_generation, self.next) = (0, None, Next::Find);
+        cx.wake = Some(cx.now + STEP);
     }
 
-    /// Each has a connection of its own.
-    fn ask(&mut self, who: Who, desk: &mut WorkloadContext<'_>) {
-        let conn = self.lines.open(self.coordinator, &mut desk.net_effects);
-        let (version, body) = match who {
-            Who::Finder => (6, find_coordinator(&self.consumer.group)),
-            Who::Idler => (JOIN_VERSION, self.idler.join()),
-            Who::Stranger | Who::Ghost => {
-                let untold = if who == Who::Ghost { JOIN_UNTOLD_VERSION } else { JOIN_VERSION };
-                (untold, Consumer::new(self.idler.group.clone(), FOR_EVER_MS, FOR_EVER_MS).join())
+    /// Sends the next request of `sender` on a new connection.
+    fn send_as(&mut self, sender: Sender, cx: &mut WorkloadContext<'_>) {
+        let conn = self.connections.open(self.coordinator, &mut cx.net_effects);
+        let (version, body) = match sender {
+            Sender::CoordinatorLookup => (6, find_coordinator(&self.consumer.group)),
+            Sender::SilentLeader => (JOIN_VERSION, self.silent_leader.join()),
+            Sender::PendingMember | Sender::DisconnectedMember => {
+                let version = if sender == Sender::DisconnectedMember { JOIN_WITHOUT_ID_VERSION } else { JOIN_VERSION };
+                (version, RawMember::new(self.silent_leader.group.clone(), LONG_TIMEOUT_MS, LONG_TIMEOUT_MS).join())
             }
-            Who::Newcomer if self.consumer.generation < 0 || self.again == Some(self.consumer.generation) => {
+            Sender::NewMember
+                if self.consumer.generation < 0 || self.rejoined_generation == Some(self.consumer.generation) =>
+            {
                 (JOIN_VERSION, self.consumer.join())
             }
-            Who::Newcomer if !self.consumer.assigned => (5, self.consumer.sync()),
-            Who::Newcomer if self.commits < COMMITS => {
-                let places = desk.shared.partitions();
-                let place = self.rng.pick(&places).cloned().expect("there are topics after the heal");
-                (COMMIT_VERSION, self.consumer.commit(place, i64::from(self.commits)))
+            Sender::NewMember if !self.consumer.assigned => (5, self.consumer.sync()),
+            Sender::NewMember if self.commits < COMMITS => {
+                let topic_partitions = cx.shared.partitions();
+                let topic_partition =
+                    self.rng.pick(&topic_partitions).cloned().expect("there are topics after the heal");
+                (COMMIT_VERSION, self.consumer.commit(topic_partition, i64::from(self.commits)))
             }
-            Who::Newcomer => (5, self.consumer.leave()),
+            Sender::NewMember => (5, self.consumer.leave()),
         };
-        if who == Who::Ghost {
-            self.ghost = conn;
+        if sender == Sender::DisconnectedMember {
+            self.disconnected_conn = conn;
         }
-        self.lines.send(conn, version, &body, who, &mut desk.net_effects);
+        self.connections.send(conn, version, &body, sender, &mut cx.net_effects);
     }
 
-    fn after(&mut self, pause: u64, next: Next, desk: &mut WorkloadContext<'_>) {
-        (self.next, desk.wake) = (next, Some(desk.now + pause));
+    fn after(&mut self, pause: u64, next: Next, cx: &mut WorkloadContext<'_>) {
+        (self.next, cx.wake) = (next, Some(cx.now + pause));
     }
 
-    fn told(&mut self, who: Who, answer: &ResponseBody, desk: &mut WorkloadContext<'_>) {
-        match (who, answer) {
-            (Who::Finder, ResponseBody::FindCoordinator(told)) => match coordinator(told) {
+    fn on_response(&mut self, sender: Sender, response: &ResponseBody, cx: &mut WorkloadContext<'_>) {
+        match (sender, response) {
+            (Sender::CoordinatorLookup, ResponseBody::FindCoordinator(lookup)) => match coordinator(lookup) {
                 Some(node) => {
                     self.coordinator = node;
-                    self.ask(Who::Idler, desk);
+                    self.send_as(Sender::SilentLeader, cx);
                 }
-                None => self.begin_anew(desk),
+                None => self.start_over(cx),
             },
-            (Who::Idler, answer) => match self.idler.heard(answer) {
-                ErrorCode::MemberIdRequired => self.ask(Who::Idler, desk),
-                // The first generation is its own; in the second it is not alone, and silent.
-                ErrorCode::None if self.consumer.id.is_empty() => self.ask(Who::Stranger, desk),
+            (Sender::SilentLeader, response) => match self.silent_leader.handle_response(response) {
+                ErrorCode::MemberIdRequired => self.send_as(Sender::SilentLeader, cx),
+                // The leader is alone in the first generation. In the second it stays silent.
+                ErrorCode::None if self.consumer.id.is_empty() => self.send_as(Sender::PendingMember, cx),
                 ErrorCode::None => {}
-                _ => self.begin_anew(desk),
+                _ => self.start_over(cx),
             },
-            (Who::Stranger, _) => {
-                self.ask(Who::Ghost, desk);
-                self.after(STEP, Next::Come, desk);
+            (Sender::PendingMember, _) => {
+                self.send_as(Sender::DisconnectedMember, cx);
+                self.after(STEP, Next::JoinNewMember, cx);
             }
-            (Who::Newcomer, answer) => self.newcomer_told(answer, desk),
-            // The ghost was to be gone before it is answered.
-            (Who::Ghost | Who::Finder, _) => self.begin_anew(desk),
+            (Sender::NewMember, response) => self.on_new_member_response(response, cx),
+            // The disconnecting member was meant to be gone before its response arrived.
+            (Sender::DisconnectedMember | Sender::CoordinatorLookup, _) => self.start_over(cx),
         }
     }
 
-    fn newcomer_told(&mut self, answer: &ResponseBody, desk: &mut WorkloadContext<'_>) {
+    fn on_new_member_response(&mut self, response: &ResponseBody, cx: &mut WorkloadContext<'_>) {
         let before = self.consumer.generation;
-        match (self.consumer.heard(answer), answer) {
+        match (self.consumer.handle_response(response), response) {
             (ErrorCode::MemberIdRequired, _) => {
-                self.ask(Who::Newcomer, desk);
-                self.after(STEP, Next::Return, desk);
+                self.send_as(Sender::NewMember, cx);
+                self.after(STEP, Next::RejoinLeader, cx);
             }
-            (ErrorCode::None, ResponseBody::JoinGroup(_)) if self.again == Some(self.consumer.generation) => {
-                self.begin_anew(desk);
+            (ErrorCode::None, ResponseBody::JoinGroup(_))
+                if self.rejoined_generation == Some(self.consumer.generation) =>
+            {
+                self.start_over(cx);
             }
-            (ErrorCode::None, ResponseBody::JoinGroup(_)) => self.ask(Who::Newcomer, desk),
-            (ErrorCode::None, ResponseBody::SyncGroup(_)) if self.again.is_none() => {
-                self.again = Some(before);
-                self.ask(Who::Newcomer, desk);
+            (ErrorCode::None, ResponseBody::JoinGroup(_)) => self.send_as(Sender::NewMember, cx),
+            (ErrorCode::None, ResponseBody::SyncGroup(_)) if self.rejoined_generation.is_none() => {
+                self.rejoined_generation = Some(before);
+                self.send_as(Sender::NewMember, cx);
             }
-            (ErrorCode::None, ResponseBody::SyncGroup(_)) => self.after(COMMIT_EVERY, Next::Commit, desk),
+            (ErrorCode::None, ResponseBody::SyncGroup(_)) => self.after(COMMIT_EVERY, Next::Commit, cx),
             (ErrorCode::None, ResponseBody::OffsetCommit(_)) => {
                 self.commits += 1;
-                self.after(COMMIT_EVERY, Next::Commit, desk);
+                self.after(COMMIT_EVERY, Next::Commit, cx);
             }
             (ErrorCode::None, _) => self.next = Next::Done,
-            // The idler was given up.
+            // The coordinator has removed the silent leader.
             (ErrorCode::RebalanceInProgress, ResponseBody::SyncGroup(_)) => {
                 self.consumer.generation = -1;
-                self.ask(Who::Newcomer, desk);
+                self.send_as(Sender::NewMember, cx);
             }
-            _ => self.begin_anew(desk),
+            _ => self.start_over(cx),
         }
     }
 }
 
-impl Program for Newcomer {
+impl Program for StalledRebalance {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -196,34 +206,34 @@ impl Program for Newcomer {
         true
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         match std::mem::replace(&mut self.next, Next::Nothing) {
-            Next::Find if self.attempt == 0 => self.begin_anew(desk),
+            Next::Find if self.attempt == 0 => self.start_over(cx),
             Next::Find => {
                 self.coordinator = self.rng.between(1, u64::from(self.brokers)) as i32;
-                self.ask(Who::Finder, desk);
+                self.send_as(Sender::CoordinatorLookup, cx);
             }
-            Next::Come => {
-                self.lines.cut(self.ghost, &mut desk.net_effects);
-                self.ask(Who::Newcomer, desk);
+            Next::JoinNewMember => {
+                self.connections.close(self.disconnected_conn, &mut cx.net_effects);
+                self.send_as(Sender::NewMember, cx);
             }
-            Next::Return => self.ask(Who::Idler, desk),
-            Next::Commit => self.ask(Who::Newcomer, desk),
+            Next::RejoinLeader => self.send_as(Sender::SilentLeader, cx),
+            Next::Commit => self.send_as(Sender::NewMember, cx),
             Next::Nothing => {}
             Next::Done => self.next = Next::Done,
         }
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        if matches!(input, Input::Disconnected { conn } if self.lines.all().contains(&conn)) {
-            return self.begin_anew(desk);
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        if matches!(input, Input::Disconnected { conn } if self.connections.all().contains(&conn)) {
+            return self.start_over(cx);
         }
-        for (who, answer) in self.lines.heard(input, &mut desk.net_effects) {
-            self.told(who, &answer, desk);
+        for (sender, response) in self.connections.handle(input, &mut cx.net_effects) {
+            self.on_response(sender, &response, cx);
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 
@@ -234,7 +244,7 @@ impl Program for Newcomer {
     }
 
     fn waiting_for(&self) -> String {
-        let Consumer { group, generation, .. } = &self.consumer;
+        let RawMember { group, generation, .. } = &self.consumer;
         format!(
             "its part in group {group}, or is no longer a member (generation {generation}, {} commits)",
             self.commits

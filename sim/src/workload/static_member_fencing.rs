@@ -1,128 +1,131 @@
-//! A static member (KIP-345) whose place another process takes again and again, while the one before goes on as if nothing had happened: nobody
-//! hears it any more, whoever coordinates. They are alone in their group, so nothing else has it written down who they are.
+//! Repeatedly replaces a static member (KIP-345) with a new one that has the same instance id.
 //!
-//! Somebody else asks all brokers where the group stands: also those that do not know yet that they coordinate no longer. He has read something
-//! himself, without a group to share it with; where he stopped he committed once, and asks for that, too.
+//! The replaced member keeps committing offsets, and every coordinator must fence it, also after a failover. The group
+//! has no other members, so no rebalance causes the replacement to be persisted as a side effect.
+//!
+//! The workload also fetches the group's offsets from random brokers, including stale coordinators. It does the same
+//! for a standalone consumer, which commits once without joining a group.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::rng::Rng;
 
-use super::raw_connections::Lines;
+use super::raw_connections::RawConnections;
 use super::raw_member::{
-    COMMIT_VERSION, Consumer, FETCH_VERSION, JOIN_VERSION, coordinator, find_coordinator, positions,
+    COMMIT_VERSION, FETCH_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
 };
 use crate::scenario::GroupSpec;
 use crate::workload::program::{Program, WorkloadContext};
 
-/// Who asked.
+/// The sender of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Who {
-    /// Nobody of the group: where is the coordinator?
-    Finder,
+enum Sender {
+    /// No member: the request is FindCoordinator.
+    CoordinatorLookup,
     Member,
-    /// Another has its place.
-    Former,
-    /// Somebody asks where a group stands.
-    Stranger,
-    /// He commits.
-    Reader,
+    /// The member that was replaced.
+    Fenced,
+    /// A client that fetches committed offsets.
+    OffsetFetcher,
+    /// The standalone consumer, which commits.
+    Standalone,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Twins {
+pub(super) struct StaticMemberFencing {
     spec: GroupSpec,
     group: String,
     brokers: u32,
     config: Config,
     rng: Rng,
-    lines: Lines<Who>,
-    /// Where an answer is waited for.
-    asked: Option<u64>,
+    connections: RawConnections<Sender>,
+    /// The connection on which a member request or a coordinator lookup is pending.
+    pending_conn: Option<u64>,
     coordinator: Option<i32>,
-    member: Consumer,
-    former: Option<Consumer>,
-    /// Who is in no group; and whether his commit counts.
-    reader: (Consumer, bool),
-    /// What was committed last: no offset is committed twice.
+    member: RawMember,
+    fenced: Option<RawMember>,
+    /// The standalone consumer, and whether its commit has succeeded.
+    standalone: (RawMember, bool),
+    /// The last offset committed. Each commit uses a new offset.
     offset: i64,
     draining: bool,
 }
 
-impl Twins {
+impl StaticMemberFencing {
     pub(super) fn new(spec: GroupSpec, group: u32, brokers: u32, config: Config, rng: Rng) -> Self {
-        let reader = (Consumer::new(format!("reader-{group}"), 0, 0), false);
+        let standalone = (RawMember::new(format!("reader-{group}"), 0, 0), false);
         let group = format!("twins-{group}");
-        let member = Self::another(&spec, &group);
+        let member = Self::new_member(&spec, &group);
         Self {
             spec,
             group,
             brokers,
             config,
             rng,
-            lines: Lines::new(),
-            asked: None,
+            connections: RawConnections::new(),
+            pending_conn: None,
             coordinator: None,
             member,
-            former: None,
-            reader,
+            fenced: None,
+            standalone,
             offset: 0,
             draining: false,
         }
     }
 
-    fn another(spec: &GroupSpec, group: &str) -> Consumer {
+    fn new_member(spec: &GroupSpec, group: &str) -> RawMember {
         let millis = |micros: u64| (micros / 1_000) as i32;
-        let consumer = Consumer::new(group.to_owned(), millis(spec.session), millis(spec.rebalance));
-        Consumer { instance: Some("twin".to_owned()), ..consumer }
+        let consumer = RawMember::new(group.to_owned(), millis(spec.session), millis(spec.rebalance));
+        RawMember { instance: Some("twin".to_owned()), ..consumer }
     }
 
-    /// One of them says something to their coordinator.
-    fn act(&mut self, desk: &WorkloadContext<'_>) -> (Who, i16, tidelog_core::kafka::RequestBody) {
+    /// Draws the next request of the current or the replaced member.
+    fn next_member_request(&mut self, cx: &WorkloadContext<'_>) -> (Sender, i16, tidelog_core::kafka::RequestBody) {
         self.offset += 1;
-        let place = self.rng.pick(&desk.shared.partitions()).cloned();
+        let topic_partition = self.rng.pick(&cx.shared.partitions()).cloned();
         let chance = self.rng.below(1_000);
-        if let Some((former, place)) = self.former.as_ref().zip(place.clone())
+        if let Some((fenced, topic_partition)) = self.fenced.as_ref().zip(topic_partition.clone())
             && chance < 200
         {
-            return (Who::Former, COMMIT_VERSION, former.commit(place, self.offset));
+            return (Sender::Fenced, COMMIT_VERSION, fenced.commit(topic_partition, self.offset));
         }
         let (version, body) = match &self.member {
             member if member.generation < 0 => (JOIN_VERSION, member.join()),
             member if !member.assigned => (5, member.sync()),
             member if chance < 400 => (4, member.heartbeat()),
-            member if chance < 900 && place.is_some() => {
-                (COMMIT_VERSION, member.commit(place.unwrap_or_default(), self.offset))
+            member if chance < 900 && topic_partition.is_some() => {
+                (COMMIT_VERSION, member.commit(topic_partition.unwrap_or_default(), self.offset))
             }
             member => {
-                self.former = Some(member.clone());
-                self.member = Self::another(&self.spec, &self.group);
+                self.fenced = Some(member.clone());
+                self.member = Self::new_member(&self.spec, &self.group);
                 (JOIN_VERSION, self.member.join())
             }
         };
-        (Who::Member, version, body)
+        (Sender::Member, version, body)
     }
 
-    fn learn(&mut self, who: Who, answer: &ResponseBody) {
-        let heard = match who {
-            Who::Former => self.former.as_mut().map(|former| former.heard(answer)),
-            Who::Member | Who::Finder | Who::Stranger | Who::Reader => Some(self.member.heard(answer)),
+    fn handle_member_response(&mut self, sender: Sender, response: &ResponseBody) {
+        let error = match sender {
+            Sender::Fenced => self.fenced.as_mut().map(|fenced| fenced.handle_response(response)),
+            Sender::Member | Sender::CoordinatorLookup | Sender::OffsetFetcher | Sender::Standalone => {
+                Some(self.member.handle_response(response))
+            }
         };
-        match heard {
+        match error {
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => self.coordinator = None,
             Some(ErrorCode::None) | None => {}
-            // It was given up, and comes back under its name.
-            Some(ErrorCode::UnknownMemberId) if who == Who::Member => {
-                self.member = Self::another(&self.spec, &self.group);
+            // The member was removed, and rejoins with the same instance id.
+            Some(ErrorCode::UnknownMemberId) if sender == Sender::Member => {
+                self.member = Self::new_member(&self.spec, &self.group);
             }
-            Some(_) if who == Who::Member => self.member.generation = -1,
+            Some(_) if sender == Sender::Member => self.member.generation = -1,
             Some(_) => {}
         }
     }
 }
 
-impl Program for Twins {
+impl Program for StaticMemberFencing {
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -131,9 +134,9 @@ impl Program for Twins {
         true
     }
 
-    fn restarted(&mut self, _life: u64) -> Config {
-        self.lines.forget();
-        self.asked = None;
+    fn restarted(&mut self, _incarnation: u64) -> Config {
+        self.connections.reset();
+        self.pending_conn = None;
         self.config.clone()
     }
 
@@ -141,65 +144,71 @@ impl Program for Twins {
         Some(self.spec.pause)
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.draining {
             return;
         }
-        desk.wake = Some(desk.now + self.rng.between(1, 2 * self.spec.pause));
+        cx.wake = Some(cx.now + self.rng.between(1, 2 * self.spec.pause));
         if self.rng.per_mille(500) {
             let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-            let conn = self.lines.to(node, &mut desk.net_effects);
-            let place = self.rng.pick(&desk.shared.partitions()).cloned().filter(|_| !self.reader.1);
-            let (who, version, body) = match place {
-                Some(place) => {
+            let conn = self.connections.get_or_open(node, &mut cx.net_effects);
+            let topic_partition = self.rng.pick(&cx.shared.partitions()).cloned().filter(|_| !self.standalone.1);
+            let (sender, version, body) = match topic_partition {
+                Some(topic_partition) => {
                     self.offset += 1;
-                    (Who::Reader, COMMIT_VERSION, self.reader.0.commit(place, self.offset))
+                    (Sender::Standalone, COMMIT_VERSION, self.standalone.0.commit(topic_partition, self.offset))
                 }
-                None if self.rng.per_mille(500) => (Who::Stranger, FETCH_VERSION, positions(&self.reader.0.group)),
-                None => (Who::Stranger, FETCH_VERSION, positions(&self.group)),
+                None if self.rng.per_mille(500) => {
+                    (Sender::OffsetFetcher, FETCH_VERSION, offset_fetch(&self.standalone.0.group))
+                }
+                None => (Sender::OffsetFetcher, FETCH_VERSION, offset_fetch(&self.group)),
             };
-            self.lines.send(conn, version, &body, who, &mut desk.net_effects);
+            self.connections.send(conn, version, &body, sender, &mut cx.net_effects);
         }
-        if self.asked.is_some() {
-            // An answer that does not come is not waited for until the end.
+        if self.pending_conn.is_some() {
+            // Eventually abandon a request that gets no response.
             if self.rng.per_mille(30) {
-                self.lines.all().into_iter().for_each(|conn| self.lines.cut(conn, &mut desk.net_effects));
-                (self.coordinator, self.asked) = (None, None);
+                self.connections.all().into_iter().for_each(|conn| self.connections.close(conn, &mut cx.net_effects));
+                (self.coordinator, self.pending_conn) = (None, None);
             }
             return;
         }
-        let (node, (who, version, body)) = match self.coordinator {
-            Some(node) => (node, self.act(desk)),
+        let (node, (sender, version, body)) = match self.coordinator {
+            Some(node) => (node, self.next_member_request(cx)),
             None => {
                 let node = self.rng.between(1, u64::from(self.brokers)) as i32;
-                (node, (Who::Finder, 6, find_coordinator(&self.group)))
+                (node, (Sender::CoordinatorLookup, 6, find_coordinator(&self.group)))
             }
         };
-        let conn = self.lines.to(node, &mut desk.net_effects);
-        self.lines.send(conn, version, &body, who, &mut desk.net_effects);
-        self.asked = Some(conn);
+        let conn = self.connections.get_or_open(node, &mut cx.net_effects);
+        self.connections.send(conn, version, &body, sender, &mut cx.net_effects);
+        self.pending_conn = Some(conn);
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
-        self.asked = self.asked.filter(|asked| !matches!(input, Input::Disconnected { conn } if conn == *asked));
-        for (who, body) in self.lines.heard(input, &mut desk.net_effects) {
-            match who {
-                Who::Stranger => continue,
-                Who::Reader => {
-                    self.reader.1 |= self.reader.0.heard(&body) == ErrorCode::None;
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+        self.pending_conn = self
+            .pending_conn
+            .filter(|pending_conn| !matches!(input, Input::Disconnected { conn } if conn == *pending_conn));
+        for (sender, body) in self.connections.handle(input, &mut cx.net_effects) {
+            match sender {
+                Sender::OffsetFetcher => continue,
+                Sender::Standalone => {
+                    self.standalone.1 |= self.standalone.0.handle_response(&body) == ErrorCode::None;
                     continue;
                 }
-                Who::Finder | Who::Member | Who::Former => {}
+                Sender::CoordinatorLookup | Sender::Member | Sender::Fenced => {}
             }
-            self.asked = None;
-            match (who, body) {
-                (Who::Finder, ResponseBody::FindCoordinator(told)) => self.coordinator = coordinator(&told),
-                (who, told) => self.learn(who, &told),
+            self.pending_conn = None;
+            match (sender, body) {
+                (Sender::CoordinatorLookup, ResponseBody::FindCoordinator(response)) => {
+                    self.coordinator = coordinator(&response)
+                }
+                (sender, response) => self.handle_member_response(sender, &response),
             }
         }
     }
 
-    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
         panic!("nobody called {call:?}");
     }
 

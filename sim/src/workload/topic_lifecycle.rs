@@ -1,4 +1,4 @@
-//! The client that makes the topics, goes on until each stands, and deletes and makes some of them again.
+//! Creates the scenario's topics, retrying until each exists, and deletes and recreates some of them.
 
 use std::collections::BTreeMap;
 
@@ -14,87 +14,89 @@ use crate::scenario::{SECOND, Scenario, TopicSpec};
 use crate::workload::incarnations::label;
 use crate::workload::program::{Calls, Program, WorkloadContext};
 
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 300_000;
-/// So long before the end of the faults nothing is deleted any more: a late deletion must not hit the last life of a topic.
-const PEACE: u64 = 20 * SECOND;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 300_000;
+/// No deletion is scheduled this close to the end of the fault phase, so that a delayed one cannot remove the final
+/// incarnation of a topic.
+const NO_DELETION_WINDOW: u64 = 20 * SECOND;
 
-/// Where a topic is in its lives.
+/// The lifecycle stage of a topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// To be made at this moment.
-    Missing(u64),
+    /// The topic is to be created at this time.
+    ToCreate(u64),
     Creating,
-    /// It stands; its id, if the answer that told it arrived.
-    Standing(Option<TopicId>),
-    /// To be deleted (again) at this moment.
-    Retiring(Option<TopicId>, u64),
+    /// The topic exists. Its id is known only if the creation's response arrived.
+    Exists(Option<TopicId>),
+    /// The topic is to be deleted, or its deletion retried, at this time.
+    ToDelete(Option<TopicId>, u64),
     Deleting(Option<TopicId>),
 }
 
 #[derive(Debug)]
-struct Fate {
+struct TopicState {
     spec: TopicSpec,
     stage: Stage,
-    /// When it will be deleted, the next time last.
-    ends: Vec<u64>,
-    /// It was deleted by name: that may hit a later life of the topic than the one that was meant, long after it was given up.
-    doubted: bool,
+    /// The times of the remaining deletions, latest first.
+    deletion_times: Vec<u64>,
+    /// Whether the topic was deleted by name. Such a request can take effect long after it timed out, and then delete a
+    /// later incarnation.
+    needs_recheck: bool,
 }
 
-/// So often a cluster may lack brokers for a topic before it is asked for with fewer replicas: one may be wiped, or lost, before
-/// anybody knew of it.
-const PATIENCE: u32 = 40;
+/// The number of `INVALID_REPLICATION_FACTOR` errors after which a topic is requested with fewer replicas. A broker may
+/// be wiped or lost before it ever registers.
+const REPLICATION_RETRIES_MAX: u32 = 40;
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Admin {
+pub(super) struct TopicLifecycle {
     config: Config,
     rng: Rng,
     calls: Calls,
-    fates: Vec<Fate>,
-    asked: BTreeMap<CallId, (usize, OpId)>,
-    /// How often there were too few brokers, if there may be for good.
-    too_few: Option<u32>,
-    /// Brokers choose how many replicas there are: as many as brokers, if those are few.
-    by_default: bool,
-    /// From then on topics are deleted by id only.
-    peace: u64,
-    /// From then on no request is under way that was given up: what was doubted is asked for again.
-    healed: u64,
+    topics: Vec<TopicState>,
+    pending: BTreeMap<CallId, (usize, OpId)>,
+    /// The number of `INVALID_REPLICATION_FACTOR` errors so far. `None` if the run cannot lose a broker.
+    replication_failures: Option<u32>,
+    /// Whether to leave the replication factor to the broker, whose default is capped by the cluster size.
+    default_replication: bool,
+    /// From this time on, topics are deleted only by id.
+    by_id_only_from: u64,
+    /// From this time on, no abandoned request is still in flight, so topics that were deleted by name can be
+    /// rechecked.
+    faults_end: u64,
 }
 
-impl Admin {
+impl TopicLifecycle {
     pub(super) fn new(scenario: &Scenario, mut config: Config, mut rng: Rng) -> Self {
         config.request_timeout = Duration::from_millis(2_000);
         config.delivery_timeout = Duration::from_millis(5_000);
-        let last = scenario.chaos.saturating_sub(PEACE).max(6 * SECOND);
-        let too_few = (scenario.rates.wipe > 0 || scenario.rates.rot > 0).then_some(0);
-        let fates = scenario.topics.iter().map(|spec| {
-            let mut ends: Vec<u64> = (0..spec.deletions).map(|_| rng.between(5 * SECOND, last)).collect();
-            ends.sort_unstable_by(|a, b| b.cmp(a));
-            Fate { spec: spec.clone(), stage: Stage::Missing(spec.late), ends, doubted: false }
+        let last = scenario.chaos.saturating_sub(NO_DELETION_WINDOW).max(6 * SECOND);
+        let replication_failures = (scenario.rates.wipe > 0 || scenario.rates.rot > 0).then_some(0);
+        let topics = scenario.topics.iter().map(|spec| {
+            let mut deletion_times: Vec<u64> = (0..spec.deletions).map(|_| rng.between(5 * SECOND, last)).collect();
+            deletion_times.sort_unstable_by(|a, b| b.cmp(a));
+            TopicState { spec: spec.clone(), stage: Stage::ToCreate(spec.late), deletion_times, needs_recheck: false }
         });
         Self {
             config,
-            fates: fates.collect(),
+            topics: topics.collect(),
             rng,
             calls: Calls::default(),
-            asked: BTreeMap::new(),
-            too_few,
-            by_default: scenario.brokers == 1,
-            peace: last,
-            healed: scenario.chaos,
+            pending: BTreeMap::new(),
+            replication_failures,
+            default_replication: scenario.brokers == 1,
+            by_id_only_from: last,
+            faults_end: scenario.chaos,
         }
     }
 
-    /// Lets its client be set otherwise.
+    /// Changes the client configuration.
     pub(super) fn configure(&mut self, how: impl FnOnce(&mut Config)) {
         how(&mut self.config);
     }
 
-    fn create(&mut self, at: usize, desk: &mut WorkloadContext<'_>) {
-        let spec = self.fates[at].spec.clone();
+    fn create(&mut self, at: usize, cx: &mut WorkloadContext<'_>) {
+        let spec = self.topics[at].spec.clone();
         let TopicSpec {
             name,
             partitions,
@@ -107,8 +109,8 @@ impl Admin {
             ..
         } = spec;
         let partitions = partitions as i32;
-        self.fates[at].stage = Stage::Creating;
-        let op = desk.recorder.begin(Op::CreateTopic {
+        self.topics[at].stage = Stage::Creating;
+        let op = cx.recorder.begin(Op::CreateTopic {
             topic: name.clone(),
             partitions,
             retention: kept_ms > 0 || kept_bytes > 0,
@@ -127,87 +129,86 @@ impl Admin {
         for (key, value) in [("retention.ms", kept_ms), ("retention.bytes", kept_bytes)] {
             configs.extend((value > 0).then(|| (key.to_owned(), value.to_string())));
         }
-        let replication_factor = if self.by_default { -1 } else { replication as i16 };
-        self.ask(at, op, Operation::CreateTopic { name, partitions, replication_factor, configs }, desk);
+        let replication_factor = if self.default_replication { -1 } else { replication as i16 };
+        self.call_client(at, op, Operation::CreateTopic { name, partitions, replication_factor, configs }, cx);
     }
 
-    fn delete(&mut self, at: usize, id: Option<TopicId>, desk: &mut WorkloadContext<'_>) {
-        let late = desk.now >= self.peace;
+    fn delete(&mut self, at: usize, id: Option<TopicId>, cx: &mut WorkloadContext<'_>) {
+        let late = cx.now >= self.by_id_only_from;
         if late && id.is_none() {
-            // It is there, or made again: which of the two is seen by asking for it.
-            self.fates[at].stage = Stage::Missing(desk.now + AGAIN);
+            // The topic may or may not exist. Creating it settles that.
+            self.topics[at].stage = Stage::ToCreate(cx.now + RETRY_BACKOFF);
             return;
         }
-        self.fates[at].stage = Stage::Deleting(id);
-        let name = self.fates[at].spec.name.clone();
-        // A deletion by name is only there for brokers to meet one: it is unknown which life of the topic it hits.
+        self.topics[at].stage = Stage::Deleting(id);
+        let name = self.topics[at].spec.name.clone();
+        // Deletion by name is rare and only exercises that path: the client cannot know which incarnation it deletes.
         let (topic, operation) = match id {
             Some(id) if self.rng.per_mille(900) || late => (label(&name, id), Operation::DeleteTopicById { id }),
             Some(_) | None => {
-                self.fates[at].doubted = true;
+                self.topics[at].needs_recheck = true;
                 (name.clone(), Operation::DeleteTopic { name })
             }
         };
-        let op = desk.recorder.begin(Op::DeleteTopic { topic });
-        self.ask(at, op, operation, desk);
+        let op = cx.recorder.begin(Op::DeleteTopic { topic });
+        self.call_client(at, op, operation, cx);
     }
 
-    fn ask(&mut self, at: usize, op: OpId, operation: Operation, desk: &mut WorkloadContext<'_>) {
-        let call = self.calls.mint();
-        self.asked.insert(call, (at, op));
-        desk.calls.push((call, operation));
+    fn call_client(&mut self, at: usize, op: OpId, operation: Operation, cx: &mut WorkloadContext<'_>) {
+        let call = self.calls.next_id();
+        self.pending.insert(call, (at, op));
+        cx.calls.push((call, operation));
     }
 
-    /// When it wants to think again.
+    /// Returns the time of the next wake-up.
     fn next(&self, now: u64) -> Option<u64> {
-        let of_fate = |fate: &Fate| match fate.stage {
-            Stage::Missing(at) | Stage::Retiring(_, at) => Some(at),
-            Stage::Standing(_) => fate.ends.last().copied().or(fate.doubted.then_some(self.healed)),
+        let due_at = |state: &TopicState| match state.stage {
+            Stage::ToCreate(at) | Stage::ToDelete(_, at) => Some(at),
+            Stage::Exists(_) => state.deletion_times.last().copied().or(state.needs_recheck.then_some(self.faults_end)),
             Stage::Creating | Stage::Deleting(_) => None,
         };
-        self.fates.iter().filter_map(of_fate).map(|at| at.max(now + 1)).min()
+        self.topics.iter().filter_map(due_at).map(|at| at.max(now + 1)).min()
     }
 }
 
-impl Program for Admin {
+impl Program for TopicLifecycle {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if desk.shared.take_deletion_request()
-            && let Some(fate) = self.fates.iter_mut().find(|fate| fate.spec.deletions > 0)
-            && let Stage::Standing(id) = fate.stage
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if cx.shared.take_deletion_request()
+            && let Some(state) = self.topics.iter_mut().find(|state| state.spec.deletions > 0)
+            && let Stage::Exists(id) = state.stage
         {
-            fate.stage = Stage::Retiring(id, desk.now);
+            state.stage = Stage::ToDelete(id, cx.now);
         }
-        for at in 0..self.fates.len() {
-            let fate = &mut self.fates[at];
-            if let Stage::Standing(id) = fate.stage
-                && fate.ends.last().is_some_and(|end| *end <= desk.now)
+        for at in 0..self.topics.len() {
+            let state = &mut self.topics[at];
+            if let Stage::Exists(id) = state.stage
+                && state.deletion_times.last().is_some_and(|end| *end <= cx.now)
             {
-                fate.ends.pop();
-                fate.stage = Stage::Retiring(id, desk.now);
+                state.deletion_times.pop();
+                state.stage = Stage::ToDelete(id, cx.now);
             }
-            if matches!(fate.stage, Stage::Standing(_)) && fate.doubted && desk.now >= self.healed {
-                (fate.stage, fate.doubted) = (Stage::Missing(desk.now), false);
+            if matches!(state.stage, Stage::Exists(_)) && state.needs_recheck && cx.now >= self.faults_end {
+                (state.stage, state.needs_recheck) = (Stage::ToCreate(cx.now), false);
             }
-            match self.fates[at].stage {
-                Stage::Missing(when) if when <= desk.now => self.create(at, desk),
-                Stage::Retiring(id, when) if when <= desk.now => self.delete(at, id, desk),
-                Stage::Missing(_) | Stage::Retiring(..) | Stage::Creating | Stage::Standing(_) | Stage::Deleting(_) => {
-                }
+            match self.topics[at].stage {
+                Stage::ToCreate(when) if when <= cx.now => self.create(at, cx),
+                Stage::ToDelete(id, when) if when <= cx.now => self.delete(at, id, cx),
+                Stage::ToCreate(_) | Stage::ToDelete(..) | Stage::Creating | Stage::Exists(_) | Stage::Deleting(_) => {}
             }
         }
-        desk.wake = self.next(desk.now);
+        cx.wake = self.next(cx.now);
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        let Some((at, op)) = self.asked.remove(&call) else {
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        let Some((at, op)) = self.pending.remove(&call) else {
             panic!("the client ended {call:?}, which nobody asked for");
         };
-        let again = desk.now + AGAIN;
-        let Fate { spec, stage, .. } = &self.fates[at];
+        let again = cx.now + RETRY_BACKOFF;
+        let TopicState { spec, stage, .. } = &self.topics[at];
         let error = match &result {
             Err(Failure::Definite { error, .. }) => Some(*error),
             Ok(_) | Err(Failure::Unknown { .. }) => None,
@@ -215,54 +216,55 @@ impl Program for Admin {
         let next = match (*stage, &result) {
             (Stage::Creating, Ok(Outcome::Created { id })) => {
                 if spec.deletions > 0 {
-                    desk.recorder.topic_made(op, &spec.name, *id);
+                    cx.recorder.topic_created(op, &spec.name, *id);
                 }
-                Stage::Standing(Some(*id))
+                Stage::Exists(Some(*id))
             }
-            (Stage::Creating, _) if error == Some(ErrorCode::TopicAlreadyExists) => Stage::Standing(None),
-            (Stage::Creating, _) => Stage::Missing(again),
+            (Stage::Creating, _) if error == Some(ErrorCode::TopicAlreadyExists) => Stage::Exists(None),
+            (Stage::Creating, _) => Stage::ToCreate(again),
             (Stage::Deleting(_), result) => {
                 let gone = matches!(error, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId));
-                match self.fates[at].stage {
-                    _ if result.is_ok() || gone => Stage::Missing(desk.now + self.rng.below(3_000_000)),
-                    Stage::Deleting(id) => Stage::Retiring(id, again),
+                match self.topics[at].stage {
+                    _ if result.is_ok() || gone => Stage::ToCreate(cx.now + self.rng.below(3_000_000)),
+                    Stage::Deleting(id) => Stage::ToDelete(id, again),
                     other => other,
                 }
             }
-            (Stage::Missing(_) | Stage::Standing(_) | Stage::Retiring(..), _) => {
+            (Stage::ToCreate(_) | Stage::Exists(_) | Stage::ToDelete(..), _) => {
                 panic!("{stage:?} waits for no answer")
             }
         };
         match &result {
-            Ok(_) => desk.recorder.end(op, history::Outcome::Done),
-            Err(failure) => desk.recorder.fail(op, failure),
+            Ok(_) => cx.recorder.end(op, history::Outcome::Done),
+            Err(failure) => cx.recorder.fail(op, failure),
         }
-        let Fate { spec, stage, .. } = &mut self.fates[at];
+        let TopicState { spec, stage, .. } = &mut self.topics[at];
         *stage = next;
-        if let (Some(ErrorCode::InvalidReplicationFactor), Some(times)) = (error, &mut self.too_few) {
+        if let (Some(ErrorCode::InvalidReplicationFactor), Some(times)) = (error, &mut self.replication_failures) {
             *times += 1;
-            if *times > PATIENCE && spec.replication == 3 {
+            if *times > REPLICATION_RETRIES_MAX && spec.replication == 3 {
                 spec.replication = 2;
-                desk.shared.expect_few_replicas();
+                cx.shared.expect_few_replicas();
             }
         }
-        if matches!(stage, Stage::Standing(_)) {
-            desk.shared.insert(&spec.name, spec.partitions as i32, spec.deletions > 0);
+        if matches!(stage, Stage::Exists(_)) {
+            cx.shared.insert(&spec.name, spec.partitions as i32, spec.deletions > 0);
         }
-        desk.wake = self.next(desk.now);
+        cx.wake = self.next(cx.now);
     }
 
     fn drain(&mut self) {
-        self.fates.iter_mut().for_each(|fate| fate.ends.clear());
+        self.topics.iter_mut().for_each(|state| state.deletion_times.clear());
     }
 
     fn idle(&self) -> bool {
-        self.asked.is_empty() && self.fates.iter().all(|fate| matches!(fate.stage, Stage::Standing(_)) && !fate.doubted)
+        self.pending.is_empty()
+            && self.topics.iter().all(|state| matches!(state.stage, Stage::Exists(_)) && !state.needs_recheck)
     }
 
     fn waiting_for(&self) -> String {
-        let left = self.fates.iter().filter(|fate| !matches!(fate.stage, Stage::Standing(_)));
-        let names: Vec<&str> = left.map(|fate| fate.spec.name.as_str()).collect();
+        let left = self.topics.iter().filter(|state| !matches!(state.stage, Stage::Exists(_)));
+        let names: Vec<&str> = left.map(|state| state.spec.name.as_str()).collect();
         format!("the creation of {}", names.join(", "))
     }
 }

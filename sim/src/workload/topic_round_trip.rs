@@ -1,14 +1,14 @@
-//! After the heal: makes a topic, writes a record to it, and deletes it. Each of the three takes a moment.
+//! A liveness check that creates a topic, writes one record to it and deletes it. Each step must complete promptly.
 //!
-//! No other client uses the topic, so its history is not written down.
+//! No other client uses the topic, so these operations are not recorded in the history.
 
 use bytes::Bytes;
 use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome, Record};
 
 use crate::workload::program::{Calls, Program, WorkloadContext};
 
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 100_000;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -18,19 +18,18 @@ enum Stage {
     Done,
 }
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Manager {
+pub(super) struct TopicRoundTrip {
     config: Config,
     name: String,
     replication_factor: i16,
     calls: Calls,
     stage: Stage,
-    waits: bool,
+    call_pending: bool,
     last_failure: String,
 }
 
-impl Manager {
+impl TopicRoundTrip {
     pub(super) fn new(config: Config, name: String, replication_factor: i16) -> Self {
         let last_failure = "no answer yet".to_owned();
         Self {
@@ -39,26 +38,26 @@ impl Manager {
             replication_factor,
             calls: Calls::default(),
             stage: Stage::Create,
-            waits: false,
+            call_pending: false,
             last_failure,
         }
     }
 }
 
-impl Program for Manager {
+impl Program for TopicRoundTrip {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        if self.waits {
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if self.call_pending {
             return;
         }
         let name = self.name.clone();
         let operation = match self.stage {
             Stage::Create => {
                 let replication_factor = self.replication_factor;
-                // Clocks are hours apart: what its records say of their time is no matter here.
+                // Clocks can be hours apart, and timestamps are irrelevant to this check.
                 let configs = vec![("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string())];
                 Operation::CreateTopic { name, partitions: 2, replication_factor, configs }
             }
@@ -69,13 +68,13 @@ impl Program for Manager {
             Stage::Delete => Operation::DeleteTopic { name },
             Stage::Done => return,
         };
-        self.waits = true;
-        desk.calls.push((self.calls.mint(), operation));
+        self.call_pending = true;
+        cx.calls.push((self.calls.next_id(), operation));
     }
 
-    fn completed(&mut self, _call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
-        self.waits = false;
-        desk.wake = Some(desk.now + 1);
+    fn completed(&mut self, _call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        self.call_pending = false;
+        cx.wake = Some(cx.now + 1);
         match result {
             Ok(_) => {
                 self.stage = match self.stage {
@@ -86,7 +85,7 @@ impl Program for Manager {
             }
             Err(failure) => {
                 self.last_failure = failure.to_string();
-                desk.wake = Some(desk.now + AGAIN);
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
             }
         }
     }
@@ -98,12 +97,12 @@ impl Program for Manager {
     }
 
     fn waiting_for(&self) -> String {
-        let what = match self.stage {
+        let description = match self.stage {
             Stage::Create => "the creation of a topic",
             Stage::Write => "the first record of a topic",
             Stage::Delete => "the deletion of a topic",
             Stage::Done => "nothing",
         };
-        format!("{what} (manager; {})", self.last_failure)
+        format!("{description} (manager; {})", self.last_failure)
     }
 }

@@ -1,5 +1,5 @@
-//! After the heal: writes to every partition until each has acknowledged one record. A cluster that elects leaders and then
-//! refuses work is not alive.
+//! Writes to every partition after the faults have ended, until each has acknowledged one record. This detects a
+//! cluster that elects leaders but does not accept writes.
 
 use std::collections::BTreeMap;
 
@@ -9,84 +9,84 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::history::OpId;
 
 use super::producer;
-use crate::workload::history::Sending;
+use crate::workload::history::SendOptions;
 use crate::workload::program::{Calls, Program, WorkloadContext};
 
-/// Microseconds between a failure and the next attempt.
-const AGAIN: u64 = 300_000;
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 300_000;
 
-/// See the module.
 #[derive(Debug)]
-pub(super) struct Prober {
+pub(super) struct WriteProbe {
     config: Config,
     calls: Calls,
     left: Option<Vec<(String, i32)>>,
     waiting: BTreeMap<CallId, (String, i32, OpId)>,
     last_failure: String,
-    /// Partitions forget producers: what is sent again may stand twice.
-    forgets: bool,
+    /// Whether partitions expire producer state, so that a retried record may be stored twice.
+    producers_expire: bool,
 }
 
-impl Prober {
-    pub(super) fn new(config: Config, forgets: bool) -> Self {
+impl WriteProbe {
+    pub(super) fn new(config: Config, producers_expire: bool) -> Self {
         Self {
             config,
             calls: Calls::default(),
             left: None,
             waiting: BTreeMap::new(),
             last_failure: "no answer yet".to_owned(),
-            forgets,
+            producers_expire,
         }
     }
 }
 
-impl Program for Prober {
+impl Program for WriteProbe {
     fn config(&self) -> Config {
         self.config.clone()
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        let left = self.left.get_or_insert_with(|| desk.shared.partitions());
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        let left = self.left.get_or_insert_with(|| cx.shared.partitions());
         for (topic, partition) in std::mem::take(left) {
-            let value = desk.recorder.value();
-            let record = producer::record(value, 8, desk.clocks.wall, &mut Rng::stream(value, &[]));
-            let how = Sending {
-                idempotent: !self.forgets,
+            let value = cx.recorder.value();
+            let record = producer::record(value, 8, cx.clocks.wall, &mut Rng::stream(value, &[]));
+            let how = SendOptions {
+                idempotent: !self.producers_expire,
                 acks: -1,
                 topic: &topic,
                 partition,
-                may_repeat: self.forgets,
+                may_repeat: self.producers_expire,
                 by_key: false,
             };
-            let op = desk.recorder.send(&how, &record, value);
-            let call = self.calls.mint();
-            desk.calls.push((call, Operation::Produce { topic: topic.clone(), partition: Some(partition), record }));
+            let op = cx.recorder.send(&how, &record, value);
+            let call = self.calls.next_id();
+            cx.calls.push((call, Operation::Produce { topic: topic.clone(), partition: Some(partition), record }));
             self.waiting.insert(call, (topic, partition, op));
         }
     }
 
-    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, desk: &mut WorkloadContext<'_>) {
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let Some((topic, partition, op)) = self.waiting.remove(&call) else {
             panic!("the client ended {call:?}, which nobody asked for");
         };
         match result {
             Ok(Outcome::Produced { offset, .. }) => {
                 let offset = offset.map(|offset| offset.0);
-                desk.recorder.sent(op, offset, -1);
+                cx.recorder.sent(op, offset, -1);
                 if let Some(offset) = offset {
-                    desk.shared.acked((topic, partition, offset), desk.now);
+                    cx.shared.acked((topic, partition, offset), cx.now);
                 }
             }
             Ok(other) => panic!("a produce gave {other:?}"),
             Err(failure) => {
-                desk.recorder.fail(op, &failure);
+                cx.recorder.fail(op, &failure);
                 self.last_failure = failure.to_string();
-                // Its clock, or the broker's, is off by hours: the partition has answered, as its topic wants.
+                // The client's or the broker's clock is off by hours. The partition has responded as its topic's config
+                // requires.
                 if matches!(failure, Failure::Definite { error: ErrorCode::InvalidTimestamp, .. }) {
                     return;
                 }
                 self.left.get_or_insert_default().push((topic, partition));
-                desk.wake = Some(desk.now + AGAIN);
+                cx.wake = Some(cx.now + RETRY_BACKOFF);
             }
         }
     }
@@ -100,8 +100,8 @@ impl Program for Prober {
     fn waiting_for(&self) -> String {
         let waiting = self.waiting.values().map(|(topic, partition, _)| (topic, partition));
         let left = self.left.iter().flatten().map(|(topic, partition)| (topic, partition));
-        let places: Vec<String> =
+        let topic_partitions: Vec<String> =
             waiting.chain(left).map(|(topic, partition)| format!("{topic}-{partition}")).collect();
-        format!("one acknowledged record in each of {} ({})", places.join(", "), self.last_failure)
+        format!("one acknowledged record in each of {} ({})", topic_partitions.join(", "), self.last_failure)
     }
 }

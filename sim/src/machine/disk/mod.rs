@@ -1,14 +1,17 @@
-//! One broker's disk: files as bytes, and for each sector written but not synced, what the medium still holds.
+//! A simulated disk with a page cache. For each sector that was written but not synced, it tracks the durable content.
 //!
-//! - A write is in flight from [`Disk::issue`] to [`Disk::finish`]; then it is page-cache content, and durable if it said so.
-//! - A **kill** of the process keeps the page cache. Writes in flight may have happened, sector by sector.
-//! - A **power loss** keeps, of what was not synced or was in flight, any subset of sectors.
-//! - A sync makes durable what was written before it was *issued*; a sector written again meanwhile keeps the older content.
-//! - A write or sync that **fails** may have happened in part; of what it should have made durable, any subset is lost for
-//!   good, though reads still show it and the next sync succeeds (as Linux does).
-//! - Misuse by the core (writing beyond what was allocated, cutting a file that is being read, reusing an id) panics.
+//! - A write is in flight from [`Disk::issue`] to [`Disk::finish`]. It is then in the page cache, and also on the
+//!   medium if it was a durable write.
+//! - A process **kill** preserves the page cache. Any subset of the sectors of a write in flight may have been written.
+//! - A **power loss** preserves an arbitrary subset of the sectors that were unsynced or in flight.
+//! - A sync covers the writes that completed before it was *issued*. If a sector is overwritten during the sync, only
+//!   its older content becomes durable.
+//! - A write or sync that **fails** may have been applied in part. An arbitrary subset of its sectors never becomes
+//!   durable, although reads still return the data and the next sync succeeds (as on Linux).
+//! - Misuse by the broker causes a panic: for example writing beyond the allocated length, truncating a file during a
+//!   read, or reusing an operation id.
 //!
-//! It knows nothing of time, of what the bytes mean, or of the broker that uses it.
+//! The disk has no notion of time. The caller decides when each operation completes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,7 +21,7 @@ use tidelog_core::id::{FileId, FileKind, OpId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
 
-/// The unit a medium writes atomically.
+/// The size in bytes of an atomic write to the medium.
 const SECTOR: usize = 512;
 
 type Sector = [u8; SECTOR];
@@ -26,13 +29,15 @@ type Sector = [u8; SECTOR];
 /// A sector whose page-cache content is not known to be on the medium.
 #[derive(Clone, Debug)]
 struct Dirty {
-    /// What the medium holds for sure.
+    /// The content that is known to be on the medium.
     durable: Box<Sector>,
-    /// The last write that touched it.
+    /// The sequence number of the last write to the sector.
     written: u64,
-    /// Contents that syncs in flight may still make durable: (the last write they include, the content).
+    /// Older contents that a sync in flight may still make durable, each with the number of the last write that it
+    /// includes.
     versions: Vec<(u64, Box<Sector>)>,
-    /// A failed write-back: reads show it, no sync carries it to the medium any more, only writing it again does.
+    /// Whether write-back failed. Reads still return the cached content, but syncs skip the sector until it is written
+    /// again.
     dropped: bool,
 }
 
@@ -40,39 +45,39 @@ struct Dirty {
 struct File {
     cache: Vec<u8>,
     dirty: BTreeMap<u32, Dirty>,
-    /// The tail a truncation cut off that no sync confirmed; a power loss may bring it back.
+    /// The tail removed by an unsynced truncation. A power loss may restore it.
     cut: Vec<u8>,
     syncs: u32,
 }
 
 #[derive(Debug)]
-struct Flight {
+struct PendingOp {
     command: DiskCommand,
-    /// The number of the last write done when it was issued.
+    /// The sequence number of the last write that had completed when the operation was issued.
     issued: u64,
 }
 
-/// What a crash did to a disk, for statistics and stories.
+/// The effect of a crash on a disk, for statistics and reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Damage {
-    /// Sectors that were not safely on the medium.
+    /// The number of sectors that were not durable.
     pub unsynced: u64,
-    /// Those of them whose new content was lost.
+    /// The number of those sectors whose new content was lost.
     pub lost: u64,
-    /// Writes that were in flight.
+    /// The number of writes that were in flight.
     pub in_flight: u64,
 }
 
-/// Operation ids already used in this incarnation, kept small while they ascend.
+/// The operation ids used by the current incarnation. Takes constant space while ids are consecutive.
 #[derive(Debug, Default)]
-struct Seen {
+struct UsedOpIds {
     below: u64,
     above: BTreeSet<u64>,
 }
 
-impl Seen {
+impl UsedOpIds {
     fn insert(&mut self, id: u64) -> bool {
-        // Brokers count from 1.
+        // Operation ids start at 1.
         if self.above.is_empty() && id == self.below.max(1) {
             self.below = id + 1;
             return true;
@@ -87,19 +92,19 @@ impl Seen {
     }
 }
 
-/// One disk.
+/// The disk of one broker. See the [module documentation](self) for its crash semantics.
 #[derive(Debug, Default)]
 pub struct Disk {
     files: BTreeMap<FileId, File>,
-    gone: BTreeSet<FileId>,
-    flights: BTreeMap<OpId, Flight>,
-    seen: Seen,
+    removed: BTreeSet<FileId>,
+    pending: BTreeMap<OpId, PendingOp>,
+    used_ops: UsedOpIds,
     writes: u64,
-    /// Durable writes to journal files that are done, the newest last.
+    /// Completed durable writes to journal files, oldest first.
     journal: VecDeque<Extent>,
 }
 
-/// Where a write went.
+/// The byte range of a write.
 #[derive(Clone, Copy, Debug)]
 struct Extent {
     file: FileId,
@@ -107,7 +112,7 @@ struct Extent {
     to: u64,
 }
 
-/// How many of them are remembered.
+/// The maximum length of [`Disk::journal`].
 const JOURNAL_WRITES_KEPT: usize = 400;
 
 impl File {
@@ -129,7 +134,7 @@ impl File {
         }
     }
 
-    /// Puts bytes into the page cache, remembering what the medium holds.
+    /// Writes to the page cache, and saves the durable content of each sector that becomes dirty.
     fn write(&mut self, at: u64, bytes: &[u8], write: u64) {
         if bytes.is_empty() {
             return;
@@ -151,7 +156,7 @@ impl File {
         self.cache[start..end].copy_from_slice(bytes);
     }
 
-    /// Puts bytes, at least one, on the medium.
+    /// Writes directly to the medium. `slices` must hold at least one byte.
     fn write_through(&mut self, at: u64, slices: &[Bytes]) {
         let mut end = at as usize;
         for slice in slices {
@@ -163,8 +168,8 @@ impl File {
         }
     }
 
-    /// Makes durable what writes up to `upto` put into the sectors.
-    fn settle(&mut self, upto: u64) {
+    /// Makes the writes with sequence numbers up to `upto` durable.
+    fn make_durable(&mut self, upto: u64) {
         self.dirty.retain(|_, dirty| {
             if dirty.dropped {
                 return true;
@@ -193,9 +198,11 @@ fn length(bytes: &[Bytes]) -> u64 {
     bytes.iter().map(|slice| slice.len() as u64).sum()
 }
 
-/// This byte of a segment, or the first of its batch if no reader could notice that it has changed. The checksum of a batch covers neither its epoch nor
-/// its offset, which after compaction may well be a little later: only a scrub finds that, and the README says so.
-fn noticed(segment: &[u8], at: u64) -> u64 {
+/// Returns `at` if a reader of the segment can detect a bit flip there, and otherwise the start of the enclosing batch.
+///
+/// A batch's checksum covers neither its leader epoch nor its base offset, and a slightly higher offset is plausible
+/// after compaction. Only a scrub detects such a flip, which is a documented limit.
+fn detectable_position(segment: &[u8], at: u64) -> u64 {
     let mut start = 0;
     for view in views(Bytes::copy_from_slice(segment), Check::Header).map_while(Result::ok) {
         if matches!(at.checked_sub(start), Some(6 | 7 | 12..=15)) {
@@ -206,32 +213,34 @@ fn noticed(segment: &[u8], at: u64) -> u64 {
     at
 }
 
-/// Whether a block of the journal names the controller's group (zero) and no other: behind its head (48 bytes) stands a frame
-/// (head of 56 bytes, with the payload's length at 8) whose payload is the groups.
-fn is_controllers(file: &File, block: Extent) -> bool {
+/// Whether a journal block holds data of the controller's Raft group (id 0) only.
+///
+/// The 48-byte block header is followed by a frame that lists the block's Raft groups. That frame has a 56-byte header,
+/// with the payload length at byte 8.
+fn is_controller_only(file: &File, block: Extent) -> bool {
     let bytes = |at: u64, len: usize| file.cache.get((block.from + at) as usize..).and_then(|rest| rest.get(..len));
     bytes(56, 4) == Some(&[8, 0, 0, 0]) && bytes(104, 8) == Some(&[0; 8])
 }
 
 impl Disk {
-    /// Takes an operation of the broker. Panics on misuse.
+    /// Starts an operation. Panics on misuse.
     pub fn issue(&mut self, op: OpId, command: DiskCommand) {
-        assert!(self.seen.insert(op.0), "disk misuse: operation {op:?} was used before");
+        assert!(self.used_ops.insert(op.0), "disk misuse: operation {op:?} was used before");
         match &command {
             DiskCommand::List => {}
             DiskCommand::Read { .. } => {}
             DiskCommand::Write { file, at, bytes, .. } => {
                 let len = length(bytes);
-                let Some(there) = self.files.get(file) else {
+                let Some(existing) = self.files.get(file) else {
                     panic!("disk misuse: write to {file:?}, which is not there");
                 };
                 assert!(
-                    at.checked_add(len).is_some_and(|end| end <= there.cache.len() as u64),
+                    at.checked_add(len).is_some_and(|end| end <= existing.cache.len() as u64),
                     "disk misuse: write of {len} bytes at {at} of {file:?}, allocated {}",
-                    there.cache.len()
+                    existing.cache.len()
                 );
-                for other in self.flights.values() {
-                    let (what, from, count) = match &other.command {
+                for other in self.pending.values() {
+                    let (operation_kind, from, count) = match &other.command {
                         DiskCommand::Write { file: f, at, bytes, .. } if f == file => ("write", *at, length(bytes)),
                         DiskCommand::Read { file: f, at, len } if f == file => ("read", *at, *len),
                         DiskCommand::Truncate { file: f, len } if f == file => ("cut", *len, u64::MAX),
@@ -239,23 +248,23 @@ impl Disk {
                     };
                     assert!(
                         at + len <= from || from.saturating_add(count) <= *at,
-                        "disk misuse: write of {len} bytes at {at} of {file:?} overlaps a {what} in flight"
+                        "disk misuse: write of {len} bytes at {at} of {file:?} overlaps a {operation_kind} in flight"
                     );
                 }
             }
             DiskCommand::Sync { files } => {
                 for file in files {
-                    let Some(there) = self.files.get_mut(file) else {
+                    let Some(existing) = self.files.get_mut(file) else {
                         panic!("disk misuse: sync of {file:?}, which is not there");
                     };
-                    there.syncs += 1;
+                    existing.syncs += 1;
                 }
             }
             DiskCommand::Allocate { file, .. } => {
-                assert!(!self.gone.contains(file), "disk misuse: {file:?} was removed and is used again");
+                assert!(!self.removed.contains(file), "disk misuse: {file:?} was removed and is used again");
             }
             DiskCommand::Truncate { file, len } => {
-                for other in self.flights.values() {
+                for other in self.pending.values() {
                     let (f, end) = match &other.command {
                         DiskCommand::Read { file: f, at, len } => (f, at.saturating_add(*len)),
                         DiskCommand::Write { file: f, at, bytes, .. } => (f, at + length(bytes)),
@@ -265,7 +274,7 @@ impl Disk {
                 }
             }
             DiskCommand::Remove { file } => {
-                for other in self.flights.values() {
+                for other in self.pending.values() {
                     let busy = match &other.command {
                         DiskCommand::Read { file: f, .. } | DiskCommand::Write { file: f, .. } => f == file,
                         _ => false,
@@ -275,53 +284,53 @@ impl Disk {
             }
         }
         let issued = self.writes;
-        self.flights.insert(op, Flight { command, issued });
+        self.pending.insert(op, PendingOp { command, issued });
     }
 
-    /// Every file there is, and how long it is.
+    /// Returns the length of every file, in bytes.
     pub fn lengths(&self) -> BTreeMap<FileId, u64> {
         self.files.iter().map(|(id, file)| (*id, file.cache.len() as u64)).collect()
     }
 
-    /// Every file there is.
+    /// Returns the ids of all files.
     pub fn files(&self) -> impl Iterator<Item = FileId> + '_ {
         self.files.keys().copied()
     }
 
-    /// What a read of the whole file would give.
+    /// Returns the content of a file as a read would see it.
     pub fn content(&self, file: FileId) -> Option<Bytes> {
-        self.files.get(&file).map(|there| Bytes::copy_from_slice(&there.cache))
+        self.files.get(&file).map(|existing| Bytes::copy_from_slice(&existing.cache))
     }
 
-    /// The command of an operation in flight.
+    /// Returns the command of an operation in flight.
     pub fn in_flight(&self, op: OpId) -> Option<&DiskCommand> {
-        self.flights.get(&op).map(|flight| &flight.command)
+        self.pending.get(&op).map(|operation| &operation.command)
     }
 
-    /// Carries out an operation in flight, and says how it ended. `None` if it was forgotten in a crash.
+    /// Completes an operation in flight and returns its result, or `None` if a crash discarded the operation.
     pub fn finish(&mut self, op: OpId) -> Option<DiskResult> {
-        let Flight { command, issued } = self.flights.remove(&op)?;
+        let PendingOp { command, issued } = self.pending.remove(&op)?;
         Some(match command {
             DiskCommand::List => {
                 Ok(DiskOutput::Listed(self.files.iter().map(|(id, file)| (*id, file.cache.len() as u64)).collect()))
             }
             DiskCommand::Read { file, at, len } => match self.files.get(&file) {
                 None => Err(DiskError::Missing),
-                Some(there) => {
-                    let size = there.cache.len() as u64;
+                Some(existing) => {
+                    let size = existing.cache.len() as u64;
                     let start = at.min(size);
                     let end = at.saturating_add(len).min(size);
-                    Ok(DiskOutput::Read(Bytes::copy_from_slice(&there.cache[start as usize..end as usize])))
+                    Ok(DiskOutput::Read(Bytes::copy_from_slice(&existing.cache[start as usize..end as usize])))
                 }
             },
             DiskCommand::Write { file, at, bytes, durable, cold: _ } => {
                 self.writes += 1;
                 let write = self.writes;
-                let there = self.files.get_mut(&file).expect("checked when issued, and removal waits for writes");
+                let existing = self.files.get_mut(&file).expect("checked when issued, and removal waits for writes");
                 if !durable {
-                    there.write(at, &joined(&bytes), write);
+                    existing.write(at, &joined(&bytes), write);
                 } else if length(&bytes) > 0 {
-                    there.write_through(at, &bytes);
+                    existing.write_through(at, &bytes);
                     if file.kind() == FileKind::Journal {
                         self.journal_written(Extent { file, from: at, to: at + length(&bytes) });
                     }
@@ -330,10 +339,10 @@ impl Disk {
             }
             DiskCommand::Sync { files } => {
                 for file in files {
-                    if let Some(there) = self.files.get_mut(&file) {
-                        there.syncs = there.syncs.saturating_sub(1);
-                        there.settle(issued);
-                        there.cut.clear();
+                    if let Some(existing) = self.files.get_mut(&file) {
+                        existing.syncs = existing.syncs.saturating_sub(1);
+                        existing.make_durable(issued);
+                        existing.cut.clear();
                     }
                 }
                 Ok(DiskOutput::Done)
@@ -366,43 +375,49 @@ impl Disk {
         bytes.is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
     }
 
-    /// Ends an allocation in flight because no space is left. `None` if it needs none, or is no allocation: it goes on.
+    /// Fails an allocation in flight with [`DiskError::Full`]. Returns `None` and leaves the operation in flight if it
+    /// is not an allocation or does not grow the file.
     pub fn fail_allocation(&mut self, op: OpId) -> Option<DiskResult> {
         let Some(DiskCommand::Allocate { file, len }) = self.in_flight(op) else {
             return None;
         };
-        if self.files.get(file).is_some_and(|there| there.cache.len() as u64 >= *len) {
+        if self.files.get(file).is_some_and(|existing| existing.cache.len() as u64 >= *len) {
             return None;
         }
-        self.flights.remove(&op);
+        self.pending.remove(&op);
         Some(Err(DiskError::Full))
     }
 
-    /// Flips a bit in a block of the journal that a later one follows, or in any file of another kind. Says where.
+    /// Flips a random bit in a file of the given kind, and returns the file and the byte position.
+    ///
+    /// In the journal, only a block that is followed by a later block is eligible: damage to the last block is
+    /// indistinguishable from a torn write.
     pub fn flip_bit(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
         let (file, at) = match kind {
             FileKind::Journal => {
-                // A header that is wiped is no block, and proves none.
+                // A zeroed file header is not a block, so it does not prove that the previous block was complete.
                 let mut written = self.journal.iter().rev().skip_while(|extent| self.is_blank(**extent));
                 let newest = written.next()?.file;
                 let sealed: Vec<Extent> = written.copied().collect();
-                // What the next recovery reads from end to end is the file that was written last.
+                // Prefer the newest file, which the next recovery reads in full.
                 let head: Vec<Extent> = sealed.iter().filter(|block| block.file == newest).copied().collect();
                 let any = head.is_empty() || rng.per_mille(250);
                 let mut blocks = if any { sealed } else { head };
-                // Hardly any block is the controller's alone, which takes a broker's knowledge of all others with it.
-                let alone =
-                    |block: &&Extent| self.files.get(&block.file).is_some_and(|file| is_controllers(file, **block));
-                let controllers: Vec<Extent> = blocks.iter().filter(alone).copied().collect();
+                // Blocks with only controller data are rare but valuable: losing the controller replica also loses the
+                // broker's metadata about all other Raft groups.
+                let controller_only =
+                    |block: &&Extent| self.files.get(&block.file).is_some_and(|file| is_controller_only(file, **block));
+                let controllers: Vec<Extent> = blocks.iter().filter(controller_only).copied().collect();
                 if !controllers.is_empty() && rng.per_mille(400) {
                     blocks = controllers;
                 }
                 let block = rng.pick(&blocks)?;
-                // Much of a block is padding, in which nothing is lost.
+                // Much of a block is zero padding, where a flip is harmless.
                 let bytes = &self.files.get(&block.file)?.cache;
                 let at = |rng: &mut Rng| rng.between(block.from, block.to - 1);
-                let telling = (0..8).map(|_| at(rng)).find(|at| bytes.get(*at as usize).is_some_and(|byte| *byte != 0));
-                (block.file, telling.unwrap_or(block.from))
+                let non_zero =
+                    (0..8).map(|_| at(rng)).find(|at| bytes.get(*at as usize).is_some_and(|byte| *byte != 0));
+                (block.file, non_zero.unwrap_or(block.from))
             }
             FileKind::Segment | FileKind::SegmentIndex | FileKind::State | FileKind::Formation => {
                 let of_kind = |(id, file): (&FileId, &File)| {
@@ -411,7 +426,10 @@ impl Disk {
                 let files: Vec<(FileId, u64)> = self.files.iter().filter_map(of_kind).collect();
                 let (file, len) = rng.pick(&files)?;
                 let at = rng.below(*len);
-                (*file, if kind == FileKind::Segment { noticed(&self.files.get(file)?.cache, at) } else { at })
+                (
+                    *file,
+                    if kind == FileKind::Segment { detectable_position(&self.files.get(file)?.cache, at) } else { at },
+                )
             }
         };
         let bit = 1 << rng.below(8);
@@ -419,18 +437,20 @@ impl Disk {
         Some((file, at))
     }
 
-    /// Flips a bit of one of these bytes of a file, and says of which. `None` if it has none of them.
+    /// Flips a random bit in a byte range of a file, and returns the byte position. Returns `None` if the range is
+    /// outside the file.
     pub fn flip_bit_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
         let cache = &mut self.files.get_mut(&file)?.cache;
         let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
-        // Who looks for a batch reads only headers, and passes over the rest.
+        // Favour the first batch header, because a search for a batch reads only headers.
         let last = if rng.per_mille(300) { last.min(bytes.start + 60) } else { last };
-        let at = noticed(cache, rng.between(bytes.start, last));
+        let at = detectable_position(cache, rng.between(bytes.start, last));
         cache[at as usize] ^= 1 << rng.below(8);
         Some(at)
     }
 
-    /// Removes a file of this kind, or cuts it off, as a careless hand does. Says which, and to what length.
+    /// Removes or truncates a random file of the given kind, as an operator's mistake would. Returns the file and its
+    /// new length, which is 0 if it was removed.
     pub fn truncate_or_remove(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
         let files: Vec<(FileId, u64)> = self.files.iter().map(|(id, file)| (*id, file.cache.len() as u64)).collect();
         let files: Vec<(FileId, u64)> = files.into_iter().filter(|(id, len)| id.kind() == kind && *len > 0).collect();
@@ -440,23 +460,24 @@ impl Disk {
             self.remove(file);
         } else {
             self.truncate(file, len);
-            // Nothing brings that back.
+            // A power loss must not undo this truncation.
             self.files.get_mut(&file)?.cut.clear();
         }
         Some((file, len))
     }
 
-    /// Removes every file of this kind. Says how many there were.
+    /// Removes every file of the given kind, and returns their number.
     pub fn remove_all(&mut self, kind: FileKind) -> usize {
         let files: Vec<FileId> = self.files.keys().copied().filter(|file| file.kind() == kind).collect();
         files.iter().for_each(|file| self.remove(*file));
         files.len()
     }
 
-    /// Ends an operation in flight with an error of the medium: nothing of it is promised, parts of it may have happened.
+    /// Fails an operation in flight with an I/O error. Parts of the operation may have been applied, and none of it is
+    /// guaranteed to be durable.
     pub fn fail(&mut self, op: OpId, rng: &mut Rng) -> Option<DiskResult> {
-        let flight = self.flights.remove(&op)?;
-        let doomed: Vec<(FileId, u64, u64)> = match &flight.command {
+        let operation = self.pending.remove(&op)?;
+        let affected: Vec<(FileId, u64, u64)> = match &operation.command {
             DiskCommand::Write { file, at, bytes, .. } => vec![(*file, *at, at + length(bytes))],
             DiskCommand::Sync { files } => files.iter().map(|file| (*file, 0, u64::MAX)).collect(),
             DiskCommand::List
@@ -465,16 +486,16 @@ impl Disk {
             | DiskCommand::Truncate { .. }
             | DiskCommand::Remove { .. } => Vec::new(),
         };
-        self.happen_partly(flight, rng);
-        let keep = Keep::draw(rng);
-        for (file, from, to) in doomed {
-            let Some(there) = self.files.get_mut(&file) else {
+        self.apply_partially(operation, rng);
+        let survival = Survival::draw(rng);
+        for (file, from, to) in affected {
+            let Some(existing) = self.files.get_mut(&file) else {
                 continue;
             };
             let sectors = (from / SECTOR as u64) as u32..=((to - 1) / SECTOR as u64).min(u64::from(u32::MAX)) as u32;
-            let total = there.dirty.range(sectors.clone()).count() as u64;
-            for (rank, (_, dirty)) in there.dirty.range_mut(sectors).enumerate() {
-                dirty.dropped |= !keep.keeps(rank as u64, total, rng);
+            let total = existing.dirty.range(sectors.clone()).count() as u64;
+            for (rank, (_, dirty)) in existing.dirty.range_mut(sectors).enumerate() {
+                dirty.dropped |= !survival.keeps(rank as u64, total, rng);
                 dirty.versions.clear();
             }
         }
@@ -482,22 +503,22 @@ impl Disk {
     }
 
     fn allocate(&mut self, file: FileId, len: u64) {
-        let there = self.files.entry(file).or_default();
-        if there.cache.len() < len as usize {
-            there.cache.resize(len as usize, 0);
+        let existing = self.files.entry(file).or_default();
+        if existing.cache.len() < len as usize {
+            existing.cache.resize(len as usize, 0);
         }
-        there.cut.clear();
+        existing.cut.clear();
     }
 
     fn truncate(&mut self, file: FileId, len: u64) -> bool {
-        let Some(there) = self.files.get_mut(&file) else {
+        let Some(existing) = self.files.get_mut(&file) else {
             return false;
         };
-        if (len as usize) < there.cache.len() {
-            let tail = there.cache.split_off(len as usize);
-            there.cut.splice(0..0, tail);
+        if (len as usize) < existing.cache.len() {
+            let tail = existing.cache.split_off(len as usize);
+            existing.cut.splice(0..0, tail);
             let kept = len.div_ceil(SECTOR as u64);
-            there.dirty.retain(|number, _| u64::from(*number) < kept);
+            existing.dirty.retain(|number, _| u64::from(*number) < kept);
         }
         true
     }
@@ -505,26 +526,26 @@ impl Disk {
     fn remove(&mut self, file: FileId) {
         self.files.remove(&file);
         self.journal.retain(|extent| extent.file != file);
-        self.gone.insert(file);
+        self.removed.insert(file);
     }
 
-    /// What may be left of an operation that was in flight when everything stopped.
-    fn happen_partly(&mut self, flight: Flight, rng: &mut Rng) {
-        match flight.command {
+    /// Applies a random part of an operation that was interrupted.
+    fn apply_partially(&mut self, operation: PendingOp, rng: &mut Rng) {
+        match operation.command {
             DiskCommand::List | DiskCommand::Read { .. } => {}
             DiskCommand::Sync { files } => {
                 for file in files {
-                    if let Some(there) = self.files.get_mut(&file) {
-                        there.syncs = there.syncs.saturating_sub(1);
+                    if let Some(existing) = self.files.get_mut(&file) {
+                        existing.syncs = existing.syncs.saturating_sub(1);
                     }
                 }
             }
             DiskCommand::Write { file, at, bytes, .. } => {
                 let all = joined(&bytes);
-                let keep = Keep::draw(rng);
+                let survival = Survival::draw(rng);
                 self.writes += 1;
                 let write = self.writes;
-                let Some(there) = self.files.get_mut(&file) else {
+                let Some(existing) = self.files.get_mut(&file) else {
                     return;
                 };
                 let (mut from, mut piece) = (0, 0);
@@ -532,8 +553,8 @@ impl Disk {
                 while from < all.len() {
                     let boundary = SECTOR - (at as usize + from) % SECTOR;
                     let upto = all.len().min(from + boundary);
-                    if keep.keeps(piece, pieces, rng) {
-                        there.write(at + from as u64, &all[from..upto], write);
+                    if survival.keeps(piece, pieces, rng) {
+                        existing.write(at + from as u64, &all[from..upto], write);
                     }
                     from = upto;
                     piece += 1;
@@ -557,14 +578,14 @@ impl Disk {
         }
     }
 
-    /// The process is killed: the page cache survives, operations in flight may have happened in part.
+    /// Simulates a process kill. The page cache survives, and operations in flight may be applied in part.
     pub fn kill(&mut self, rng: &mut Rng) -> Damage {
         let mut damage = Damage::default();
-        for (_, flight) in std::mem::take(&mut self.flights) {
-            damage.in_flight += u64::from(matches!(flight.command, DiskCommand::Write { .. }));
-            self.happen_partly(flight, rng);
+        for (_, operation) in std::mem::take(&mut self.pending) {
+            damage.in_flight += u64::from(matches!(operation.command, DiskCommand::Write { .. }));
+            self.apply_partially(operation, rng);
         }
-        self.seen = Seen::default();
+        self.used_ops = UsedOpIds::default();
         for file in self.files.values_mut() {
             file.syncs = 0;
             file.dirty.values_mut().for_each(|dirty| dirty.versions.clear());
@@ -573,7 +594,7 @@ impl Disk {
         damage
     }
 
-    /// The machine loses power: any subset of the unsynced sectors has reached the medium.
+    /// Simulates a power loss. A random subset of the unsynced sectors survives.
     pub fn power_loss(&mut self, rng: &mut Rng) -> Damage {
         let mut damage = self.kill(rng);
         for file in self.files.values_mut() {
@@ -582,10 +603,10 @@ impl Disk {
                 file.cache.extend_from_slice(&tail);
             }
             file.cut.clear();
-            let keep = Keep::draw(rng);
+            let survival = Survival::draw(rng);
             let total = file.dirty.len() as u64;
             for (rank, (number, dirty)) in std::mem::take(&mut file.dirty).into_iter().enumerate() {
-                if dirty.dropped || !keep.keeps(rank as u64, total, rng) {
+                if dirty.dropped || !survival.keeps(rank as u64, total, rng) {
                     damage.lost += 1;
                     file.put_sector(number, &dirty.durable);
                 }
@@ -594,15 +615,16 @@ impl Disk {
         damage
     }
 
-    /// Sectors that are not safely on the medium, over all files.
+    /// Returns the number of sectors, in all files, that are not durable.
     pub fn unsynced(&self) -> u64 {
         self.files.values().map(|file| file.dirty.len() as u64).sum()
     }
 }
 
-/// Which sectors of a dirty range a crash keeps: pure coin flips alone would almost never keep all or none of a large range.
+/// Selects the dirty sectors that survive a crash. Independent coin flips alone would almost never keep all or none of
+/// a large range.
 #[derive(Clone, Copy, Debug)]
-enum Keep {
+enum Survival {
     All,
     Nothing,
     Some(u64),
@@ -610,24 +632,24 @@ enum Keep {
     Last(u64),
 }
 
-impl Keep {
+impl Survival {
     fn draw(rng: &mut Rng) -> Self {
         match rng.below(10) {
-            0 | 1 => Keep::All,
-            2..=4 => Keep::Nothing,
-            5 | 6 => Keep::Some(rng.between(100, 900)),
-            7 | 8 => Keep::First(rng.below(1_000)),
-            _ => Keep::Last(rng.below(1_000)),
+            0 | 1 => Survival::All,
+            2..=4 => Survival::Nothing,
+            5 | 6 => Survival::Some(rng.between(100, 900)),
+            7 | 8 => Survival::First(rng.below(1_000)),
+            _ => Survival::Last(rng.below(1_000)),
         }
     }
 
     fn keeps(self, rank: u64, total: u64, rng: &mut Rng) -> bool {
         match self {
-            Keep::All => true,
-            Keep::Nothing => false,
-            Keep::Some(per_mille) => rng.per_mille(per_mille),
-            Keep::First(share) => rank < total * share / 1_000,
-            Keep::Last(share) => rank >= total * share / 1_000,
+            Survival::All => true,
+            Survival::Nothing => false,
+            Survival::Some(per_mille) => rng.per_mille(per_mille),
+            Survival::First(share) => rank < total * share / 1_000,
+            Survival::Last(share) => rank >= total * share / 1_000,
         }
     }
 }

@@ -1,28 +1,29 @@
-//! A file on the machine of a connect worker: it may be full, and loses with the power what was not made durable.
+//! A simulated file on the Connect worker's machine. Writes can fail on a full disk, and a power loss can drop unsynced
+//! data.
 
 use bytes::Bytes;
 use tidelog_core::connect::builtin::{File, FileResult, OpenedFile};
 use tidelog_core::rng::Rng;
 use tidelog_spi::contract::Class;
 
-/// A file, and what of it a power loss leaves.
+/// The content of a file, and the length of its durable prefix.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     pub(super) bytes: Vec<u8>,
     pub(super) durable: usize,
-    /// Where the last write began, until its writer goes on: the process may end in it.
+    /// The start of the last write, until the writer moves on. A crash before then can tear the write.
     pub(super) writing: Option<usize>,
-    /// The next write finds too little room.
+    /// Whether the next write fails because the disk is full.
     pub(super) full: bool,
 }
 
 impl Disk {
-    /// The process ends.
+    /// Simulates a crash of the worker, which is a power loss if `power` is set.
     pub(super) fn end(&mut self, power: bool, rng: &mut Rng) {
         let least = if power { self.durable } else { self.writing.unwrap_or(self.bytes.len()) };
         let left = rng.between(least.min(self.bytes.len()) as u64, self.bytes.len() as u64);
         self.bytes.truncate(left as usize);
-        // What the next life finds there it finds after the next power loss, or makes it durable first.
+        // Data that survives a kill is not yet durable: the next incarnation must sync it before relying on it.
         (self.writing, self.durable) = (None, self.durable.min(self.bytes.len()));
     }
 }
@@ -36,9 +37,9 @@ impl File for Disk {
         Ok(OpenedFile { length: self.bytes.len() as u64, own: true })
     }
 
-    fn read(&mut self, at: u64, room: usize) -> FileResult<Bytes> {
+    fn read(&mut self, at: u64, max_len: usize) -> FileResult<Bytes> {
         let rest = self.bytes.get(at as usize..).unwrap_or_default();
-        Ok(Bytes::copy_from_slice(&rest[..rest.len().min(room)]))
+        Ok(Bytes::copy_from_slice(&rest[..rest.len().min(max_len)]))
     }
 
     fn is_replaced(&mut self, length: u64) -> FileResult<bool> {

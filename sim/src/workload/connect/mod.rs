@@ -1,6 +1,9 @@
-//! A connect worker, with the machine that it runs on: somebody writes lines to a file there, or to another system, a source carries them into
-//! a topic, and a sink from there to another file, or to a server. The worker, its tasks and its connectors are those of the real program; messages between them are late, the disk is full now and then,
-//! and all end at any moment: killed, or with what was not durable.
+//! Runs a Connect worker on a simulated machine.
+//!
+//! The workload appends lines to a file or a mock source system. A source connector copies them to a topic, and a sink
+//! connector copies them from there to a file or a mock server. The worker, its tasks and the built-in connectors are
+//! the production code. The workload delays messages between them, fills the disk, and kills the process or cuts its
+//! power at any time.
 
 mod disk;
 mod server;
@@ -20,29 +23,29 @@ use tidelog_core::time::Duration;
 use tidelog_spi::contract::ToConnector;
 
 use crate::scenario::ConnectSpec;
-use crate::workload::program::{Program, WorkloadContext, another_life};
+use crate::workload::program::{Program, WorkloadContext, config_for_incarnation};
 use disk::Disk;
 use server::Server;
 use upstream::{Lines, System};
 
-/// Connections of one task in one life of the worker are so far apart from those of others.
-const TASKS_APART: u64 = 1 << 40;
-/// The most tasks that a worker starts in its life here.
+/// Each task of each worker incarnation has a range of this many connection ids.
+const CONN_ID_STRIDE: u64 = 1 << 40;
+/// The maximum number of tasks that one incarnation of the worker starts.
 const TASKS_MAX: u64 = 1_000;
-/// The place of the worker's own client among those of its tasks.
-const OWN: u64 = TASKS_MAX - 1;
-/// A message between threads takes up to so long, and a write that is made durable, in microseconds.
-const MESSAGE: u64 = 3_000;
-const SAVE: u64 = 40_000;
-/// What a connector said before it was killed is up to so late.
-const LAST_WORDS: u64 = 4_000_000;
-/// Tasks that do so much in a second wait for something that time does not bring.
-const BUSY: u64 = 50_000;
+/// The task slot reserved for the worker's own Kafka client.
+const WORKER_SLOT: u64 = TASKS_MAX - 1;
+/// The maximum latency of a message between threads, and of a durable write, in microseconds.
+const MESSAGE_DELAY_MAX: u64 = 3_000;
+const SAVE_DELAY_MAX: u64 = 40_000;
+/// The maximum delay of messages that a connector sent before it was killed, in microseconds.
+const STALE_MESSAGE_DELAY_MAX: u64 = 4_000_000;
+/// This many task steps in one second indicate a busy loop.
+const SPIN_STEPS: u64 = 50_000;
 
-/// What a connector has to do with.
-struct Around<'a>(&'a mut Disk, &'a mut Server);
+/// The file and the HTTP server that a connector uses.
+struct SimulatedIo<'a>(&'a mut Disk, &'a mut Server);
 
-impl ConnectorIo for Around<'_> {
+impl ConnectorIo for SimulatedIo<'_> {
     fn file(&mut self) -> &mut dyn File {
         self.0
     }
@@ -52,47 +55,47 @@ impl ConnectorIo for Around<'_> {
     }
 }
 
-/// What will happen in the worker's process.
+/// A scheduled event in the worker process.
 #[derive(Debug)]
 enum Event {
     Worker(WorkerInput),
     Task(usize, TaskInput),
-    /// A connector does what it has to do.
+    /// Runs a step of a task's connector, if the given attempt is still current.
     Connector(usize, u32),
-    /// A write of positions is done.
+    /// A write to the offsets file completes.
     Saved(Vec<u8>, bool),
 }
 
-/// The moment of an event, and its number.
+/// The time of an event, and a sequence number that breaks ties.
 type Due = (u64, u64);
 
-/// An attempt of a connector.
+/// A running connector: a built-in one, or a mock source.
 #[derive(Debug)]
-enum Code {
+enum ConnectorImpl {
     Real(Connector),
     Model(upstream::Reader),
 }
 
 #[derive(Debug)]
-struct Running {
+struct RunningTask {
     id: TaskId,
     builtin: Builtin,
     task: Task,
-    /// The attempt under way, its connector, and what that was told and has not heard.
+    /// The number of the current attempt. `connector` and `inbox` belong to it.
     attempt: u32,
-    connector: Option<Code>,
-    told: Vec<ToConnector>,
-    /// When the connector goes on by itself, unless it is told something before.
-    goes_on: Option<Due>,
-    /// What it says comes in its order.
-    said_at: u64,
+    connector: Option<ConnectorImpl>,
+    inbox: Vec<ToConnector>,
+    /// The connector's next scheduled step, unless a message arrives first.
+    next_poll: Option<Due>,
+    /// The delivery time of the connector's latest message, which keeps its messages in order.
+    last_message_at: u64,
     /// When the last attempt failed.
     failed: Option<u64>,
-    /// It was paused or resumed since that attempt began: the next one is wanted at once, however that one ends (seed 0xa80210).
-    ordered: bool,
+    /// Whether the task was paused or resumed during that attempt. If so, the next attempt may start without a backoff
+    /// (seed 0xa80210).
+    skips_backoff: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Worker {
     spec: ConnectSpec,
@@ -100,32 +103,32 @@ pub(super) struct Worker {
     config: Config,
     rng: Rng,
     source: Disk,
-    /// So much of what is read was confirmed, and is gone, if its system forgets.
+    /// The number of source bytes that were confirmed as committed. A slot or a queue has discarded them.
     confirmed: usize,
     sink: Disk,
-    /// Where another sink writes the dead letters of the first one.
+    /// The file to which a second sink copies the dead letter queue of the first.
     letters: Disk,
     server: Server,
-    positions: Disk,
+    offsets: Disk,
     machine: Option<Machine>,
-    tasks: Vec<Running>,
+    tasks: Vec<RunningTask>,
     conns: Vec<u64>,
     due: BTreeMap<Due, Event>,
     events: u64,
-    /// The last second in which a task had something to do, and how often that was.
+    /// The last second in which a task ran, and the number of task steps in it.
     busy: (u64, u64),
-    life: u64,
-    /// When the worker begins, if it does not run, or ends, if it ends by itself.
-    turns_at: Option<u64>,
-    writes_at: u64,
-    /// When somebody gives the worker an order.
-    orders_at: u64,
-    /// The question by which somebody reads the configuration of a connector, to write it back, and which connector.
+    incarnation: u64,
+    /// When the worker starts, if it is down, or crashes, if it is running.
+    start_or_crash_at: Option<u64>,
+    next_write_at: u64,
+    next_rest_request_at: u64,
+    /// The id of a pending `GET` of a connector's config, and the connector's name. The response is written back with
+    /// `PUT`.
     reads: Option<(u64, &'static str)>,
-    /// The second half of a line that is being written.
-    half: Vec<u8>,
+    /// The remainder of a partially written line.
+    partial_line: Vec<u8>,
     draining: bool,
-    /// All has arrived, and the worker was told to stop; then it has.
+    /// Whether all lines have reached the sink and a shutdown was requested.
     arrived: bool,
     halted: bool,
 }
@@ -144,70 +147,70 @@ impl Worker {
             confirmed: 0,
             sink: Disk::default(),
             letters: Disk::default(),
-            positions: Disk::default(),
+            offsets: Disk::default(),
             machine: None,
             tasks: Vec::new(),
             conns: Vec::new(),
             due: BTreeMap::new(),
             events: 0,
             busy: (0, 0),
-            life: 0,
-            turns_at: Some(0),
-            writes_at: 0,
-            orders_at: 0,
+            incarnation: 0,
+            start_or_crash_at: Some(0),
+            next_write_at: 0,
+            next_rest_request_at: 0,
             reads: None,
-            half: Vec::new(),
+            partial_line: Vec::new(),
             draining: false,
             arrived: false,
             halted: false,
         }
     }
 
-    /// What the source reads, if that is no file.
+    /// Returns the mock source system, or `None` if the source is a file.
     fn system(&self) -> Option<System> {
         System::numbered(self.spec.upstream)
     }
 
-    fn later(&mut self, at: u64, event: Event) {
+    fn schedule(&mut self, at: u64, event: Event) {
         self.events += 1;
         self.due.insert((at, self.events), event);
     }
 
-    /// Everything up to now.
-    fn attend(&mut self, desk: &mut WorkloadContext<'_>) {
-        if self.writes_at <= desk.now && !(self.draining && self.half.is_empty()) {
-            self.write_lines(desk);
+    /// Processes all events that are due, and sets the next wake-up.
+    fn run_due(&mut self, cx: &mut WorkloadContext<'_>) {
+        if self.next_write_at <= cx.now && !(self.draining && self.partial_line.is_empty()) {
+            self.write_lines(cx);
         }
-        if self.turns_at.take_if(|at| *at <= desk.now).is_some() {
+        if self.start_or_crash_at.take_if(|at| *at <= cx.now).is_some() {
             if self.machine.is_some() {
-                self.end(desk);
+                self.crash(cx);
             } else if !self.halted {
-                self.begin(desk);
+                self.start_process(cx);
             }
         }
         let orders = self.spec.orders > 0 && !self.draining;
-        if orders && self.orders_at <= desk.now {
-            self.orders_at = desk.now + self.rng.between(self.spec.orders / 4, self.spec.orders * 7 / 4);
-            self.order(desk.now);
+        if orders && self.next_rest_request_at <= cx.now {
+            self.next_rest_request_at = cx.now + self.rng.between(self.spec.orders / 4, self.spec.orders * 7 / 4);
+            self.random_rest_request(cx.now);
         }
-        while let Some(first) = self.due.first_entry().filter(|first| first.key().0 <= desk.now) {
+        while let Some(first) = self.due.first_entry().filter(|first| first.key().0 <= cx.now) {
             match first.remove() {
-                Event::Worker(input) => self.step_worker(input, desk),
-                Event::Task(nth, input) => self.step_task(nth, input, desk),
-                Event::Connector(nth, attempt) => self.step_connector(nth, attempt, desk),
-                Event::Saved(bytes, anew) => self.saved(&bytes, anew, desk),
+                Event::Worker(input) => self.step_worker(input, cx),
+                Event::Task(nth, input) => self.step_task(nth, input, cx),
+                Event::Connector(nth, attempt) => self.step_connector(nth, attempt, cx),
+                Event::Saved(bytes, anew) => self.saved(&bytes, anew, cx),
             }
         }
-        let writes = (!self.draining || !self.half.is_empty()).then_some(self.writes_at);
+        let writes = (!self.draining || !self.partial_line.is_empty()).then_some(self.next_write_at);
         let next = self.due.first_key_value().map(|((at, _), _)| *at);
-        let orders = orders.then_some(self.orders_at);
-        desk.wake = writes.into_iter().chain(next).chain(self.turns_at).chain(orders).min();
+        let orders = orders.then_some(self.next_rest_request_at);
+        cx.wake = writes.into_iter().chain(next).chain(self.start_or_crash_at).chain(orders).min();
     }
 
-    /// Somebody gives the worker an order, whatever state its connectors are in.
-    fn order(&mut self, now: u64) {
+    /// Sends a random REST request, regardless of the state of the connectors.
+    fn random_rest_request(&mut self, now: u64) {
         let name = if self.rng.per_mille(500) { "source" } else { "sink" };
-        let (method, what) = [
+        let (method, action) = [
             ("PUT", "pause"),
             ("PUT", "resume"),
             ("PUT", "stop"),
@@ -217,14 +220,14 @@ impl Worker {
             ("GET", "offsets"),
             ("GET", "config"),
         ][self.rng.below(8) as usize];
-        if (method, what) == ("GET", "config") {
+        if (method, action) == ("GET", "config") {
             self.reads = Some((now, name));
         }
         let tasks = self.rng.between(1, 3);
-        self.ask(now, method, &format!("/connectors/{name}/{what}"), &format!("{{\"tasks.max\": {tasks}}}"));
+        self.rest_request(now, method, &format!("/connectors/{name}/{action}"), &format!("{{\"tasks.max\": {tasks}}}"));
     }
 
-    fn ask(&mut self, now: u64, method: &str, path: &str, body: &str) {
+    fn rest_request(&mut self, now: u64, method: &str, path: &str, body: &str) {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let request = RestRequest {
             method: method.to_owned(),
@@ -232,31 +235,31 @@ impl Worker {
             query: query.to_owned(),
             body: Bytes::copy_from_slice(body.as_bytes()),
         };
-        self.later(now, Event::Worker(WorkerInput::Ask { id: now, request, found: ProviderValues::new() }));
+        self.schedule(now, Event::Worker(WorkerInput::Ask { id: now, request, found: ProviderValues::new() }));
     }
 
-    /// Somebody writes to the file that the source reads; now and then only half a line at first.
-    fn write_lines(&mut self, desk: &mut WorkloadContext<'_>) {
-        let mut text = std::mem::take(&mut self.half);
+    /// Appends lines to the source. Sometimes holds back the second half of the data until the next call.
+    fn write_lines(&mut self, cx: &mut WorkloadContext<'_>) {
+        let mut text = std::mem::take(&mut self.partial_line);
         let count = if self.draining { 0 } else { self.rng.between(1, 5) };
         for _ in 0..count {
             let pad = if self.rng.per_mille(30) { self.rng.between(500, 5_000) } else { self.rng.between(0, 60) };
             let refused = self.spec.outlet != 0 && self.rng.per_mille(30);
-            let (nth, mark) = (desk.recorder.rows().count(), if refused { "!" } else { "" });
+            let (nth, mark) = (cx.recorder.rows().count(), if refused { "!" } else { "" });
             let line = format!("{nth}{mark}{}", ".".repeat(pad as usize));
-            desk.recorder.rows().written(line.as_bytes(), refused);
+            cx.recorder.rows().written(line.as_bytes(), refused);
             text.extend_from_slice(line.as_bytes());
             text.push(b'\n');
         }
         if self.rng.per_mille(200) {
-            self.half = text.split_off(text.len() / 2);
+            self.partial_line = text.split_off(text.len() / 2);
         }
         self.source.bytes.extend(text);
         self.source.durable = self.source.bytes.len();
-        self.writes_at = desk.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2);
+        self.next_write_at = cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2);
     }
 
-    fn begin(&mut self, desk: &mut WorkloadContext<'_>) {
+    fn start_process(&mut self, cx: &mut WorkloadContext<'_>) {
         let format = match self.spec.format {
             0 => "org.apache.kafka.connect.json.JsonConverter",
             1 => "org.apache.kafka.connect.json.JsonConverter\nvalue.converter.schemas.enable=false",
@@ -267,7 +270,7 @@ impl Worker {
             "offset.flush.interval.ms={flush}\ntidelog.restart.pause.max.ms={restart}\nvalue.converter={format}"
         );
         let settings = |text: &str| Settings::read(text).expect("settings");
-        // Clocks of brokers may be hours behind.
+        // Broker clocks may be hours behind.
         let new = format!(
             "replication.factor={}\ntopic.creation.default.message.timestamp.after.max.ms={}",
             self.replicas,
@@ -277,10 +280,10 @@ impl Worker {
         let source = format!(
             "file=in\ntopic=connect\ntopic.creation.default.partitions={partitions}\ntopic.creation.default.{new}"
         );
-        let beats = upstream::HEARTBEATS;
+        let heartbeats = upstream::HEARTBEATS;
         let drops = format!(
             "transforms=drop\ntransforms.drop.type=Filter\ntransforms.drop.predicate=beats\npredicates=beats\n\
-             predicates.beats.type=TopicNameMatches\npredicates.beats.pattern={beats}"
+             predicates.beats.type=TopicNameMatches\npredicates.beats.pattern={heartbeats}"
         );
         let source = if self.system() == Some(System::Slot) { format!("{source}\n{drops}") } else { source };
         let sink = match self.spec.outlet {
@@ -307,85 +310,85 @@ impl Worker {
         };
         let connectors: Vec<_> = connectors.filter_map(connector).collect();
         let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("a worker");
-        let client = another_life(&self.config, self.life);
+        let client = config_for_incarnation(&self.config, self.incarnation);
         let machine =
-            Machine::new(&worker, &connectors, &self.positions.bytes, &client, "simulated").expect("its own positions");
+            Machine::new(&worker, &connectors, &self.offsets.bytes, &client, "simulated").expect("its own positions");
         self.machine = Some(machine);
-        self.later(desk.now, Event::Worker(WorkerInput::Begin));
+        self.schedule(cx.now, Event::Worker(WorkerInput::Begin));
         if self.arrived {
-            self.later(desk.now, Event::Worker(WorkerInput::Stop));
+            self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
         }
         if self.spec.lives > 0 && !self.draining {
-            self.turns_at = Some(desk.now + self.rng.between(self.spec.lives / 4, self.spec.lives * 7 / 4));
+            self.start_or_crash_at = Some(cx.now + self.rng.between(self.spec.lives / 4, self.spec.lives * 7 / 4));
         }
     }
 
-    /// The worker's process ends, where it stands.
-    fn end(&mut self, desk: &mut WorkloadContext<'_>) {
-        self.forget();
-        desk.net_effects.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
-        self.turns_at = Some(desk.now + self.rng.between(1_000, 1_000_000));
+    /// Crashes the worker process.
+    fn crash(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.discard_volatile_state();
+        cx.net_effects.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
+        self.start_or_crash_at = Some(cx.now + self.rng.between(1_000, 1_000_000));
     }
 
-    fn forget(&mut self) {
+    fn discard_volatile_state(&mut self) {
         let power = self.rng.per_mille(self.spec.power);
         let writing = self.due.values().find_map(|event| match event {
             Event::Saved(bytes, anew) => Some((bytes.clone(), *anew)),
             _ => None,
         });
         match writing {
-            Some((bytes, true)) if self.rng.per_mille(500) => self.positions.bytes = bytes,
-            Some((bytes, false)) => drop(self.positions.append(&bytes)),
+            Some((bytes, true)) if self.rng.per_mille(500) => self.offsets.bytes = bytes,
+            Some((bytes, false)) => drop(self.offsets.append(&bytes)),
             _ => {}
         }
-        self.positions.end(power, &mut self.rng);
+        self.offsets.end(power, &mut self.rng);
         self.sink.end(power, &mut self.rng);
         self.letters.end(power, &mut self.rng);
         self.due.clear();
         self.tasks.clear();
-        (self.machine, self.life) = (None, self.life + 1);
+        (self.machine, self.incarnation) = (None, self.incarnation + 1);
     }
 
-    fn step_worker(&mut self, input: WorkerInput, desk: &mut WorkloadContext<'_>) {
+    fn step_worker(&mut self, input: WorkerInput, cx: &mut WorkloadContext<'_>) {
         let Some(machine) = &mut self.machine else { return };
         let mut effects = Vec::new();
-        machine.step(desk.clocks, input, &mut effects);
+        machine.step(cx.clocks, input, &mut effects);
         for effect in effects {
             match effect {
-                WorkerEffect::WakeAt(at) => self.later(desk.when(at), Event::Worker(WorkerInput::Wake)),
-                WorkerEffect::Start(spec) => self.tasks.push(Running {
+                WorkerEffect::WakeAt(at) => self.schedule(cx.when(at), Event::Worker(WorkerInput::Wake)),
+                WorkerEffect::Start(spec) => self.tasks.push(RunningTask {
                     id: spec.id.clone(),
                     builtin: spec.builtin.clone(),
                     task: Task::new(*spec),
                     attempt: 0,
                     connector: None,
-                    told: Vec::new(),
-                    goes_on: None,
-                    said_at: 0,
+                    inbox: Vec::new(),
+                    next_poll: None,
+                    last_message_at: 0,
                     failed: None,
-                    ordered: false,
+                    skips_backoff: false,
                 }),
-                WorkerEffect::Task(id, told) => {
+                WorkerEffect::Task(id, message) => {
                     let nth = self.tasks.iter().rposition(|task| task.id == id).expect("it was started");
-                    self.later(desk.now, Event::Task(nth, TaskInput::Worker(told)));
+                    self.schedule(cx.now, Event::Task(nth, TaskInput::Worker(message)));
                 }
                 WorkerEffect::Save { bytes, anew } => {
-                    let at = desk.now + self.rng.between(1, SAVE);
-                    self.later(at, Event::Saved(bytes, anew));
+                    let at = cx.now + self.rng.between(1, SAVE_DELAY_MAX);
+                    self.schedule(at, Event::Saved(bytes, anew));
                 }
-                WorkerEffect::Net(effect) => self.transmit(OWN, effect, desk),
+                WorkerEffect::Net(effect) => self.transmit(WORKER_SLOT, effect, cx),
                 WorkerEffect::Answer { id, answer } => {
-                    if answer.body.as_ref().is_some_and(|body| server::tells(body.to_string().as_bytes())) {
-                        desk.recorder.rows().secret_leaked("an answer of its worker");
+                    if answer.body.as_ref().is_some_and(|body| server::leaks_secret(body.to_string().as_bytes())) {
+                        cx.recorder.rows().secret_leaked("an answer of its worker");
                     }
-                    let read = self.reads.take_if(|(asked, _)| *asked == id).zip(answer.body);
+                    let read = self.reads.take_if(|(request_id, _)| *request_id == id).zip(answer.body);
                     if let Some(((_, name), body)) = read {
-                        self.ask(desk.now, "PUT", &format!("/connectors/{name}/config"), &body.to_string());
+                        self.rest_request(cx.now, "PUT", &format!("/connectors/{name}/config"), &body.to_string());
                     }
                 }
                 WorkerEffect::Note(note) | WorkerEffect::Warning(note) => {
-                    if server::tells(note.as_bytes()) {
-                        desk.recorder.rows().secret_leaked("the log of its worker");
+                    if server::leaks_secret(note.as_bytes()) {
+                        cx.recorder.rows().secret_leaked("the log of its worker");
                     }
                 }
                 WorkerEffect::Halt => self.halted = true,
@@ -393,81 +396,82 @@ impl Worker {
         }
     }
 
-    fn saved(&mut self, bytes: &[u8], anew: bool, desk: &mut WorkloadContext<'_>) {
-        self.positions.full = self.rng.per_mille(self.spec.full) && !self.draining;
+    fn saved(&mut self, bytes: &[u8], anew: bool, cx: &mut WorkloadContext<'_>) {
+        self.offsets.full = self.rng.per_mille(self.spec.full) && !self.draining;
         let done = if anew {
-            self.positions.bytes = bytes.to_vec();
+            self.offsets.bytes = bytes.to_vec();
             Ok(())
         } else {
-            // Here a part of it may stay.
-            let part = if self.positions.full { &bytes[..bytes.len() / 2] } else { bytes };
-            let full = std::mem::take(&mut self.positions.full);
-            let done = self.positions.append(part).map_err(|(_, why)| why);
+            // An append that fails on a full disk leaves a partial write.
+            let part = if self.offsets.full { &bytes[..bytes.len() / 2] } else { bytes };
+            let full = std::mem::take(&mut self.offsets.full);
+            let done = self.offsets.append(part).map_err(|(_, why)| why);
             if full { Err("the disk is full".to_owned()) } else { done }
         };
         if done.is_ok() {
-            self.positions.durable = self.positions.bytes.len();
+            self.offsets.durable = self.offsets.bytes.len();
         }
-        self.positions.writing = None;
-        self.step_worker(WorkerInput::Saved(done), desk);
+        self.offsets.writing = None;
+        self.step_worker(WorkerInput::Saved(done), cx);
     }
 
-    fn step_task(&mut self, nth: usize, input: TaskInput, desk: &mut WorkloadContext<'_>) {
-        let second = desk.now / 1_000_000;
+    fn step_task(&mut self, nth: usize, input: TaskInput, cx: &mut WorkloadContext<'_>) {
+        let second = cx.now / 1_000_000;
         self.busy = (second, if self.busy.0 == second { self.busy.1 + 1 } else { 0 });
-        if self.busy.1 == BUSY {
-            desk.recorder.rows().spins();
+        if self.busy.1 == SPIN_STEPS {
+            cx.recorder.rows().spins();
         }
         match &input {
             TaskInput::Connector { .. } => self.disk(nth).writing = None,
-            TaskInput::Worker(ToTask::Pause | ToTask::Resume) => self.tasks[nth].ordered = true,
+            TaskInput::Worker(ToTask::Pause | ToTask::Resume) => self.tasks[nth].skips_backoff = true,
             _ => {}
         }
         let mut effects = Vec::new();
-        self.tasks[nth].task.step(desk.clocks, input, &mut effects);
+        self.tasks[nth].task.step(cx.clocks, input, &mut effects);
         for effect in effects {
             match effect {
-                TaskEffect::WakeAt(at) => self.later(desk.when(at), Event::Task(nth, TaskInput::Wake)),
-                TaskEffect::Worker(said) => self.tell_worker(nth, said, desk),
+                TaskEffect::WakeAt(at) => self.schedule(cx.when(at), Event::Task(nth, TaskInput::Wake)),
+                TaskEffect::Worker(message) => self.send_to_worker(nth, message, cx),
                 TaskEffect::Launch { attempt } => {
                     let task = &mut self.tasks[nth];
-                    // The first pause is a second, unless told otherwise, and up to a quarter shorter; its clock may run fast.
+                    // The first backoff is one second unless configured lower, minus up to a quarter for jitter. Allow
+                    // another tenth for a fast clock.
                     let least = self.spec.restart_ms.min(1_000) * 1_000 * 3 / 4 * 9 / 10;
-                    if let (Some(failed), false) = (task.failed.take(), std::mem::take(&mut task.ordered)) {
-                        desk.recorder.rows().began(desk.now - failed, least);
+                    if let (Some(failed), false) = (task.failed.take(), std::mem::take(&mut task.skips_backoff)) {
+                        cx.recorder.rows().began(cx.now - failed, least);
                     }
                     let system = System::numbered(self.spec.upstream).filter(|_| task.id.connector == "source");
                     let code = match system {
-                        Some(system) => Code::Model(upstream::Reader::new(system)),
-                        None => Code::Real(task.builtin.start()),
+                        Some(system) => ConnectorImpl::Model(upstream::Reader::new(system)),
+                        None => ConnectorImpl::Real(task.builtin.start()),
                     };
-                    (task.attempt, task.connector, task.told) = (attempt, Some(code), Vec::new());
+                    (task.attempt, task.connector, task.inbox) = (attempt, Some(code), Vec::new());
                 }
                 TaskEffect::Connector { attempt, message } => {
-                    self.tasks[nth].told.push(message);
-                    let at = desk.now + self.rng.between(1, MESSAGE);
-                    self.later(at, Event::Connector(nth, attempt));
+                    self.tasks[nth].inbox.push(message);
+                    let at = cx.now + self.rng.between(1, MESSAGE_DELAY_MAX);
+                    self.schedule(at, Event::Connector(nth, attempt));
                 }
                 TaskEffect::Kill { .. } => {
                     self.tasks[nth].connector = None;
-                    self.delay_last_words(nth, desk.now);
+                    self.delay_stale_messages(nth, cx.now);
                 }
-                TaskEffect::Net(effect) => self.transmit(nth as u64, effect, desk),
+                TaskEffect::Net(effect) => self.transmit(nth as u64, effect, cx),
             }
         }
     }
 
-    /// What the client of a task wants done, or that of the worker itself.
-    fn transmit(&mut self, nth: u64, effect: Effect, desk: &mut WorkloadContext<'_>) {
-        let outer = TASKS_APART * (self.life * TASKS_MAX + nth);
-        desk.net_effects.push(match effect {
+    /// Forwards a network effect of a task's Kafka client, or of the worker's own.
+    fn transmit(&mut self, nth: u64, effect: Effect, cx: &mut WorkloadContext<'_>) {
+        let outer = CONN_ID_STRIDE * (self.incarnation * TASKS_MAX + nth);
+        cx.net_effects.push(match effect {
             Effect::Connect { conn, host, port } => {
                 self.conns.push(outer + conn);
                 Effect::Connect { conn: outer + conn, host, port }
             }
             Effect::Transmit { conn, bytes } => {
-                if bytes.iter().any(|part| server::tells(part)) {
-                    desk.recorder.rows().secret_leaked("what brokers are sent");
+                if bytes.iter().any(|part| server::leaks_secret(part)) {
+                    cx.recorder.rows().secret_leaked("what brokers are sent");
                 }
                 Effect::Transmit { conn: outer + conn, bytes }
             }
@@ -479,27 +483,28 @@ impl Worker {
         });
     }
 
-    /// What a connector said before it was killed may be heard when another has its place.
-    fn delay_last_words(&mut self, nth: usize, now: u64) {
+    /// Sometimes delays the pending messages of a killed connector, so that they can arrive after its replacement has
+    /// started.
+    fn delay_stale_messages(&mut self, nth: usize, now: u64) {
         if !self.rng.per_mille(500) {
             return;
         }
-        let is_word = |event: &Event| matches!(event, Event::Task(of, TaskInput::Connector { .. }) if *of == nth);
-        let words: Vec<_> = self.due.iter().filter(|(_, event)| is_word(event)).map(|(at, _)| *at).collect();
-        let at = now + self.rng.between(1, LAST_WORDS);
-        for word in words {
-            if let Some(event) = self.due.remove(&word) {
-                self.later(at, event);
+        let is_message = |event: &Event| matches!(event, Event::Task(of, TaskInput::Connector { .. }) if *of == nth);
+        let keys: Vec<_> = self.due.iter().filter(|(_, event)| is_message(event)).map(|(at, _)| *at).collect();
+        let at = now + self.rng.between(1, STALE_MESSAGE_DELAY_MAX);
+        for key in keys {
+            if let Some(event) = self.due.remove(&key) {
+                self.schedule(at, event);
             }
         }
     }
 
-    fn tell_worker(&mut self, nth: usize, said: FromTask, desk: &mut WorkloadContext<'_>) {
-        if let FromTask::Is(State::Restarting { .. }) = &said {
-            self.tasks[nth].failed = Some(desk.now);
+    fn send_to_worker(&mut self, nth: usize, message: FromTask, cx: &mut WorkloadContext<'_>) {
+        if let FromTask::Is(State::Restarting { .. }) = &message {
+            self.tasks[nth].failed = Some(cx.now);
         }
         let id = self.tasks[nth].id.clone();
-        self.later(desk.now, Event::Worker(WorkerInput::Task(id, said)));
+        self.schedule(cx.now, Event::Worker(WorkerInput::Task(id, message)));
     }
 
     fn disk(&mut self, nth: usize) -> &mut Disk {
@@ -510,14 +515,14 @@ impl Worker {
         }
     }
 
-    fn step_connector(&mut self, nth: usize, attempt: u32, desk: &mut WorkloadContext<'_>) {
-        // At last there is room.
+    fn step_connector(&mut self, nth: usize, attempt: u32, cx: &mut WorkloadContext<'_>) {
+        // The disk is never full once the faults have ended.
         let full = self.rng.per_mille(self.spec.full) && !self.draining;
         let task = &mut self.tasks[nth];
         let Some(mut connector) = task.connector.take_if(|_| task.attempt == attempt) else { return };
-        let (told, mut said) = (std::mem::take(&mut task.told), Vec::new());
+        let (inbox, mut outbox) = (std::mem::take(&mut task.inbox), Vec::new());
         if self.draining {
-            self.server.moods = 0;
+            self.server.failure_rate = 0;
         }
         let disk = match self.tasks[nth].id.connector.as_str() {
             "sink" => &mut self.sink,
@@ -526,58 +531,60 @@ impl Worker {
         };
         disk.full = full;
         let next = match &mut connector {
-            Code::Real(connector) => connector.step(&mut Around(disk, &mut self.server), told, &mut said),
-            Code::Model(reader) => {
-                let ended = self.draining && self.half.is_empty();
-                let mut lines = Lines { text: &disk.bytes, ended, gone: &mut self.confirmed };
-                reader.step(&mut lines, told, &mut said)
+            ConnectorImpl::Real(connector) => {
+                connector.step(&mut SimulatedIo(disk, &mut self.server), inbox, &mut outbox)
+            }
+            ConnectorImpl::Model(reader) => {
+                let ended = self.draining && self.partial_line.is_empty();
+                let mut lines = Lines { text: &disk.bytes, ended, discarded: &mut self.confirmed };
+                reader.step(&mut lines, inbox, &mut outbox)
             }
         };
-        if !said.is_empty() {
-            let at = (desk.now + self.rng.between(1, MESSAGE)).max(self.tasks[nth].said_at + 1);
-            self.tasks[nth].said_at = at;
-            self.later(at, Event::Task(nth, TaskInput::Connector { attempt, said }));
+        if !outbox.is_empty() {
+            let at = (cx.now + self.rng.between(1, MESSAGE_DELAY_MAX)).max(self.tasks[nth].last_message_at + 1);
+            self.tasks[nth].last_message_at = at;
+            self.schedule(at, Event::Task(nth, TaskInput::Connector { attempt, said: outbox }));
         }
-        // A thread waits for one thing at a time.
-        if let Some(before) = self.tasks[nth].goes_on.take() {
+        // A connector thread has only one pending wake-up.
+        if let Some(before) = self.tasks[nth].next_poll.take() {
             self.due.remove(&before);
         }
         let at = match next {
-            Next::Work => Some(desk.now + 1),
-            Next::Look(pause) => Some(desk.now + pause.as_micros()),
+            Next::Work => Some(cx.now + 1),
+            Next::Look(pause) => Some(cx.now + pause.as_micros()),
             Next::Listen => None,
             Next::End => return,
         };
         if let Some(at) = at {
-            self.later(at, Event::Connector(nth, attempt));
-            self.tasks[nth].goes_on = Some((at, self.events));
+            self.schedule(at, Event::Connector(nth, attempt));
+            self.tasks[nth].next_poll = Some((at, self.events));
         }
         self.tasks[nth].connector = Some(connector);
-        self.look_at_the_end(desk);
+        self.stop_if_complete(cx);
     }
 
-    /// What has come out.
+    /// Returns the lines that the sink has received.
     fn outlet(&self) -> Vec<u8> {
         if self.spec.outlet == 0 { self.sink.bytes.clone() } else { self.server.text() }
     }
 
-    /// Once everything has arrived, the worker is told to stop.
-    fn look_at_the_end(&mut self, desk: &mut WorkloadContext<'_>) {
-        if !self.draining || self.arrived || !self.half.is_empty() {
+    /// Stops the worker once all lines have reached the sink.
+    fn stop_if_complete(&mut self, cx: &mut WorkloadContext<'_>) {
+        if !self.draining || self.arrived || !self.partial_line.is_empty() {
             return;
         }
-        if self.system().is_some_and(System::forgets) && self.confirmed < self.source.bytes.len() {
+        if self.system().is_some_and(System::discards_committed) && self.confirmed < self.source.bytes.len() {
             return;
         }
-        let there = self.outlet();
+        let output = self.outlet();
         let ordered = self.spec.partitions == 1;
-        let rows = desk.recorder.rows();
+        let rows = cx.recorder.rows();
         let all = |file: &[u8], refused| if ordered { rows.ends(file, refused) } else { rows.is_whole(file, refused) };
-        if !self.server.owes && all(&there, false) && all(&self.letters.bytes, true) {
+        if !self.server.needs_retry && all(&output, false) && all(&self.letters.bytes, true) {
             self.arrived = true;
-            rows.arrived(&there, ordered);
+            rows.arrived(&output, ordered);
             rows.letters(&self.letters.bytes);
-            self.later(desk.now, Event::Worker(WorkerInput::Stop));
+            self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
         }
     }
 }
@@ -591,27 +598,27 @@ impl Program for Worker {
         true
     }
 
-    fn wake(&mut self, desk: &mut WorkloadContext<'_>) {
-        self.attend(desk);
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.run_due(cx);
     }
 
-    fn on_network_input(&mut self, input: Input, desk: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         let (Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn }) = input else {
             unreachable!("its clients are woken and called by its tasks alone")
         };
-        let (task, conn) = (conn / TASKS_APART, conn % TASKS_APART);
-        if task / TASKS_MAX == self.life && self.machine.is_some() {
+        let (task, conn) = (conn / CONN_ID_STRIDE, conn % CONN_ID_STRIDE);
+        if task / TASKS_MAX == self.incarnation && self.machine.is_some() {
             let input = match input {
                 Input::Received { bytes, .. } => Input::Received { conn, bytes },
                 Input::Connected { .. } => Input::Connected { conn },
                 _ => Input::Disconnected { conn },
             };
             match task % TASKS_MAX {
-                OWN => self.step_worker(WorkerInput::Net(input), desk),
-                nth => self.step_task(nth as usize, TaskInput::Net(input), desk),
+                WORKER_SLOT => self.step_worker(WorkerInput::Net(input), cx),
+                nth => self.step_task(nth as usize, TaskInput::Net(input), cx),
             }
         }
-        self.attend(desk);
+        self.run_due(cx);
     }
 
     fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
@@ -619,24 +626,24 @@ impl Program for Worker {
     }
 
     fn restarted(&mut self, _: u64) -> Config {
-        self.forget();
+        self.discard_volatile_state();
         self.conns.clear();
-        self.turns_at = Some(0);
+        self.start_or_crash_at = Some(0);
         self.config()
     }
 
     fn drain(&mut self) {
         self.draining = true;
-        // Whoever paused or stopped something has it go on.
+        // Resume any connector that a REST request paused or stopped.
         for name in ["source", "sink"] {
-            self.ask(0, "PUT", &format!("/connectors/{name}/resume"), "");
+            self.rest_request(0, "PUT", &format!("/connectors/{name}/resume"), "");
         }
         if self.spec.strict && self.spec.outlet != 0 {
             let letters = r#"{"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "letters"}"#;
-            self.ask(0, "PATCH", "/connectors/sink/config", letters);
+            self.rest_request(0, "PATCH", "/connectors/sink/config", letters);
         }
         if self.machine.is_some() {
-            self.turns_at = None;
+            self.start_or_crash_at = None;
         }
     }
 

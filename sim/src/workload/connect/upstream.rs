@@ -1,8 +1,10 @@
-//! Systems that a source reads other than a file, each with its connector: a slot of a database's changes, a table, and a queue.
+//! Mock source systems and their connector: a database's replication slot, a polled table and a queue.
 //!
-//! What they have are the lines of a file that somebody writes. They do what is allowed to such systems, and what hurts: a slot and a queue forget what they
-//! are told is committed; a queue gives again what is not, and knows no positions; of a table only rows are asked for that are newer than the last known,
-//! and several are equally new.
+//! Each serves the lines that the workload writes, with the least convenient behaviour that such a system may have:
+//!
+//! - The slot and the queue discard data once it is confirmed as committed.
+//! - The queue has no offsets, and redelivers everything that was not confirmed.
+//! - The table is queried for rows newer than the last known version, and several rows share each version.
 
 use std::sync::Arc;
 
@@ -13,15 +15,15 @@ use tidelog_spi::Outbox;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
 
-/// Where heartbeats go, if nobody drops them: changes of a slot come with some, as Debezium's, which tell how far it is.
+/// The topic of the slot's heartbeat records, unless a transform drops them. As in Debezium, they advance the source
+/// offset.
 pub(super) const HEARTBEATS: &str = "heartbeats";
-/// The most lines that come together, unless they are equally new.
+/// The maximum number of lines per batch. A batch grows beyond it to include all rows of a version.
 const BATCH: usize = 7;
-/// So many rows that follow each other are.
-const EQUALLY_NEW: u64 = 3;
+const ROWS_PER_VERSION: u64 = 3;
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// What is read.
+/// The kind of source system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum System {
     Slot,
@@ -30,35 +32,35 @@ pub(super) enum System {
 }
 
 impl System {
-    /// The one of this number in a scenario; none is a file.
+    /// Decodes [`ConnectSpec::upstream`](crate::ConnectSpec::upstream). Returns `None` for a file.
     pub(super) fn numbered(number: u32) -> Option<Self> {
         [Self::Slot, Self::Table, Self::Queue].into_iter().nth(number.checked_sub(1)? as usize)
     }
 
-    /// Whether it keeps something until it is told that it is committed.
-    pub(super) fn forgets(self) -> bool {
+    /// Whether the system keeps data only until it is confirmed as committed.
+    pub(super) fn discards_committed(self) -> bool {
         self != Self::Table
     }
 }
 
-/// What a system has.
+/// The content of the source system.
 #[derive(Debug)]
 pub(super) struct Lines<'a> {
     pub(super) text: &'a [u8],
-    /// Nobody writes any more.
+    /// Whether the workload has stopped writing.
     pub(super) ended: bool,
-    /// So many bytes of it were confirmed, and are gone.
-    pub(super) gone: &'a mut usize,
+    /// The number of leading bytes that were confirmed and discarded.
+    pub(super) discarded: &'a mut usize,
 }
 
-/// An attempt of the task that reads it.
+/// One attempt of the source task that reads the system.
 #[derive(Debug)]
 pub(super) struct Reader {
     system: System,
     outbox: Outbox,
-    /// The byte that comes next; none before it was told to open.
+    /// The next byte to read. `None` until the task opens the connector.
     next: Option<usize>,
-    /// How far the system is behind each record that was sent.
+    /// For each record that was sent, the byte position after it.
     sent: Vec<usize>,
 }
 
@@ -81,14 +83,14 @@ fn record(topic: &str, offset: Option<SourceOffset>, line: &[u8]) -> SourceRecor
     }
 }
 
-/// How new a row is: lines begin with their numbers.
+/// Returns the version of a row, derived from the line number at its start.
 fn version(line: &[u8]) -> u64 {
     let digits = line.iter().take_while(|byte| byte.is_ascii_digit());
-    digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) / EQUALLY_NEW + 1
+    digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) / ROWS_PER_VERSION + 1
 }
 
-/// Lines that have an end.
-fn whole(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// Returns the lines that end with a newline.
+fn complete_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"))
 }
 
@@ -97,9 +99,14 @@ impl Reader {
         Self { system, outbox: Outbox::default(), next: None, sent: Vec::new() }
     }
 
-    /// Takes what it is told, and reads on.
-    pub(super) fn step(&mut self, lines: &mut Lines<'_>, told: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
-        if let Some(offsets) = self.outbox.handle(told, out) {
+    /// Handles messages from the task, and reads the next batch.
+    pub(super) fn step(
+        &mut self,
+        lines: &mut Lines<'_>,
+        inbox: Vec<ToConnector>,
+        out: &mut Vec<FromConnector>,
+    ) -> Next {
+        if let Some(offsets) = self.outbox.handle(inbox, out) {
             let known = offsets.into_iter().find(|(of, _)| *of == partition());
             let position = known.and_then(|(_, offset)| offset.get("position")?.as_u64()).unwrap_or_default();
             match self.open(position, lines) {
@@ -112,13 +119,13 @@ impl Reader {
             out.push(FromConnector::Opened);
         }
         assert!(self.outbox.committed() <= self.outbox.sent(), "a source is told only of records that it has sent");
-        if self.system.forgets() {
+        if self.system.discards_committed() {
             let committed = self.outbox.committed().checked_sub(1).and_then(|last| self.sent.get(last as usize));
-            *lines.gone = (*lines.gone).max(committed.copied().unwrap_or_default());
+            *lines.discarded = (*lines.discarded).max(committed.copied().unwrap_or_default());
         }
         if self.outbox.is_closing() {
             if self.system == System::Queue && self.outbox.committed() < self.outbox.sent() {
-                // What is not committed by then comes again.
+                // Wait for outstanding commits, because the queue would redeliver those records.
                 return Next::Listen;
             }
             self.outbox.close(out);
@@ -133,33 +140,35 @@ impl Reader {
         Next::Work
     }
 
-    /// Where it begins if this position is known of it.
+    /// Returns the byte position at which to resume, given the stored source offset.
     fn open(&self, position: u64, lines: &mut Lines<'_>) -> Result<usize, String> {
         match self.system {
-            System::Slot if (position as usize) < *lines.gone => {
-                let gone = *lines.gone;
-                Err(format!("the slot has nothing from {position} on any more, but from {gone} on"))
+            System::Slot if (position as usize) < *lines.discarded => {
+                let discarded = *lines.discarded;
+                Err(format!("the slot has nothing from {position} on any more, but from {discarded} on"))
             }
             System::Slot => {
-                // What it is told to begin with is durable: an attempt before it may have ended before it was told so.
-                *lines.gone = position as usize;
+                // The stored offset is durable, so confirm it. The previous attempt may have ended before it could.
+                *lines.discarded = position as usize;
                 Ok(position as usize)
             }
-            System::Table => Ok(whole(lines.text).take_while(|row| version(row) <= position).map(<[u8]>::len).sum()),
-            System::Queue => Ok(*lines.gone),
+            System::Table => {
+                Ok(complete_lines(lines.text).take_while(|row| version(row) <= position).map(<[u8]>::len).sum())
+            }
+            System::Queue => Ok(*lines.discarded),
         }
     }
 
-    /// The next lines, as records.
+    /// Reads the next lines as records.
     fn read(&mut self, mut next: usize, lines: &Lines<'_>) -> Vec<SourceRecord> {
         let mut records = Vec::new();
-        let mut coming = whole(&lines.text[next..]).peekable();
+        let mut remaining = complete_lines(&lines.text[next..]).peekable();
         let mut ready = 0;
-        while let Some(line) = coming.next() {
+        while let Some(line) = remaining.next() {
             next += line.len();
             let text = &line[..line.len() - 1];
-            let ends = match coming.peek() {
-                // Rows that are equally new are read together, once a newer one is there.
+            let ends = match remaining.peek() {
+                // Rows with the same version are read together, once a newer row exists.
                 _ if self.system != System::Table => true,
                 Some(after) => version(after) != version(line),
                 None => lines.ended,

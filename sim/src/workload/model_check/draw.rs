@@ -1,4 +1,5 @@
-//! Draws the requests of an exam: mostly right, often at a boundary or just beyond, and never what the model cannot foresee.
+//! Generates the requests of the model check. Most are valid, many have values at or just beyond a limit, and the model
+//! can predict the response to all of them.
 
 mod cluster;
 mod groups;
@@ -12,37 +13,37 @@ use tidelog_properties::model::{Model, OFFSETS_TOPIC};
 
 use crate::scenario::Scenario;
 
-/// The topic that gets most records. It stays, and so does the next.
+/// The topic that receives most records. It is never deleted, and neither is [`TABLE`].
 const LOG: &str = "exam-log";
-/// One that may want keys. It gets less than a segment, and so is never compacted.
+/// A topic that may be compacted and so may require keys. It receives less than one segment, so compaction never runs.
 const TABLE: &str = "exam-table";
-/// One that is never made.
+/// A topic that is never created.
 const UNKNOWN: &str = "exam-unknown";
-/// For how long brokers are asked to wait for what they should know at once, in milliseconds.
+/// The timeout of requests that should complete immediately, in milliseconds.
 const TIMEOUT_MS: i32 = 10_000;
 
-/// A request, and the broker that is asked.
+/// A request and the broker to send it to.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct GeneratedRequest {
     pub(super) node: i32,
     pub(super) version: i16,
     pub(super) body: RequestBody,
 }
 
-/// How often a request is drawn among those of its subject, and how.
+/// A kind of request: its weight within its category, its API and its generator.
 type Kind = (usize, ApiKey, fn(&mut Draw<'_>) -> RequestBody);
 
-/// What one exam asks for.
+/// The mix of requests of one model check.
 #[derive(Debug)]
-pub(super) struct Syllabus {
-    /// Each as often as it weighs.
+pub(super) struct RequestGenerator {
+    /// The request kinds, each repeated according to its weight.
     kinds: Vec<&'static Kind>,
-    /// Whether partitions remember producers for as long as it takes.
-    remembers: bool,
+    /// Whether partitions keep producer state for the whole run.
+    keeps_producers: bool,
 }
 
-impl Syllabus {
-    /// Each subject has a weight of its own, so that some exams go far in it.
+impl RequestGenerator {
+    /// Draws a weight for each category of requests, so that some runs explore one category in depth.
     pub(super) fn new(scenario: &Scenario, rng: &mut Rng) -> Self {
         let expires = scenario.groups.iter().any(|group| group.kept > 0);
         let mut kinds = Vec::new();
@@ -50,12 +51,12 @@ impl Syllabus {
             let weight = rng.between(1, 3) as usize;
             kinds.extend(subject.iter().flat_map(|kind| std::iter::repeat_n(kind, weight * kind.0)));
         }
-        Self { kinds, remembers: !scenario.expires_producers() }
+        Self { kinds, keeps_producers: !scenario.expires_producers() }
     }
 
-    pub(super) fn draw(&self, model: &Model, rng: &mut Rng) -> Question {
+    pub(super) fn draw(&self, model: &Model, rng: &mut Rng) -> GeneratedRequest {
         let cluster = model.cluster();
-        let mut draw = Draw { model, rng, node: 0, version: 0, remembers: self.remembers };
+        let mut draw = Draw { model, rng, node: 0, version: 0, keeps_producers: self.keeps_producers };
         let (_, api, body) = match draw.one(&self.kinds) {
             _ if !cluster.topics.contains_key(LOG) => topics::FIRST,
             kind if cluster.topics.contains_key(OFFSETS_TOPIC) || groups::KINDS.iter().all(|it| it.1 != kind.1) => {
@@ -68,17 +69,17 @@ impl Syllabus {
         draw.version = if draw.one_in(4) { newest } else { draw.between(oldest.into(), newest.into()) as i16 };
         draw.node = draw.broker();
         let body = body(&mut draw);
-        Question { node: draw.node, version: draw.version, body }
+        GeneratedRequest { node: draw.node, version: draw.version, body }
     }
 }
 
-/// One request, while it is drawn.
+/// The state for generating one request.
 struct Draw<'a> {
     model: &'a Model,
     rng: &'a mut Rng,
     node: i32,
     version: i16,
-    remembers: bool,
+    keeps_producers: bool,
 }
 
 impl Draw<'_> {
@@ -94,18 +95,18 @@ impl Draw<'_> {
         least + self.rng.below(most.abs_diff(least) + 1) as i64
     }
 
-    /// The usual, but now and then one of the others.
+    /// Returns `usual`, or with probability 1/8 one of `others`.
     fn mostly<T: Clone>(&mut self, usual: T, others: &[T]) -> T {
         if self.one_in(8) { self.one(others) } else { usual }
     }
 
-    /// One item, a few, or seldom none.
+    /// Generates one to three items, or rarely none.
     fn some<T>(&mut self, mut item: impl FnMut(&mut Self) -> T) -> Vec<T> {
         let count = if self.one_in(30) { 0 } else { self.one(&[1, 1, 1, 2, 2, 3]) };
         (0..count).map(|_| item(self)).collect()
     }
 
-    /// The same, and none twice.
+    /// Like [`Self::some`], but without duplicates.
     fn distinct<T: PartialEq>(&mut self, item: impl FnMut(&mut Self) -> T) -> Vec<T> {
         let mut items = Vec::new();
         for item in self.some(item) {
@@ -124,12 +125,12 @@ impl Draw<'_> {
         self.between(1, self.brokers().into()) as i32
     }
 
-    /// Mostly it is this broker that is asked.
+    /// Sends the request to `node` with high probability.
     fn prefer(&mut self, node: Option<i32>) {
         self.node = self.mostly(node.unwrap_or(self.node), &[self.node]);
     }
 
-    /// The id of a topic, or one that none has.
+    /// Returns the id of a topic, or an unused id if the topic does not exist.
     fn id(&self, topic: &str) -> TopicId {
         self.model.cluster().topics.get(topic).map_or(TopicId([!(topic.len() as u8); 16]), |(id, _)| *id)
     }
@@ -138,8 +139,9 @@ impl Draw<'_> {
         self.model.cluster().topics.get(topic).map_or(0, |(_, partitions)| partitions.len() as i32)
     }
 
-    /// Something for each of some partitions of the topics that stay, and now and then of `others`. Prefers the leader of the first.
-    fn places<T>(
+    /// Generates an item for each of a few partitions of [`LOG`] and [`TABLE`], and sometimes of `others`. Prefers the
+    /// leader of the first partition as the request's destination.
+    fn per_partition<T>(
         &mut self,
         others: &[&'static str],
         mut each: impl FnMut(&mut Self, (&str, i32)) -> T,
@@ -148,7 +150,7 @@ impl Draw<'_> {
             let usual = draw.one(&[LOG, LOG, LOG, TABLE]);
             draw.mostly(usual, others)
         });
-        let mut places = Vec::new();
+        let mut by_topic = Vec::new();
         for topic in topics {
             let count = self.partitions(topic);
             let mut partitions =
@@ -156,12 +158,12 @@ impl Draw<'_> {
             if partitions.is_empty() {
                 partitions.push(0);
             }
-            if places.is_empty() {
+            if by_topic.is_empty() {
                 self.prefer(self.model.cluster().placed(topic, partitions[0]).map(|it| it.leader));
             }
             let items = partitions.into_iter().map(|partition| each(self, (topic, partition))).collect();
-            places.push((topic.to_owned(), self.id(topic), items));
+            by_topic.push((topic.to_owned(), self.id(topic), items));
         }
-        places
+        by_topic
     }
 }

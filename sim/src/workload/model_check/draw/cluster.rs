@@ -1,4 +1,4 @@
-//! Questions about the cluster as a whole. None of them changes it.
+//! Generates cluster-level requests. None of them changes the cluster.
 
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ApiKey, RequestBody};

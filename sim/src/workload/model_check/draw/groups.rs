@@ -1,4 +1,4 @@
-//! Requests about consumer groups. Nobody joins who would be the second member, since he would have to wait for the first.
+//! Generates consumer group requests. A group never gets a second member, because its join would block on the first.
 
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ApiKey, RequestBody};
@@ -6,9 +6,9 @@ use tidelog_properties::model::PREFIX;
 
 use super::{Draw, Kind, LOG, TABLE, UNKNOWN};
 
-/// The feature level from which there are groups.
+/// The first feature level that supports consumer groups.
 pub(super) const FROM_LEVEL: i16 = 3;
-/// What is asked until there are coordinators.
+/// The only group request that is sent until the offsets topic exists.
 pub(super) const FIRST: Kind = (4, ApiKey::FindCoordinator, find);
 
 pub(super) const KINDS: &[Kind] = &[
@@ -18,17 +18,17 @@ pub(super) const KINDS: &[Kind] = &[
     (3, ApiKey::Heartbeat, heartbeat),
     (5, ApiKey::LeaveGroup, leave),
     (20, ApiKey::OffsetCommit, commit),
-    (14, ApiKey::OffsetFetch, positions),
-    (8, ApiKey::OffsetDelete, delete_positions),
+    (14, ApiKey::OffsetFetch, fetch_offsets),
+    (8, ApiKey::OffsetDelete, delete_offsets),
     (7, ApiKey::DescribeGroups, describe),
     (6, ApiKey::ListGroups, list),
     (5, ApiKey::DeleteGroups, delete),
 ];
 
-/// The longest session, in milliseconds: no run lasts as long.
+/// The maximum session timeout, in milliseconds. It is longer than any run.
 const SESSION_MS: i32 = 1_800_000;
 
-/// The name of a group, whose coordinator is preferred.
+/// Draws a group id, and prefers that group's coordinator as the destination.
 fn group(draw: &mut Draw<'_>) -> String {
     let (longest, longer) = (format!("{PREFIX:x<1024}"), format!("{PREFIX:x<1025}"));
     let usual = draw.one(&["exam-0", "exam-0", "exam-1"]);
@@ -37,8 +37,8 @@ fn group(draw: &mut Draw<'_>) -> String {
     name
 }
 
-/// Mostly the id, instance and generation of the member of a group; of nobody, if it has none.
-fn speaker(draw: &mut Draw<'_>, name: &str) -> (String, Option<String>, i32) {
+/// Draws a member id, an instance id and a generation. They usually match the group's member, if it has one.
+fn member_identity(draw: &mut Draw<'_>, name: &str) -> (String, Option<String>, i32) {
     let group = draw.model.group(name);
     let member = group.and_then(|it| Some((it.member.as_ref()?, it.generation)));
     let (id, instance, generation) = match member.filter(|_| !draw.one_in(10)) {
@@ -55,7 +55,7 @@ fn find(draw: &mut Draw<'_>) -> RequestBody {
     FindCoordinatorRequest { key, key_type: draw.one(&[0, 0, 0, 0, 1, 2]), coordinator_keys }.into()
 }
 
-/// A way to assign, with the subscription to one topic, or with nothing.
+/// Draws an assignor whose metadata is a subscription to one topic, or empty.
 fn protocol(draw: &mut Draw<'_>) -> JoinGroupRequestProtocol {
     let topic = draw.one(&[LOG, TABLE]);
     let subscription = [&[0, 0, 0, 0, 0, 1, 0, topic.len() as u8], topic.as_bytes(), &[0xff; 4]].concat();
@@ -81,7 +81,7 @@ fn join(draw: &mut Draw<'_>) -> RequestBody {
     let count = draw.mostly(1, counts);
     protocols.extend((1..count).map(|nth| JoinGroupRequestProtocol { name: nth.to_string(), ..Default::default() }));
     protocols.truncate(count);
-    // A member does not change the kind of its group.
+    // An existing member keeps the group's protocol type.
     let kind = member.and(group).map_or(draw.one(&["consumer", "consumer", "connect"]), |it| &it.protocol_type);
     let request = JoinGroupRequest {
         group_id,
@@ -98,7 +98,7 @@ fn join(draw: &mut Draw<'_>) -> RequestBody {
 
 fn sync(draw: &mut Draw<'_>) -> RequestBody {
     let group_id = group(draw);
-    let (member_id, group_instance_id, generation_id) = speaker(draw, &group_id);
+    let (member_id, group_instance_id, generation_id) = member_identity(draw, &group_id);
     let kind = draw.model.group(&group_id).map(|it| it.protocol_type.as_str());
     let [protocol_type, protocol_name] =
         [kind, Some("range")].map(|it| draw.mostly(it, &[None, Some("sticky")]).map(Into::into));
@@ -120,23 +120,23 @@ fn sync(draw: &mut Draw<'_>) -> RequestBody {
 
 fn heartbeat(draw: &mut Draw<'_>) -> RequestBody {
     let group_id = group(draw);
-    let (member_id, group_instance_id, generation_id) = speaker(draw, &group_id);
+    let (member_id, group_instance_id, generation_id) = member_identity(draw, &group_id);
     HeartbeatRequest { group_id, generation_id, member_id, group_instance_id }.into()
 }
 
 fn leave(draw: &mut Draw<'_>) -> RequestBody {
     let group_id = group(draw);
     let members = draw.some(|draw| {
-        let (member_id, group_instance_id, _) = speaker(draw, &group_id);
+        let (member_id, group_instance_id, _) = member_identity(draw, &group_id);
         MemberIdentity { member_id, group_instance_id, reason: None }
     });
-    LeaveGroupRequest { member_id: speaker(draw, &group_id).0, group_id, members }.into()
+    LeaveGroupRequest { member_id: member_identity(draw, &group_id).0, group_id, members }.into()
 }
 
 fn commit(draw: &mut Draw<'_>) -> RequestBody {
-    // A broker waits for seconds until it believes that there is no such topic.
+    // Rarely use an unknown topic, because a broker waits for seconds before it reports one.
     let other = if draw.one_in(12) { UNKNOWN } else { TABLE };
-    let places = draw.places(&[other], |draw, (_, partition_index)| OffsetCommitRequestPartition {
+    let by_topic = draw.per_partition(&[other], |draw, (_, partition_index)| OffsetCommitRequestPartition {
         partition_index,
         committed_offset: draw.between(-1, 99),
         committed_leader_epoch: draw.between(-2, 2) as i32,
@@ -144,10 +144,13 @@ fn commit(draw: &mut Draw<'_>) -> RequestBody {
             .mostly(Some(3), &[None, Some(0), Some(4_096), Some(4_097)])
             .map(|bytes| "m".repeat(bytes)),
     });
-    let topics =
-        places.into_iter().map(|(name, topic_id, partitions)| OffsetCommitRequestTopic { name, topic_id, partitions });
+    let topics = by_topic.into_iter().map(|(name, topic_id, partitions)| OffsetCommitRequestTopic {
+        name,
+        topic_id,
+        partitions,
+    });
     let (group_id, retention_time_ms) = (group(draw), draw.one(&[-1, i64::from(i32::MAX)]));
-    let (member_id, group_instance_id, generation_id) = speaker(draw, &group_id);
+    let (member_id, group_instance_id, generation_id) = member_identity(draw, &group_id);
     OffsetCommitRequest {
         group_id,
         generation_id,
@@ -159,15 +162,16 @@ fn commit(draw: &mut Draw<'_>) -> RequestBody {
     .into()
 }
 
-fn positions(draw: &mut Draw<'_>) -> RequestBody {
-    let places = (draw.version < 2 || draw.one_in(2)).then(|| draw.places(&[UNKNOWN], |_, place| place.1));
+fn fetch_offsets(draw: &mut Draw<'_>) -> RequestBody {
+    let by_topic = (draw.version < 2 || draw.one_in(2))
+        .then(|| draw.per_partition(&[UNKNOWN], |_, topic_partition| topic_partition.1));
     if draw.version < 8 {
         let topic = |(name, _, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes };
-        let topics = places.map(|places| places.into_iter().map(topic).collect());
+        let topics = by_topic.map(|by_topic| by_topic.into_iter().map(topic).collect());
         return OffsetFetchRequest { group_id: group(draw), topics, ..Default::default() }.into();
     }
     let topic = |(name, topic_id, partition_indexes)| OffsetFetchRequestTopics { name, topic_id, partition_indexes };
-    let topics: Option<Vec<_>> = places.map(|places| places.into_iter().map(topic).collect());
+    let topics: Option<Vec<_>> = by_topic.map(|by_topic| by_topic.into_iter().map(topic).collect());
     let groups = draw.some(|draw| OffsetFetchRequestGroup {
         group_id: group(draw),
         topics: topics.clone(),
@@ -176,10 +180,11 @@ fn positions(draw: &mut Draw<'_>) -> RequestBody {
     OffsetFetchRequest { groups, require_stable: draw.one_in(2), ..Default::default() }.into()
 }
 
-fn delete_positions(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN], |_, (_, partition_index)| OffsetDeleteRequestPartition { partition_index });
+fn delete_offsets(draw: &mut Draw<'_>) -> RequestBody {
+    let by_topic =
+        draw.per_partition(&[UNKNOWN], |_, (_, partition_index)| OffsetDeleteRequestPartition { partition_index });
     let topics =
-        places.into_iter().map(|(name, _, partitions)| OffsetDeleteRequestTopic { name, partitions }).collect();
+        by_topic.into_iter().map(|(name, _, partitions)| OffsetDeleteRequestTopic { name, partitions }).collect();
     OffsetDeleteRequest { group_id: group(draw), topics }.into()
 }
 
@@ -196,7 +201,7 @@ fn list(draw: &mut Draw<'_>) -> RequestBody {
 
 fn delete(draw: &mut Draw<'_>) -> RequestBody {
     let mut groups_names = draw.distinct(group);
-    // For a consumer that was only given its id, a coordinator remembers a group that was deleted.
+    // A coordinator keeps a deleted group while the group has a pending member id.
     groups_names.retain(|name| draw.model.group(name).is_none_or(|group| group.pending.is_empty()));
     DeleteGroupsRequest { groups_names }.into()
 }

@@ -1,4 +1,4 @@
-//! Requests about records. Their timestamps go up and down, and many are the same.
+//! Generates requests that write, read and delete records. Record timestamps are not monotonic and often repeat.
 
 use tidelog_core::id::ProducerId;
 use tidelog_core::kafka::batch::Builder;
@@ -20,9 +20,9 @@ pub(super) const KINDS: &[Kind] = &[
     (3, ApiKey::DescribeLogDirs, log_dirs),
 ];
 
-/// The largest batches have so many bytes: less than a fetch reckons with when it reads from a disk.
+/// The size of the largest batches, in bytes. It is below the size that a fetch assumes when it reads from disk.
 pub(super) const LARGE_BYTES: usize = 900;
-/// The most records of a partition of the table.
+/// The maximum number of records in a partition of [`TABLE`].
 const TABLE_RECORDS_MAX: i64 = 40;
 const HOUR_MS: i64 = 3_600_000;
 
@@ -31,11 +31,11 @@ fn producer_id(draw: &mut Draw<'_>) -> RequestBody {
     InitProducerIdRequest { transactional_id, transaction_timeout_ms: 0, producer_id: -1, producer_epoch: -1 }.into()
 }
 
-/// A batch, perhaps the next of a producer; now and then none.
-fn batch(draw: &mut Draw<'_>, place: (&str, i32), producer: Option<i64>) -> Option<Records> {
-    let log = draw.model.log(place);
+/// Draws a batch, which continues the sequence of `producer` if one is given. Rarely returns `None`.
+fn batch(draw: &mut Draw<'_>, topic_partition: (&str, i32), producer: Option<i64>) -> Option<Records> {
+    let log = draw.model.log(topic_partition);
     let end = log.map_or(0, Log::end);
-    if draw.one_in(40) || (place.0 == TABLE && end >= TABLE_RECORDS_MAX) {
+    if draw.one_in(40) || (topic_partition.0 == TABLE && end >= TABLE_RECORDS_MAX) {
         return None;
     }
     let mut builder = Builder::new();
@@ -49,7 +49,7 @@ fn batch(draw: &mut Draw<'_>, place: (&str, i32), producer: Option<i64>) -> Opti
     let now = draw.model.cluster().clocks[&draw.node];
     let (count, odd) = (draw.between(1, 4), draw.one_in(8));
     for left in (0..count).rev() {
-        // On the whole they fall, so that the largest is soon among those that are deleted.
+        // Timestamps tend to decrease, so that the record with the largest one is soon deleted.
         let time = now - now % (HOUR_MS / 4) - end / 4 - draw.between(0, 20);
         let time = if odd { draw.one(&[time, time, -1, time - 2 * HOUR_MS, time + 2 * HOUR_MS]) } else { time };
         let key = (!draw.one_in(6)).then(|| (end + left).to_string());
@@ -58,56 +58,59 @@ fn batch(draw: &mut Draw<'_>, place: (&str, i32), producer: Option<i64>) -> Opti
             builder.push(Timestamp(time), key.as_deref().map(str::as_bytes), Some(&vec![0xee; bytes]), &[]);
             builder
         };
-        let large = left == 0 && place.0 == LOG && draw.one_in(2);
+        let large = left == 0 && topic_partition.0 == LOG && draw.one_in(2);
         builder = with(if large { 100 + LARGE_BYTES - with(100).bytes() } else { 4 });
     }
     Some(Records(vec![builder.build()]))
 }
 
 fn produce(draw: &mut Draw<'_>) -> RequestBody {
-    let producer = draw.rng.pick(draw.model.producers()).copied().filter(|_| draw.remembers && draw.one_in(3));
-    let mut places = draw.places(&[UNKNOWN, OFFSETS_TOPIC], |draw, place| PartitionProduceData {
-        index: place.1,
-        records: batch(draw, place, producer),
+    let producer = draw.rng.pick(draw.model.producers()).copied().filter(|_| draw.keeps_producers && draw.one_in(3));
+    let mut by_topic = draw.per_partition(&[UNKNOWN, OFFSETS_TOPIC], |draw, topic_partition| PartitionProduceData {
+        index: topic_partition.1,
+        records: batch(draw, topic_partition, producer),
     });
-    // A request may be sent again for the sake of another partition, and the model knows no duplicates.
+    // A request may be retried because of another partition, and the model does not handle duplicates.
     if producer.is_some() {
-        places.truncate(1);
-        places.iter_mut().for_each(|(.., partitions)| partitions.truncate(1));
+        by_topic.truncate(1);
+        by_topic.iter_mut().for_each(|(.., partitions)| partitions.truncate(1));
     }
-    let topics =
-        places.into_iter().map(|(name, topic_id, partition_data)| TopicProduceData { name, topic_id, partition_data });
+    let topics = by_topic.into_iter().map(|(name, topic_id, partition_data)| TopicProduceData {
+        name,
+        topic_id,
+        partition_data,
+    });
     let acks = if draw.one_in(30) { draw.one(&[-2, 2]) } else { draw.one(&[-1, 1]) };
     let transactional_id = draw.one_in(40).then(|| UNKNOWN.to_owned());
     ProduceRequest { transactional_id, acks, timeout_ms: TIMEOUT_MS, topic_data: topics.collect() }.into()
 }
 
-/// Mostly none or that of the leader; else one beside it.
+/// Draws a leader epoch: usually -1 or the current one, otherwise an adjacent one.
 fn epoch(draw: &mut Draw<'_>, (topic, partition): (&str, i32)) -> i32 {
     let epoch = draw.model.cluster().placed(topic, partition).map_or(1, |it| it.epoch);
     let usual = draw.one(&[-1, epoch]);
     draw.mostly(usual, &[epoch - 1, epoch + 1])
 }
 
-fn range(draw: &Draw<'_>, place: (&str, i32)) -> (i64, i64) {
-    draw.model.log(place).map_or((0, 0), |log| (log.start, log.end()))
+fn range(draw: &Draw<'_>, topic_partition: (&str, i32)) -> (i64, i64) {
+    draw.model.log(topic_partition).map_or((0, 0), |log| (log.start, log.end()))
 }
 
 fn fetch(draw: &mut Draw<'_>) -> RequestBody {
     let (mut least, mut most) = (i32::MAX, 0);
-    let places = draw.places(&[UNKNOWN], |draw, place| {
-        let (start, end) = range(draw, place);
+    let by_topic = draw.per_partition(&[UNKNOWN], |draw, topic_partition| {
+        let (start, end) = range(draw, topic_partition);
         let inside = draw.between(start, end);
         let fetch_offset = draw.one(&[start - 1, start, inside, inside, inside, inside, end, end + 1]);
-        let batches = draw.model.log(place).into_iter().flat_map(|log| log.batches(fetch_offset));
+        let batches = draw.model.log(topic_partition).into_iter().flat_map(|log| log.batches(fetch_offset));
         let sizes: Vec<i32> = batches.take(draw.one(&[1, 2, 3])).map(|batch| batch.len() as i32).collect();
         let bytes = sizes.iter().sum();
         (least, most) = (sizes.first().map_or(least, |first| least.min(*first)), most + bytes);
         FetchPartition {
-            partition: place.1,
-            current_leader_epoch: epoch(draw, place),
+            partition: topic_partition.1,
+            current_leader_epoch: epoch(draw, topic_partition),
             fetch_offset,
-            last_fetched_epoch: epoch(draw, place),
+            last_fetched_epoch: epoch(draw, topic_partition),
             log_start_offset: -1,
             partition_max_bytes: draw.one(&[0, bytes - 1, bytes, 1 << 20, 1 << 20]),
         }
@@ -117,14 +120,14 @@ fn fetch(draw: &mut Draw<'_>) -> RequestBody {
         max_bytes: draw.one(&[0, most - 1, most, i32::MAX, i32::MAX]),
         isolation_level: draw.one(&[0, 1]),
         session_id: draw.one_in(25).into(),
-        topics: places
+        topics: by_topic
             .into_iter()
             .map(|(topic, topic_id, partitions)| FetchTopic { topic, topic_id, partitions })
             .collect(),
         ..Default::default()
     };
     for wanted in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        // What the version lacks does not end a wait.
+        // Clear the fields that this version lacks, so that the model does not expect them to end the wait.
         match draw.version {
             ..9 => (wanted.current_leader_epoch, wanted.last_fetched_epoch) = (-1, -1),
             9..12 => wanted.last_fetched_epoch = -1,
@@ -136,45 +139,50 @@ fn fetch(draw: &mut Draw<'_>) -> RequestBody {
 }
 
 fn list_offsets(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN], |draw, place| {
-        let written = draw.model.log(place).and_then(|log| draw.rng.pick(&log.times)).copied().unwrap_or(0);
+    let by_topic = draw.per_partition(&[UNKNOWN], |draw, topic_partition| {
+        let written = draw.model.log(topic_partition).and_then(|log| draw.rng.pick(&log.times)).copied().unwrap_or(0);
         let special = draw.between(-6, 0);
         let timestamp = draw.one(&[-3, -3, special, special, written, written + 1]);
-        ListOffsetsPartition { partition_index: place.1, current_leader_epoch: epoch(draw, place), timestamp }
+        ListOffsetsPartition {
+            partition_index: topic_partition.1,
+            current_leader_epoch: epoch(draw, topic_partition),
+            timestamp,
+        }
     });
-    let topics = places.into_iter().map(|(name, _, partitions)| ListOffsetsTopic { name, partitions }).collect();
+    let topics = by_topic.into_iter().map(|(name, _, partitions)| ListOffsetsTopic { name, partitions }).collect();
     ListOffsetsRequest { replica_id: -1, isolation_level: draw.one(&[0, 1]), topics }.into()
 }
 
 fn epoch_ends(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN], |draw, place| OffsetForLeaderPartition {
-        partition: place.1,
-        current_leader_epoch: epoch(draw, place),
-        leader_epoch: epoch(draw, place) + draw.one(&[0, 1]),
+    let by_topic = draw.per_partition(&[UNKNOWN], |draw, topic_partition| OffsetForLeaderPartition {
+        partition: topic_partition.1,
+        current_leader_epoch: epoch(draw, topic_partition),
+        leader_epoch: epoch(draw, topic_partition) + draw.one(&[0, 1]),
     });
-    let topics = places.into_iter().map(|(topic, _, partitions)| OffsetForLeaderTopic { topic, partitions }).collect();
+    let topics =
+        by_topic.into_iter().map(|(topic, _, partitions)| OffsetForLeaderTopic { topic, partitions }).collect();
     OffsetForLeaderEpochRequest { replica_id: -1, topics }.into()
 }
 
 fn delete(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN, OFFSETS_TOPIC], |draw, place| {
-        let (start, end) = range(draw, place);
-        let all = if place == (LOG, 0) && !draw.one_in(4) { start } else { draw.one(&[-1, end]) };
+    let by_topic = draw.per_partition(&[UNKNOWN, OFFSETS_TOPIC], |draw, topic_partition| {
+        let (start, end) = range(draw, topic_partition);
+        let all = if topic_partition == (LOG, 0) && !draw.one_in(4) { start } else { draw.one(&[-1, end]) };
         let offset = if draw.one_in(3) { draw.one(&[-2, 0, all, all, end + 1]) } else { start + draw.between(1, 5) };
-        DeleteRecordsPartition { partition_index: place.1, offset }
+        DeleteRecordsPartition { partition_index: topic_partition.1, offset }
     });
-    let topics = places.into_iter().map(|(name, _, partitions)| DeleteRecordsTopic { name, partitions }).collect();
+    let topics = by_topic.into_iter().map(|(name, _, partitions)| DeleteRecordsTopic { name, partitions }).collect();
     DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }.into()
 }
 
 fn producers(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN], |_, place| place.1).into_iter();
-    let topics = places.map(|(name, _, partition_indexes)| TopicRequest { name, partition_indexes }).collect();
+    let by_topic = draw.per_partition(&[UNKNOWN], |_, topic_partition| topic_partition.1).into_iter();
+    let topics = by_topic.map(|(name, _, partition_indexes)| TopicRequest { name, partition_indexes }).collect();
     DescribeProducersRequest { topics }.into()
 }
 
 fn log_dirs(draw: &mut Draw<'_>) -> RequestBody {
-    let places = draw.places(&[UNKNOWN], |_, place| place.1).into_iter();
-    let topics = places.map(|(topic, _, partitions)| DescribableLogDirTopic { topic, partitions }).collect();
+    let by_topic = draw.per_partition(&[UNKNOWN], |_, topic_partition| topic_partition.1).into_iter();
+    let topics = by_topic.map(|(topic, _, partitions)| DescribableLogDirTopic { topic, partitions }).collect();
     DescribeLogDirsRequest { topics: Some(topics) }.into()
 }

@@ -1,4 +1,4 @@
-//! Requests about topics and their configs. Topics with records get only configs under which those stay; the others any.
+//! Generates requests for topics and their configs. Topics with records only get configs that do not delete records.
 
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
@@ -8,7 +8,7 @@ use tidelog_properties::model::{OFFSETS_TOPIC, PREFIX, SETTINGS, Values};
 use super::records::LARGE_BYTES;
 use super::{Draw, Kind, LOG, TABLE, TIMEOUT_MS};
 
-/// With which every exam begins.
+/// The first request of every model check.
 pub(super) const FIRST: Kind = (1, ApiKey::CreateTopics, first);
 
 pub(super) const KINDS: &[Kind] = &[
@@ -21,10 +21,11 @@ pub(super) const KINDS: &[Kind] = &[
     (8, ApiKey::Metadata, metadata),
 ];
 
-/// Kinds of resources.
+/// Config resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// With so many partitions, more are only validated: each is a group that has to be run.
+/// Once the cluster has this many partitions, requests for more are only validated, because each partition is a Raft
+/// group to simulate.
 const PARTITIONS_MANY: usize = 14;
 
 fn first(draw: &mut Draw<'_>) -> RequestBody {
@@ -37,7 +38,7 @@ fn first(draw: &mut Draw<'_>) -> RequestBody {
     CreateTopicsRequest { topics: [LOG, TABLE].map(topic).into(), timeout_ms: TIMEOUT_MS, validate_only: false }.into()
 }
 
-/// The name of a topic without records, or one that none may have.
+/// Draws the name of a topic without records, or an invalid or reserved name.
 fn name(draw: &mut Draw<'_>) -> String {
     let (longest, longer) = (format!("{PREFIX:x<249}"), format!("{PREFIX:x<250}"));
     let usual = draw.one(&["exam.a", "exam_a", "exam-B", "exam9", &longest]);
@@ -45,7 +46,7 @@ fn name(draw: &mut Draw<'_>) -> String {
         .to_owned()
 }
 
-/// Mostly that of a topic which is there.
+/// Draws a topic name, usually that of an existing topic.
 fn known(draw: &mut Draw<'_>) -> String {
     let names: Vec<_> = draw.model.cluster().topics.keys().filter(|name| name.starts_with(PREFIX)).collect();
     if draw.one_in(4) { name(draw) } else { draw.one(&names).clone() }
@@ -55,7 +56,7 @@ fn only_validates(draw: &mut Draw<'_>) -> bool {
     draw.one_in(2) || draw.model.cluster().topics.values().map(|(_, all)| all.len()).sum::<usize>() >= PARTITIONS_MANY
 }
 
-/// Mostly so many different brokers.
+/// Draws a replica assignment, usually of `factor` distinct brokers.
 fn replicas(draw: &mut Draw<'_>, factor: i32) -> Vec<i32> {
     let (first, brokers) = (draw.broker(), draw.brokers());
     let count = draw.mostly(factor, &[factor - 1, factor + 1]);
@@ -86,7 +87,7 @@ fn create(draw: &mut Draw<'_>) -> RequestBody {
         let replication_factor = draw.mostly(replication, &[-2, 0, 1, brokers + 1]) as i16;
         CreatableTopic { name, num_partitions, replication_factor, assignments, configs }
     });
-    // Of two that collide either may come first.
+    // If two names collide, the model cannot predict which topic is created.
     if topics.iter().any(|topic| topic.name == "exam.a") {
         topics.retain(|topic| topic.name != "exam_a");
     }
@@ -102,14 +103,14 @@ fn grow(draw: &mut Draw<'_>) -> RequestBody {
             let count = draw.mostly(more, &[0, more + 1]);
             (0..count).map(|_| CreatePartitionsAssignment { broker_ids: replicas(draw, factor) }).collect()
         });
-        let (there, many) = (draw.partitions(&name), if validate_only { 10_000 } else { 10_001 });
-        let count = draw.mostly(there + more, &[many, many, 10_001, there + 10_000]);
+        let (existing, many) = (draw.partitions(&name), if validate_only { 10_000 } else { 10_001 });
+        let count = draw.mostly(existing + more, &[many, many, 10_001, existing + 10_000]);
         CreatePartitionsTopic { name, count, assignments }
     });
     CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only }.into()
 }
 
-/// A topic by its name or its id; now and then by both, or by neither.
+/// Identifies a topic by name or by id, and sometimes by both or neither.
 fn either(draw: &mut Draw<'_>, name: &str, by_id: bool) -> (Option<String>, TopicId) {
     let (named, by_id) = draw.mostly((!by_id, by_id), &[(true, true), (false, false)]);
     (named.then(|| name.to_owned()), if by_id { draw.id(name) } else { TopicId::ZERO })
@@ -125,7 +126,7 @@ fn delete(draw: &mut Draw<'_>) -> RequestBody {
 fn metadata(draw: &mut Draw<'_>) -> RequestBody {
     let mut names = draw.some(known);
     names.push(name(draw));
-    // Of two that collide either may be made.
+    // If two names collide, the model cannot predict which topic is created.
     if draw.model.cluster().auto_create && names.iter().any(|name| name == "exam.a") {
         names.retain(|name| name != "exam_a");
     }
@@ -144,9 +145,9 @@ fn metadata(draw: &mut Draw<'_>) -> RequestBody {
     request.into()
 }
 
-/// Any config, with a value at a boundary of what it takes.
+/// Draws any config, with a value at or near the limits of its range.
 fn any_config(draw: &mut Draw<'_>) -> (String, Option<String>) {
-    // The few that have rules of their own are drawn as often as all others.
+    // Half of the draws go to the few configs that have special rules.
     let part = if draw.one_in(2) { "" } else { draw.one(&["policy", "ratio", "lag", "level", "preallocate"]) };
     let setting = draw.one(&SETTINGS.iter().filter(|it| it.name.contains(part)).collect::<Vec<_>>());
     let mut number =
@@ -167,7 +168,7 @@ fn any_config(draw: &mut Draw<'_>) -> (String, Option<String>) {
     (name.to_owned(), (!draw.one_in(30)).then(|| format!("{value:^width$}")))
 }
 
-/// A config that says which records a topic takes.
+/// Draws a config that controls which records a topic accepts.
 fn config_of_records(draw: &mut Draw<'_>, topic: &str) -> (String, Option<String>) {
     let (name, value) = match draw.between(0, if topic == TABLE { 8 } else { 4 }) {
         0 => ("max.message.bytes", draw.one(&[LARGE_BYTES - 1, LARGE_BYTES]).to_string()),
@@ -212,7 +213,7 @@ fn alter(draw: &mut Draw<'_>) -> RequestBody {
 fn describe(draw: &mut Draw<'_>) -> RequestBody {
     let resources = draw.some(|draw| {
         let (topic, own, other) = (known(draw), draw.node.to_string(), draw.broker().to_string());
-        // What the brokers' own topic has set depends on the feature level at which it was made.
+        // The configs of the offsets topic depend on the feature level at which it was created.
         let (kind, name) = match draw.one_in(4) || topic == OFFSETS_TOPIC {
             true => (BROKER, draw.one(&[own.as_str(), &own, &other, "", "x"]).to_owned()),
             false => (TOPIC, topic),
