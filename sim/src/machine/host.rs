@@ -231,7 +231,7 @@ impl Host {
 
     /// Replaces the disk with an empty, newly formatted one. The process must not be running.
     pub(crate) fn wipe(&mut self) {
-        assert!(self.process.is_none(), "a disk is replaced while the machine is off");
+        assert!(self.process.is_none(), "cannot replace the disk of a running broker");
         self.disk = Disk::default();
         self.journal_needed = 0;
         self.wiped += 1;

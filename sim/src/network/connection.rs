@@ -101,7 +101,7 @@ mod tests {
         for round in 0..40 {
             stream.send(round * 100, Bytes::from(sent.clone()), &mut rng);
         }
-        assert!(stream.chunks.len() > 45, "some were cut");
+        assert!(stream.chunks.len() > 45, "some writes must be split into several chunks");
         assert!(stream.chunks.iter().zip(stream.chunks.iter().skip(1)).all(|(a, b)| a.0 <= b.0));
         let got: Vec<u8> = stream.chunks.iter().flat_map(|(_, chunk)| chunk.to_vec()).collect();
         assert_eq!(got, sent.repeat(40));

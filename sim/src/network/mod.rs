@@ -158,7 +158,7 @@ mod tests {
         assert!(all.iter().any(|deliveries| deliveries[0].is_some() && deliveries[1].is_some()));
         assert!(all.iter().any(|deliveries| deliveries[2].is_some_and(|(delay, how)| how == Delivery::Late && delay >= 1_000_000)));
         let normal: Vec<u64> = all.iter().filter_map(|deliveries| deliveries[0].map(|(delay, _)| delay)).collect();
-        assert!(normal.windows(2).any(|pair| pair[0] > pair[1] + 100_000), "later ones overtake");
+        assert!(normal.windows(2).any(|pair| pair[0] > pair[1] + 100_000), "some messages must be reordered");
     }
 
     #[test]

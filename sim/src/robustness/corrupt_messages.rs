@@ -171,7 +171,7 @@ fn mutate_bytes(bytes: &mut Vec<u8>, rng: &mut Rng) {
     match rng.below(8) {
         0 => drop(bytes.remove(at)),
         1 => bytes.insert(at, byte),
-        2 => bytes[at] = *rng.pick(bytes).expect("there is one"),
+        2 => bytes[at] = *rng.pick(bytes).expect("bytes is not empty"),
         3 => bytes[at] = [0, b'.', b'_', b'/', 0x7f][rng.below(5) as usize],
         4 => bytes.fill(0),
         5 => encode_varint(near(bytes.last().map_or(0, |last| u64::from(*last)), rng), bytes),
@@ -188,14 +188,14 @@ mod tests {
 
     #[test]
     fn read_rejects_a_truncated_message() {
-        let message = Message::read(SAMPLE).expect("it is one");
+        let message = Message::read(SAMPLE).expect("the sample is a valid message");
         assert_eq!((message.number(1), message.message(2).map(|inner| inner.number(1))), (3, Some(1)));
         assert_eq!(Message::read(&SAMPLE[..SAMPLE.len() - 1]), None);
     }
 
     #[test]
     fn mutation_copies_values_between_similar_messages() {
-        let (message, mut rng) = (Message::read(SAMPLE).expect("it is one"), Rng::stream(1, &[]));
+        let (message, mut rng) = (Message::read(SAMPLE).expect("the sample is a valid message"), Rng::stream(1, &[]));
         let mutated = |_| {
             let mut mutated = message.clone();
             mutated.mutate(&[&message], &mut rng);

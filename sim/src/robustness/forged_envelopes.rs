@@ -31,37 +31,37 @@ type Flaw<T> = (&'static str, fn(&mut T));
 /// Flaws of an append, in a new term, of one entry after the receiver's last.
 const FLAWS: &[Flaw<RaftMessage>] = &[
     ("no term", |it| *it = RaftMessage { kind: MessageKind::Heartbeat, ..RaftMessage::default() }),
-    ("a term that is no leader epoch", |it| it.term = Term(1 << 30)),
+    ("a term too large for a leader epoch", |it| it.term = Term(1 << 30)),
     ("a huge index", |it| it.index = HUGE),
-    ("a huge commit", |it| it.commit = HUGE),
-    ("a huge hint", |it| it.reject_hint = HUGE),
+    ("a huge commit index", |it| it.commit = HUGE),
+    ("a huge rejection hint", |it| it.reject_hint = HUGE),
     ("entries in a heartbeat", |it| it.kind = MessageKind::Heartbeat),
     ("a context in an append", |it| it.context = GARBAGE),
     ("a context in a vote", |it| (it.kind, it.context, it.entries) = (MessageKind::Vote, GARBAGE, Vec::new())),
-    ("a commit beyond the log", |it| {
+    ("a commit index beyond the log", |it| {
         (it.kind, it.commit, it.entries) = (MessageKind::Heartbeat, it.index.next(), Vec::new())
     }),
-    ("a term before the first entry", |it| it.index = Index(0)),
-    ("no term before its entries", |it| it.log_term = Term(0)),
-    ("an entry of no term", |it| (it.index, it.log_term, it.entries[0].term) = (Index(0), Term(0), Term(0))),
-    ("an entry of a later term", |it| it.entries[0].term.0 += 1),
-    ("terms that go back", |it| it.entries.push(RaftEntry { term: it.log_term, ..it.entries[0].clone() })),
-    ("an entry of no kind", |it| it.entries[0].kind = 1),
-    ("a change that can not be read", |it| (it.entries[0].kind, it.entries[0].data) = (2, GARBAGE)),
+    ("a log term at index 0", |it| it.index = Index(0)),
+    ("no log term for the preceding entry", |it| it.log_term = Term(0)),
+    ("an entry with term 0", |it| (it.index, it.log_term, it.entries[0].term) = (Index(0), Term(0), Term(0))),
+    ("an entry from a later term", |it| it.entries[0].term.0 += 1),
+    ("decreasing entry terms", |it| it.entries.push(RaftEntry { term: it.log_term, ..it.entries[0].clone() })),
+    ("an entry of an unsupported kind", |it| it.entries[0].kind = 1),
+    ("an undecodable configuration change", |it| (it.entries[0].kind, it.entries[0].data) = (2, GARBAGE)),
 ];
 
 /// Flaws of an empty append in the term that the receiver leads.
 const FLAWS_FOR_LEADERS: &[Flaw<RaftMessage>] = &[
-    ("an append of its own term", |_| ()),
-    ("a heartbeat of its own term", |it| it.kind = MessageKind::Heartbeat),
-    ("a hand-over of its own term", |it| it.kind = MessageKind::TimeoutNow),
-    ("an answer beyond its log", |it| (it.kind, it.index) = (MessageKind::AppendResponse, it.index.next())),
+    ("an append in the term that it leads", |_| ()),
+    ("a heartbeat in the term that it leads", |it| it.kind = MessageKind::Heartbeat),
+    ("a leadership transfer in the term that it leads", |it| it.kind = MessageKind::TimeoutNow),
+    ("an append response beyond its log", |it| (it.kind, it.index) = (MessageKind::AppendResponse, it.index.next())),
 ];
 
 const MISADDRESSED: &[Flaw<Envelope>] = &[
-    ("another cluster", |it| it.cluster = OTHER_CLUSTER),
-    ("another receiver", |it| it.to = UNKNOWN_NODE),
-    ("another sender", |it| it.from = UNKNOWN_NODE),
+    ("a wrong cluster id", |it| it.cluster = OTHER_CLUSTER),
+    ("a wrong receiver id", |it| it.to = UNKNOWN_NODE),
+    ("a wrong sender id", |it| it.from = UNKNOWN_NODE),
 ];
 
 /// The broker under test. Its clock does not advance.
@@ -179,7 +179,7 @@ impl Receiver<'_> {
             self.expect(description, envelope(from, own.replica, raft), Reaction { notes: 1, ..Reaction::default() })?;
         }
         for (from, to) in [(UNKNOWN_REPLICA, own.replica), (from, UNKNOWN_REPLICA), (own.replica, own.replica)] {
-            self.expect("other replicas", envelope(from, to, append.clone()), Reaction::default())?;
+            self.expect("wrong replica ids", envelope(from, to, append.clone()), Reaction::default())?;
         }
         for (description, flaw) in MISADDRESSED {
             let mut forged = envelope(from, own.replica, append.clone());
@@ -194,9 +194,9 @@ impl Receiver<'_> {
     fn check_snapshot_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
         let offer = Offer { term: Term(own.term.0 + 1), index_term: own.term, conf: GARBAGE, manifest: GARBAGE };
         let forged = [
-            ("an offer that can not be read", from, SnapshotBody::Offer(offer)),
-            ("a pull of what is no file", from, SnapshotBody::Pull { file: 0, at: 0, len: 1 }),
-            ("a wish of no member", UNKNOWN_REPLICA, SnapshotBody::Want),
+            ("an undecodable snapshot offer", from, SnapshotBody::Offer(offer)),
+            ("a snapshot read of an invalid file", from, SnapshotBody::Pull { file: 0, at: 0, len: 1 }),
+            ("a snapshot request from a non-member", UNKNOWN_REPLICA, SnapshotBody::Want),
         ];
         for (description, from, body) in forged {
             let copies =
@@ -231,7 +231,7 @@ impl Receiver<'_> {
         };
         let hello = Message::Hello { directory: DISK, voters: vec![UNKNOWN_NODE], pledge: None, nonce: 1, echo: 0 };
         self.expect(
-            "a wish to join another cluster",
+            "a request to join another cluster",
             join(OTHER_CLUSTER),
             Reaction { bootstrap_records: 1, ..ignored },
         )?;
@@ -241,26 +241,33 @@ impl Receiver<'_> {
             let reaction = Reaction { notes: 0, ..self.deliver(self.blank.from, forged).0 };
             compare(&format!("a hello and {description}"), reaction, Reaction { strays: 1, ..ignored })?;
         }
-        let charter =
-            self.expect("a stranger's hello", formation_envelope(hello), Reaction { bootstrap_records: 1, ..ignored })?;
-        let charter = charter.expect("one was counted");
+        let charter = self.expect(
+            "a hello from a non-member",
+            formation_envelope(hello),
+            Reaction { bootstrap_records: 1, ..ignored },
+        )?;
+        let charter = charter.expect("the reaction counted one bootstrap record");
         let formed = |cluster| {
             formation_envelope(Message::Formed {
                 directory: DISK,
                 charter: BootstrapRecord { cluster, ..charter.clone() },
             })
         };
-        self.expect("its own charter", formed(blank.cluster), ignored)?;
+        self.expect("its own bootstrap record", formed(blank.cluster), ignored)?;
         for notes in [1, 0] {
-            self.expect("the charter of another cluster", formed(OTHER_CLUSTER), Reaction { notes, ..ignored })?;
-            self.expect("a stranger for its sender", blank.clone(), Reaction { notes, strays: 1, ..ignored })?;
-            self.expect("a wish to join", join(blank.cluster), Reaction { notes, applicants: notes, ..ignored })?;
+            self.expect(
+                "the bootstrap record of another cluster",
+                formed(OTHER_CLUSTER),
+                Reaction { notes, ..ignored },
+            )?;
+            self.expect("a non-member as sender", blank.clone(), Reaction { notes, strays: 1, ..ignored })?;
+            self.expect("a join request", join(blank.cluster), Reaction { notes, applicants: notes, ..ignored })?;
         }
         for voter in &charter.members {
             let (cluster, admitted) = (blank.cluster, voter.directory);
             let admission =
                 Message::Admitted { directory: DISK, cluster, admitted, replica: UNKNOWN_REPLICA, renews: 0 };
-            self.expect("an admission that nobody asked for", formation_envelope(admission), ignored)?;
+            self.expect("an unsolicited admission", formation_envelope(admission), ignored)?;
         }
         Ok(())
     }
@@ -269,6 +276,8 @@ impl Receiver<'_> {
 fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<(), String> {
     match reaction == expected {
         true => Ok(()),
-        false => Err(format!("hears a message with {description}, and shows {reaction:?} instead of {expected:?}")),
+        false => Err(format!(
+            "received a forged envelope with {description} and reacted with {reaction:?}; expected {expected:?}"
+        )),
     }
 }

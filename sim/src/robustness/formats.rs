@@ -110,24 +110,25 @@ impl Samples {
     pub(crate) fn check(mut self, image: &Image, rng: &mut Rng) -> Result<(), String> {
         self.keep(Format::Image, &image.encode());
         for (format, samples) in &self.0 {
-            let error = |problem: &str, bytes: &[u8]| format!("{problem}, as {format:?}: {}", bytes.escape_ascii());
+            let error =
+                |problem: &str, bytes: &[u8]| format!("{problem} (format {format:?}): {}", bytes.escape_ascii());
             let accepts =
                 |message: &Message| format.accepts(message, image).map_err(|problem| error(problem, &message.write()));
             let samples: Vec<Message> = samples.values().filter_map(|bytes| Message::read(bytes)).collect();
             let Some(sample) = rng.pick(&samples) else { continue };
             if !accepts(sample)? {
-                return Err(error("does not read what a broker wrote", &sample.write()));
+                return Err(error("rejects data that a broker wrote", &sample.write()));
             }
             let versions = [0, 1_000].map(|version| sample.with(VERSION, version));
             for newer in versions.into_iter().chain([sample.with_unknown_field()]) {
                 if newer != *sample && accepts(&newer)? {
-                    return Err(error("reads what it can not know", &newer.write()));
+                    return Err(error("accepts an unknown version or field", &newer.write()));
                 }
             }
             let similar: Vec<&Message> = samples.iter().collect();
             // An image has more fields than all other formats together.
             for _ in 0..if *format == Format::Image { 4 * MUTATIONS } else { MUTATIONS } {
-                let mut mutated = rng.pick(&samples).expect("there is one").clone();
+                let mut mutated = rng.pick(&samples).expect("samples is not empty").clone();
                 mutated.mutate(&similar, rng);
                 accepts(&mutated)?;
             }
@@ -158,7 +159,7 @@ impl Format {
             }),
         };
         match valid {
-            Some(false) => Err("believes what no broker could have written"),
+            Some(false) => Err("accepts a value that no broker could have written"),
             valid => Ok(valid.is_some()),
         }
     }

@@ -75,7 +75,11 @@ pub(crate) fn check(
         Machine { config: host.config.clone(), boots: host.incarnation, files, fails: None, unreadable: None };
     let intact = machine.clone().start();
     if !intact.started {
-        return if host.corrupted { Ok(()) } else { Err(format!("does not start on a copy of its disk: {intact:?}")) };
+        return if host.corrupted {
+            Ok(())
+        } else {
+            Err(format!("does not start on an undamaged copy of its disk: {intact:?}"))
+        };
     }
     let expect_halt = |description: &str, halt_kind: fn(String) -> Halt, change: &dyn Fn(&mut Machine)| {
         let mut machine = machine.clone();
@@ -86,16 +90,18 @@ pub(crate) fn check(
             {
                 Ok(())
             }
-            other => Err(format!("is started {description}, and does not refuse for that reason: {other:?}")),
+            other => Err(format!("was started {description} and did not halt with the matching error: {other:?}")),
         }
     };
-    expect_halt("on the files of another directory", Halt::Foreign, &|it| it.config.directory = DirectoryId([7; 16]))?;
-    expect_halt("for other voters", Halt::Foreign, &|it| it.config.voters.push(NodeId(77)))?;
-    expect_halt("without its charter", Halt::Corrupt, &|it| {
+    expect_halt("on files with another directory id", Halt::Foreign, &|it| it.config.directory = DirectoryId([7; 16]))?;
+    expect_halt("with a different voter list", Halt::Foreign, &|it| it.config.voters.push(NodeId(77)))?;
+    expect_halt("without its bootstrap record", Halt::Corrupt, &|it| {
         it.files.retain(|file, _| file.kind() != FileKind::Formation)
     })?;
     if level > FeatureLevel::FIRST {
-        expect_halt("in a version that is too old", Halt::Newer, &|it| it.config.newest_level = FeatureLevel::FIRST)?;
+        expect_halt("with a version that does not support the feature level", Halt::Newer, &|it| {
+            it.config.newest_level = FeatureLevel::FIRST
+        })?;
     }
     if let Some(foreign) = foreign {
         expect_halt("with the journal of another broker", Halt::Foreign, &|it| {
@@ -105,7 +111,7 @@ pub(crate) fn check(
     }
     let torn = machine.clone().with_torn_record().start();
     if !torn.started || torn.replicas != intact.replicas {
-        return Err(format!("is started after its next formation record was torn, and does not come back: {torn:?}"));
+        return Err(format!("does not recover after a torn write of its next formation record: {torn:?}"));
     }
     if torn.torn {
         tally.mark(FORMATION_TORN);
@@ -115,7 +121,8 @@ pub(crate) fn check(
         expect_halt(&format!("on a disk that fails operation {nth}"), Halt::DiskFailed, &|it| it.fails = Some(nth))?;
         let mut damaged = machine.clone();
         let description = damaged.damage(rng);
-        check_recovery(damaged, &intact).map_err(|problem| format!("is started after {description}, and {problem}"))?;
+        check_recovery(damaged, &intact)
+            .map_err(|problem| format!("was started after {description}, and {problem}"))?;
     }
     Ok(())
 }
@@ -127,20 +134,25 @@ fn check_recovery(mut machine: Machine, intact: &StartOutcome) -> Result<(), Str
     if let Some((group, recovered)) =
         first.replicas.iter().find(|(group, recovered)| intact.replicas.get(group) != Some(recovered))
     {
-        return Err(format!("group {group} comes back as {recovered:?} instead of {:?}", intact.replicas.get(group)));
+        return Err(format!(
+            "recovered Raft group {group} as {recovered:?}; expected {:?}",
+            intact.replicas.get(group)
+        ));
     }
     match &first.halt {
         // With fewer than three voters, the others do not form a majority that could readmit the broker.
         Some(Halt::Corrupt(_)) if machine.config.voters.len() < 3 => {}
-        Some(halt) => return Err(format!("gives up: {halt:?}")),
+        Some(halt) => return Err(format!("halted: {halt:?}")),
         None if first.replicas == intact.replicas => return Ok(()),
-        None if !first.logged => return Err("gives up replicas without a word".to_owned()),
+        None if !first.logged => return Err("dropped replicas without logging it".to_owned()),
         None => {}
     }
     let second = machine.start();
     match second.replicas.keys().eq(first.replicas.keys()) {
         true => Ok(()),
-        false => Err(format!("has {:?} at first, and {:?} after another start", first.replicas, second.replicas)),
+        false => {
+            Err(format!("recovered {:?} on the first start but {:?} on the second", first.replicas, second.replicas))
+        }
     }
 }
 
@@ -178,7 +190,8 @@ impl Machine {
     fn damage(&mut self, rng: &mut Rng) -> String {
         let used = |(file, bytes): (&FileId, &Bytes)| Some((*file, bytes.iter().rposition(|byte| *byte != 0)?));
         let journal = self.files.iter().filter(|(file, _)| file.kind() == FileKind::Journal);
-        let (file, last) = *rng.pick(&journal.filter_map(used).collect::<Vec<_>>()).expect("there is a journal");
+        let (file, last) =
+            *rng.pick(&journal.filter_map(used).collect::<Vec<_>>()).expect("the disk has a non-empty journal file");
         // Favour the start of the file, with the header and the base record, and its end, with the newest data.
         let near = rng.below(last.min(4 * SECTOR) as u64) as usize;
         let at = [near, last - near, rng.below(last as u64) as usize][rng.below(3) as usize];
@@ -191,8 +204,8 @@ impl Machine {
                 self.unreadable = Some((file, at as u64));
                 return format!("{file} became unreadable at byte {at}");
             }
-            1 => ("cut off", |bytes, at| bytes.truncate(at)),
-            2..=4 => ("robbed of a sector", |bytes, at| {
+            1 => ("truncated", |bytes, at| bytes.truncate(at)),
+            2..=4 => ("zeroed for one sector", |bytes, at| {
                 bytes.chunks_mut(SECTOR).nth(at / SECTOR).into_iter().for_each(|sector| sector.fill(0));
             }),
             _ => ("changed", |bytes, at| bytes[at] ^= 0x10),

@@ -23,7 +23,7 @@ pub enum Target {
 /// A check that runs after the faults have ended. Durations are in microseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
-#[allow(missing_docs, reason = "the fields are said by the variant's sentence")]
+#[allow(missing_docs, reason = "each variant's doc comment describes its fields")]
 pub enum LivenessCheck {
     /// A consumer waits in long polls of up to `wait`, and a producer then writes a record to every partition. The
     /// consumer must receive each promptly. If `moves` is set, that broker is gracefully restarted before the writes.

@@ -41,7 +41,7 @@ pub enum IsolationDirection {
 /// A fault. Durations are in microseconds, except for fields named `millis`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
-#[allow(missing_docs, reason = "the fields are said by the variant's sentence")]
+#[allow(missing_docs, reason = "each variant's doc comment describes its fields")]
 pub enum Fault {
     /// `target` is killed and restarts after `down`. Its page cache survives.
     Kill { target: Target, down: u64 },
@@ -111,6 +111,18 @@ pub enum CorruptionTarget {
     Index,
 }
 
+impl CorruptionTarget {
+    fn describe(&self) -> &'static str {
+        match self {
+            Self::Journal => "a block of its journal is corrupted",
+            Self::Vanished => "its journal is removed",
+            Self::State => "a checkpoint state file is corrupted",
+            Self::Segment => "a segment is corrupted",
+            Self::Index => "a segment index is corrupted",
+        }
+    }
+}
+
 impl Fault {
     /// Returns the affected broker, if the fault affects exactly one.
     pub(crate) fn target_mut(&mut self) -> Option<&mut Target> {
@@ -172,7 +184,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Node(node) => write!(f, "broker {node}"),
-            Target::Leader(nth) => write!(f, "the leader of group #{nth}"),
+            Target::Leader(nth) => write!(f, "Raft leader #{nth}"),
         }
     }
 }
@@ -181,14 +193,14 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |micros: &u64| micros / 1_000;
         match self {
-            Fault::Kill { target, down } => write!(f, "{target} is killed, back after {} ms", ms(down)),
+            Fault::Kill { target, down } => write!(f, "{target} is killed and restarts after {} ms", ms(down)),
             Fault::Power { target, down } => write!(f, "{target} loses power for {} ms", ms(down)),
             Fault::Blackout { down, .. } => write!(f, "all brokers lose power for {} ms", ms(down)),
             Fault::Isolate { target, way, clients, stalls, lasts } => {
                 let verb = match way {
                     IsolationDirection::Both => "is cut off from",
-                    IsolationDirection::Mute => "is not heard by",
-                    IsolationDirection::Deaf => "does not hear",
+                    IsolationDirection::Mute => "cannot send to",
+                    IsolationDirection::Deaf => "cannot receive from",
                 };
                 let peers = if *clients { "brokers and clients" } else { "the other brokers" };
                 let disk_note = if *stalls { ", with a slow disk" } else { "" };
@@ -201,44 +213,49 @@ impl fmt::Display for Fault {
             }
             Fault::Storm { weather, lasts } => write!(
                 f,
-                "peer messages are lost ({}/1000), doubled ({}/1000), late ({}/1000) for {} ms",
+                "peer messages are dropped ({}/1000), duplicated ({}/1000) and redelivered late ({}/1000) for \
+                     {} ms",
                 weather.loss / 1_000,
                 weather.duplicate / 1_000,
                 weather.late / 1_000,
                 ms(lasts)
             ),
             Fault::Stall { target, lasts } => write!(f, "the disk of {target} stalls for {} ms", ms(lasts)),
-            Fault::Pause { target, lasts } => write!(f, "{target} stands still for {} ms", ms(lasts)),
+            Fault::Pause { target, lasts } => write!(f, "{target} is paused for {} ms", ms(lasts)),
             Fault::Reset { target, delivered } => {
                 let outcome = if *delivered { "delivered" } else { "lost" };
-                write!(f, "connections to {target} break, what was under way is {outcome}")
+                write!(f, "client connections to {target} are reset, and bytes in flight are {outcome}")
             }
             Fault::Clog { target, extra, lasts } => {
                 write!(f, "links of {target} are {} ms slower for {} ms", ms(extra), ms(lasts))
             }
             Fault::DiskError { target, .. } => write!(f, "the disk of {target} fails its next write or sync"),
             Fault::Clock { target, millis } => write!(f, "the wall clock of {target} jumps by {millis} ms"),
-            Fault::Wipe { target, down } => write!(f, "{target} gets an empty disk, back after {} ms", ms(down)),
-            Fault::Stop { target, down } => write!(f, "{target} is asked to stop, back after {} ms", ms(down)),
+            Fault::Wipe { target, down } => write!(f, "{target} restarts with an empty disk after {} ms", ms(down)),
+            Fault::Stop { target, down } => {
+                write!(f, "{target} shuts down gracefully and restarts after {} ms", ms(down))
+            }
             Fault::Rolling { down, .. } => {
-                write!(f, "all brokers are restarted in turn, each back after {} ms", ms(down))
+                write!(f, "all brokers restart one at a time, each after {} ms", ms(down))
             }
             Fault::Full { target, lasts } => write!(f, "the disk of {target} is full for {} ms", ms(lasts)),
             Fault::FullStart { target, down, lasts, times } => {
                 let (lasts, down) = (ms(lasts), ms(down));
                 write!(
                     f,
-                    "the disk of {target} is full for {lasts} ms, in which it is killed {times}x, back after {down} ms"
+                    "the disk of {target} is full for {lasts} ms, during which it is killed {times}x and \
+                         restarts after {down} ms"
                 )
             }
-            Fault::Leap { target, millis } => write!(f, "the monotonic clock of {target} leaps ahead by {millis} ms"),
+            Fault::Leap { target, millis } => write!(f, "the monotonic clock of {target} leaps forward by {millis} ms"),
             Fault::Rot { target, what, down } => {
-                write!(f, "{target} is killed, and its {what:?} is damaged before it is back after {} ms", ms(down))
+                let what = what.describe();
+                write!(f, "{target} is killed, {what}, and it restarts after {} ms", ms(down))
             }
-            Fault::BadRead { target } => write!(f, "a segment that {target} reads is damaged"),
-            Fault::ClientKill { nth, down } => write!(f, "client #{nth} is killed, back after {} ms", ms(down)),
+            Fault::BadRead { target } => write!(f, "a segment is corrupted just before {target} reads it"),
+            Fault::ClientKill { nth, down } => write!(f, "client #{nth} is killed and restarts after {} ms", ms(down)),
             Fault::Version { target, newest, .. } => {
-                write!(f, "{target} is replaced by a version that knows feature levels up to {newest}")
+                write!(f, "{target} is replaced by a version that supports feature levels up to {newest}")
             }
         }
     }

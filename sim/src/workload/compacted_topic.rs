@@ -184,7 +184,7 @@ impl Program for Writer {
     }
 
     fn waiting_for(&self) -> String {
-        format!("{:?} (writer of a table)", self.pending.first())
+        format!("{:?} (compacted topic writer)", self.pending.first())
     }
 }
 
@@ -260,7 +260,7 @@ impl Reader {
     }
 
     fn record_seen(&mut self, record: &Consumed, reader: u64, cx: &mut WorkloadContext<'_>) {
-        assert!(self.offsets.insert(record.offset), "a consumer was given offset {} twice", record.offset);
+        assert!(self.offsets.insert(record.offset), "a consumer received offset {} twice", record.offset);
         let version = record.headers.iter().find(|(name, _)| name == VERSION).and_then(|(_, value)| value.as_deref());
         let version = version.and_then(|value| value.try_into().ok()).map_or(0, u64::from_be_bytes);
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
@@ -333,7 +333,7 @@ impl Program for Reader {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (_, Err(failure)) => {
                 Scan::on_failure(self.read.as_mut(), &failure);
                 cx.wake = Some(cx.now + RETRY_BACKOFF);
@@ -350,7 +350,7 @@ impl Program for Reader {
     }
 
     fn waiting_for(&self) -> String {
-        format!("{:?}, read {:?} (reader of a table)", self.pending.first(), self.read)
+        format!("{:?}, read {:?} (compacted topic reader)", self.pending.first(), self.read)
     }
 }
 
@@ -452,7 +452,7 @@ impl Program for CompactionCheck {
                     read.position = progress.first().map(|progress| progress.position);
                 }
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (_, Err(failure)) => {
                 Scan::on_failure(self.read.as_mut(), &failure);
                 cx.wake = Some(cx.now + RETRY_BACKOFF);
@@ -468,8 +468,8 @@ impl Program for CompactionCheck {
 
     fn waiting_for(&self) -> String {
         match self.uncompacted {
-            Some(offset) => format!("compaction to take the record of the table at offset {offset}"),
-            None => "the table to be written and read".to_owned(),
+            Some(offset) => format!("compaction to remove the record at offset {offset} of table-0"),
+            None => "the compacted topic to be written and read".to_owned(),
         }
     }
 }

@@ -201,7 +201,7 @@ impl Program for Consumer {
                 for (topic, partition, op) in polls {
                     let next = self.positions.get(&(topic.clone(), partition)).copied();
                     let Some(next) = next else {
-                        panic!("a poll of {topic}-{partition} gave no progress there");
+                        panic!("the poll result has no position for {topic}-{partition}");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
                     cx.recorder.polled(op, here, next);
@@ -214,7 +214,7 @@ impl Program for Consumer {
                 };
                 cx.recorder.end(op, outcome);
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (pending, Err(failure)) => {
                 pause = RETRY_BACKOFF;
                 let out_of_range = matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. });
@@ -246,7 +246,7 @@ impl Program for Consumer {
             Some(Call::Assign) => "an assignment",
             Some(Call::Seek { .. }) => "a seek",
             Some(Call::Poll(_)) => "a poll",
-            Some(Call::Offsets(_)) => "an offset",
+            Some(Call::Offsets(_)) => "a ListOffsets response",
             None => "nothing",
         };
         format!("{description} (consumer)")

@@ -119,7 +119,7 @@ impl Program for FinalReader {
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
                 for (topic_partition, op) in polls {
                     let Some(next) = self.positions.get(&topic_partition).copied() else {
-                        panic!("a poll of {topic_partition:?} gave no progress there");
+                        panic!("the poll result has no position for {topic_partition:?}");
                     };
                     let here = records
                         .iter()
@@ -127,7 +127,7 @@ impl Program for FinalReader {
                     cx.recorder.polled(op, here, next);
                 }
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (pending, Err(failure)) => {
                 self.last_failure = failure.to_string();
                 cx.wake = Some(cx.now + RETRY_BACKOFF);
@@ -157,7 +157,7 @@ impl Program for FinalReader {
     fn waiting_for(&self) -> String {
         let description = match self.unfinished() {
             Some((topic, partition)) => format!("the records of {topic}-{partition}"),
-            None => "the ends of the partitions".to_owned(),
+            None => "the end offsets of the partitions".to_owned(),
         };
         format!("{description} (final reader; {})", self.last_failure)
     }

@@ -160,11 +160,11 @@ impl Program for GroupMember {
                 }
             }
             (Call::End, Ok(Outcome::Offset { offset, .. })) => {
-                let topic_partition = self.unknown_end(cx).expect("it was asked for");
+                let topic_partition = self.unknown_end(cx).expect("the end offset of this partition was requested");
                 self.ends.extend(offset.map(|end| (topic_partition, end.0)));
                 pause = 1;
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (pending, Err(failure)) => {
                 pause = RETRY_BACKOFF;
                 let ends = |error| matches!(error, ErrorCode::FencedInstanceId | ErrorCode::InvalidRequest);
@@ -189,7 +189,7 @@ impl Program for GroupMember {
         let description = match (self.pending.first(), self.unread()) {
             (None, None) => "nothing".to_owned(),
             (_, Some((topic, partition))) => format!("the end of {topic}-{partition}"),
-            (Some(pending), None) => format!("the end of {pending:?}"),
+            (Some(pending), None) => format!("the completion of {pending:?}"),
         };
         format!("{description} (member of group-{})", self.slot.group)
     }

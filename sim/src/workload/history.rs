@@ -130,7 +130,7 @@ impl Recorder {
     pub(crate) fn fail_poll(&mut self, id: OpId, failure: &Failure) {
         let affected = match (self.history.record(id).map(|record| &record.op), failure) {
             (Some(Op::Poll(poll)), Failure::Definite { error: ErrorCode::OffsetOutOfRange, message }) => {
-                message.contains(&format!("of {}/{} is", poll.topic, poll.partition))
+                message.contains(&format!("of {}-{} is", poll.topic, poll.partition))
             }
             (_, Failure::Definite { .. } | Failure::Unknown { .. }) => true,
         };
@@ -165,7 +165,7 @@ impl Recorder {
     /// Asserts that a record was acknowledged by the expected partition.
     pub(crate) fn assert_partition(&mut self, id: OpId, partition: i32) {
         if let Some(Op::Send(send)) = self.history.record(id).map(|record| &record.op) {
-            assert_eq!(send.partition, partition, "the client chose the partition that the Java client chooses");
+            assert_eq!(send.partition, partition, "the client must choose the same partition as Kafka's Java client");
         }
     }
 
@@ -207,7 +207,10 @@ impl Recorder {
             else {
                 return;
             };
-            assert!(records.iter().all(|record| record.topic_id == incarnation), "a fetch is answered by one topic");
+            assert!(
+                records.iter().all(|record| record.topic_id == incarnation),
+                "all records of one poll must come from one topic incarnation"
+            );
             let key = (poll.consumer, poll.topic.clone(), poll.partition);
             poll.topic = label(&poll.topic, incarnation);
             if self.reading.insert(key, incarnation) != Some(incarnation) {

@@ -44,7 +44,7 @@ impl Program for InvalidRequests {
             return;
         };
         let served = SUPPORTED.iter().find(|(api, ..)| *api == request.api_key());
-        let newest = served.map(|(.., newest)| *newest).expect("it asks for what is served");
+        let newest = served.map(|(.., newest)| *newest).expect("the API is supported");
         let node = self.rng.between(1, u64::from(self.brokers)) as i32;
         let conn = self.connections.get_or_open(node, &mut cx.net_effects);
         self.connections.send(conn, newest, request, (), &mut cx.net_effects);
@@ -59,7 +59,7 @@ impl Program for InvalidRequests {
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {}
@@ -69,6 +69,6 @@ impl Program for InvalidRequests {
     }
 
     fn waiting_for(&self) -> String {
-        format!("the answer to its mistake {} of {}", self.completed_requests + 1, invalid_requests::all().len())
+        format!("the response to invalid request {} of {}", self.completed_requests + 1, invalid_requests::all().len())
     }
 }

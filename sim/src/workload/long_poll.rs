@@ -74,7 +74,7 @@ impl Program for LongPollConsumer {
                 self.positions = progress.into_iter().map(|at| ((at.topic, at.partition), at.position.0)).collect();
                 for (topic, partition, op) in polls {
                     let Some(next) = self.positions.get(&(topic.clone(), partition)).copied() else {
-                        panic!("a poll of {topic}-{partition} gave no progress there");
+                        panic!("the poll result has no position for {topic}-{partition}");
                     };
                     let here = records.iter().filter(|record| record.topic == topic && record.partition == partition);
                     cx.recorder.polled(op, here, next);
@@ -83,7 +83,7 @@ impl Program for LongPollConsumer {
                     cx.shared.received((record.topic, record.partition, record.offset.0), cx.now);
                 }
             }
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
             (pending, Err(failure)) => {
                 cx.wake = Some(cx.now + RETRY_BACKOFF);
                 if matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) {

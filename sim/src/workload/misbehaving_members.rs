@@ -215,13 +215,13 @@ impl Program for MisbehavingMembers {
                 }
                 (Purpose::Member(number), response) => self.handle_member_response(number, &response),
                 (Purpose::Offsets, _) => {}
-                (purpose, response) => panic!("{purpose:?} is answered with {response:?}"),
+                (purpose, response) => panic!("unexpected response to a request for {purpose:?}: {response:?}"),
             }
         }
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {

@@ -72,7 +72,7 @@ impl ModelChecker {
         let Some(cluster) = cx.shared.model_check.cluster.take() else {
             cx.wake = Some(cx.now + POLL_INTERVAL);
             let late = cx.now > *self.unstable_since.get_or_insert(cx.now) + STABLE_TIMEOUT;
-            return late.then_some(ModelCheckResult::Aborted("the cluster does not come to rest"));
+            return late.then_some(ModelCheckResult::Aborted("the cluster did not become stable"));
         };
         if self.exchange.as_ref().is_some_and(|it| it.is_ahead_of(&cluster)) && cx.now < self.sent + STABLE_TIMEOUT {
             cx.wake = Some(cx.now + POLL_INTERVAL);
@@ -94,10 +94,10 @@ impl ModelChecker {
                     return None;
                 }
                 Err(_) if off_preferred_leader => {
-                    return Some(ModelCheckResult::Aborted("a leader may be handing over"));
+                    return Some(ModelCheckResult::Aborted("a leadership transfer may be in progress"));
                 }
                 Err(mut mismatch) => {
-                    mismatch.violation.evidence.push(format!("it is request {} of the exam", self.passed + 1));
+                    mismatch.violation.evidence.push(format!("this is request {} of the model check", self.passed + 1));
                     return Some(ModelCheckResult::Failed(mismatch.violation));
                 }
             }
@@ -113,11 +113,11 @@ impl ModelChecker {
     }
 
     fn on_response(&mut self, response: ResponseBody, now: u64) {
-        let GeneratedRequest { node, version, body } = self.current.as_ref().expect("it asked");
+        let GeneratedRequest { node, version, body } = self.current.as_ref().expect("a request is in flight");
         let header =
             RequestHeader { api_key: body.api_key(), api_version: *version, correlation_id: 0, client_id: None };
         let frame = encode_request(&header, body).concat().split_off(4);
-        let request = decode_request(frame.into()).expect("its broker could read it");
+        let request = decode_request(frame.into()).expect("the broker decoded the same request");
         self.exchange = Some(Exchange { node: *node, request, told: response, took_ms: (now - self.sent) / 1_000 });
     }
 
@@ -154,7 +154,7 @@ impl Program for ModelChecker {
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         if matches!(input, Input::Disconnected { .. }) && !self.finished {
-            return self.end(ModelCheckResult::Aborted("a connection has closed"), cx);
+            return self.end(ModelCheckResult::Aborted("a connection was closed"), cx);
         }
         if let Some(((), response)) = self.connections.handle(input, &mut cx.net_effects).pop() {
             self.on_response(response, cx.now);
@@ -163,7 +163,7 @@ impl Program for ModelChecker {
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {}
@@ -173,6 +173,6 @@ impl Program for ModelChecker {
     }
 
     fn waiting_for(&self) -> String {
-        format!("the answer to request {} of {} of its exam", self.passed + 1, self.requests)
+        format!("the response to request {} of {} of the model check", self.passed + 1, self.requests)
     }
 }

@@ -117,7 +117,7 @@ impl Program for MultiClientProcess {
             Input::Received { conn, bytes } => (inner(conn).1, Input::Received { conn: inner(conn).0, bytes }),
             Input::Disconnected { conn } => (inner(conn).1, Input::Disconnected { conn: inner(conn).0 }),
             Input::Wake | Input::Call { .. } | Input::Calls(_) => {
-                unreachable!("its clients are woken and called by it alone")
+                unreachable!("a raw program receives only network input")
             }
         };
         self.step(nth, input, cx);
@@ -125,7 +125,7 @@ impl Program for MultiClientProcess {
     }
 
     fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("the world has no client of it that could end {call:?}")
+        unreachable!("a raw program has no Kafka client that could complete {call:?}")
     }
 
     fn restarted(&mut self, incarnation: u64) -> Config {

@@ -137,7 +137,7 @@ impl Producer {
 
 /// Rewrites a sequence error that the scenario provoked, so that the history checker does not report it.
 fn mask_sequence_error(failure: Failure) -> Failure {
-    let without = |text: String| text.replace(SEQUENCE_BROKEN, "a part of its sequence was left out");
+    let without = |text: String| text.replace(SEQUENCE_BROKEN, "the scenario caused a sequence gap");
     match failure {
         Failure::Definite { error, message } => Failure::Definite { error, message: without(message) },
         Failure::Unknown { why } => Failure::Unknown { why: without(why) },
@@ -192,14 +192,14 @@ impl Program for Producer {
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let Some(op) = self.waiting.remove(&call) else {
-            panic!("the client ended {call:?}, which nobody asked for");
+            panic!("the client completed the unknown call {call:?}");
         };
         match result {
             Ok(Outcome::Produced { partition, offset, .. }) => {
                 cx.recorder.assert_partition(op, partition);
                 cx.recorder.sent(op, offset.map(|offset| offset.0), self.spec.acks);
             }
-            Ok(other) => panic!("a produce gave {other:?}"),
+            Ok(other) => panic!("unexpected outcome for a produce call: {other:?}"),
             Err(failure) if self.spec.skips > 0 || self.producers_expire => {
                 cx.recorder.fail(op, &mask_sequence_error(failure))
             }
@@ -216,6 +216,6 @@ impl Program for Producer {
     }
 
     fn waiting_for(&self) -> String {
-        format!("the answers to {} records (producer, acks {})", self.waiting.len(), self.spec.acks)
+        format!("the acknowledgement of {} records (producer, acks {})", self.waiting.len(), self.spec.acks)
     }
 }

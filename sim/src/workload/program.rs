@@ -62,7 +62,7 @@ pub(crate) trait Program: std::fmt::Debug {
     /// Called for each event on the connections of a raw program.
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         let _ = cx;
-        panic!("nobody listens to {input:?}");
+        panic!("a program that is not raw received {input:?}");
     }
     /// Called after the process was killed, before the new incarnation wakes. Returns the configuration of the new
     /// Kafka client.
@@ -143,7 +143,7 @@ impl<T> PendingCalls<T> {
     /// Removes a completed call and returns its tag. Panics if the call is not pending, because the client must
     /// complete each call exactly once.
     pub(crate) fn end(&mut self, call: CallId) -> T {
-        self.out.remove(&call).unwrap_or_else(|| panic!("the client ended {call:?}, which nobody asked for"))
+        self.out.remove(&call).unwrap_or_else(|| panic!("the client completed the unknown call {call:?}"))
     }
 
     /// Abandons all pending calls after the process was killed, and returns their tags.

@@ -139,7 +139,7 @@ impl RareRequests {
 /// Returns the lowest and highest supported version of a request.
 fn served(body: &RequestBody) -> (i16, i16) {
     let served = SUPPORTED.iter().find(|(api, ..)| *api == body.api_key());
-    served.map(|(_, low, high)| (*low, *high)).expect("it asks for what is served")
+    served.map(|(_, low, high)| (*low, *high)).expect("the API is supported")
 }
 
 fn quorum() -> DescribeQuorumRequest {
@@ -192,7 +192,7 @@ impl Program for RareRequests {
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {}
@@ -203,6 +203,6 @@ impl Program for RareRequests {
     }
 
     fn waiting_for(&self) -> String {
-        "answers to what nobody else asks".to_owned()
+        "responses to rare requests".to_owned()
     }
 }

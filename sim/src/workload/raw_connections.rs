@@ -120,7 +120,7 @@ impl<A> RawConnections<A> {
                 self.connections.get_mut(&conn).map_or_else(Vec::new, |connection| connection.read(&bytes))
             }
             Input::Wake | Input::Call { .. } | Input::Calls(_) => {
-                unreachable!("it asks for no wake, and nobody calls it")
+                unreachable!("a raw program receives only network input")
             }
         }
     }
@@ -130,12 +130,12 @@ impl<A> Connection<A> {
     fn read(&mut self, bytes: &Bytes) -> Vec<(A, ResponseBody)> {
         self.reader.feed(bytes);
         let mut responses = Vec::new();
-        while let Some(frame) = self.reader.next_frame().expect("brokers send frames") {
+        while let Some(frame) = self.reader.next_frame().expect("the broker sent a valid frame") {
             let Some(PendingRequest { correlation_id, api_key, api_version, tag }) = self.waiting.pop_front() else {
-                panic!("a broker sent an answer to no question");
+                panic!("a broker sent a response without a pending request");
             };
-            let response = decode_response(frame, api_key, api_version).expect("an answer can be read");
-            assert_eq!(response.correlation_id, correlation_id, "answers come in the order of requests");
+            let response = decode_response(frame, api_key, api_version).expect("the broker sent a valid response");
+            assert_eq!(response.correlation_id, correlation_id, "responses must arrive in request order");
             responses.push((tag, response.body));
         }
         responses

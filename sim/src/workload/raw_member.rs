@@ -122,9 +122,9 @@ impl RawMember {
             ResponseBody::Heartbeat(body) => body.error_code,
             ResponseBody::LeaveGroup(body) => body.error_code,
             ResponseBody::OffsetCommit(body) => body.topics[0].partitions[0].error_code,
-            other => panic!("a consumer does not ask for {other:?}"),
+            other => panic!("unexpected response for a group member: {other:?}"),
         };
-        ErrorCode::from_code(code).expect("a broker answers with an error that is one")
+        ErrorCode::from_code(code).expect("the response has a known error code")
     }
 }
 

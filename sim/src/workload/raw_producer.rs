@@ -197,8 +197,8 @@ impl RawProducer {
             topic.partition_responses.iter().map(move |result| ((topic.name.clone(), result.index), result))
         });
         for (key, (topic_partition, result)) in batches.iter().zip(responses) {
-            assert_eq!(key.topic_partition, topic_partition, "each partition is answered, in the order of the request");
-            let error = ErrorCode::from_code(result.error_code).expect("a broker answers with an error that is one");
+            assert_eq!(key.topic_partition, topic_partition, "the response must list the partitions in request order");
+            let error = ErrorCode::from_code(result.error_code).expect("the response has a known error code");
             if error == ErrorCode::None {
                 self.store.acknowledge(key, result.base_offset, cx);
             }
@@ -264,13 +264,13 @@ impl Program for RawProducer {
                     }
                 }
                 (Purpose::Batches(batches), ResponseBody::Produce(response)) => self.produced(batches, &response, cx),
-                (purpose, body) => panic!("a request about {purpose:?} was answered with {body:?}"),
+                (purpose, body) => panic!("unexpected response to a request for {purpose:?}: {body:?}"),
             }
         }
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {
@@ -282,6 +282,6 @@ impl Program for RawProducer {
     }
 
     fn waiting_for(&self) -> String {
-        "answers to batches it wrote by hand".to_owned()
+        "responses to the raw producer's requests".to_owned()
     }
 }

@@ -123,7 +123,7 @@ impl StalledRebalance {
             Sender::NewMember if self.commits < COMMITS => {
                 let topic_partitions = cx.shared.partitions();
                 let topic_partition =
-                    self.rng.pick(&topic_partitions).cloned().expect("there are topics after the heal");
+                    self.rng.pick(&topic_partitions).cloned().expect("topics exist after the faults have ended");
                 (COMMIT_VERSION, self.consumer.commit(topic_partition, i64::from(self.commits)))
             }
             Sender::NewMember => (5, self.consumer.leave()),
@@ -234,7 +234,7 @@ impl Program for StalledRebalance {
     }
 
     fn completed(&mut self, call: CallId, _result: Result<Outcome, Failure>, _cx: &mut WorkloadContext<'_>) {
-        panic!("nobody called {call:?}");
+        panic!("a raw program has no Kafka client that could complete {call:?}");
     }
 
     fn drain(&mut self) {}
@@ -246,7 +246,7 @@ impl Program for StalledRebalance {
     fn waiting_for(&self) -> String {
         let RawMember { group, generation, .. } = &self.consumer;
         format!(
-            "its part in group {group}, or is no longer a member (generation {generation}, {} commits)",
+            "its assignment in group {group}, or has lost its membership (generation {generation}, {} commits)",
             self.commits
         )
     }

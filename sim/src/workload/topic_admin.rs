@@ -126,7 +126,7 @@ impl Program for TopicAdmin {
             (Call::Delete(op), Ok(Outcome::RecordsDeleted { .. })) => cx.recorder.end(op, history::Outcome::Done),
             (Call::Grow(name, partitions), Ok(Outcome::Altered)) => cx.shared.grow(&name, partitions),
             (Call::Alter, Ok(Outcome::Altered)) | (Call::Alter | Call::Grow(..), Err(_)) => {}
-            (pending, Ok(other)) => panic!("{pending:?} gave {other:?}"),
+            (pending, Ok(other)) => panic!("unexpected outcome for {pending:?}: {other:?}"),
         }
     }
 
@@ -139,6 +139,6 @@ impl Program for TopicAdmin {
     }
 
     fn waiting_for(&self) -> String {
-        format!("{:?} (curator)", self.pending.first())
+        format!("{:?} (topic admin)", self.pending.first())
     }
 }

@@ -205,7 +205,7 @@ impl Program for TopicLifecycle {
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let Some((at, op)) = self.pending.remove(&call) else {
-            panic!("the client ended {call:?}, which nobody asked for");
+            panic!("the client completed the unknown call {call:?}");
         };
         let again = cx.now + RETRY_BACKOFF;
         let TopicState { spec, stage, .. } = &self.topics[at];
@@ -231,7 +231,7 @@ impl Program for TopicLifecycle {
                 }
             }
             (Stage::ToCreate(_) | Stage::Exists(_) | Stage::ToDelete(..), _) => {
-                panic!("{stage:?} waits for no answer")
+                panic!("a call completed for a topic in stage {stage:?}, which has none pending")
             }
         };
         match &result {

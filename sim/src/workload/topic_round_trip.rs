@@ -31,7 +31,7 @@ pub(super) struct TopicRoundTrip {
 
 impl TopicRoundTrip {
     pub(super) fn new(config: Config, name: String, replication_factor: i16) -> Self {
-        let last_failure = "no answer yet".to_owned();
+        let last_failure = "no response yet".to_owned();
         Self {
             config,
             name,
@@ -103,6 +103,6 @@ impl Program for TopicRoundTrip {
             Stage::Delete => "the deletion of a topic",
             Stage::Done => "nothing",
         };
-        format!("{description} (manager; {})", self.last_failure)
+        format!("{description} (topic round trip; {})", self.last_failure)
     }
 }

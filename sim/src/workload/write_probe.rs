@@ -33,7 +33,7 @@ impl WriteProbe {
             calls: Calls::default(),
             left: None,
             waiting: BTreeMap::new(),
-            last_failure: "no answer yet".to_owned(),
+            last_failure: "no response yet".to_owned(),
             producers_expire,
         }
     }
@@ -66,7 +66,7 @@ impl Program for WriteProbe {
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let Some((topic, partition, op)) = self.waiting.remove(&call) else {
-            panic!("the client ended {call:?}, which nobody asked for");
+            panic!("the client completed the unknown call {call:?}");
         };
         match result {
             Ok(Outcome::Produced { offset, .. }) => {
@@ -76,7 +76,7 @@ impl Program for WriteProbe {
                     cx.shared.acked((topic, partition, offset), cx.now);
                 }
             }
-            Ok(other) => panic!("a produce gave {other:?}"),
+            Ok(other) => panic!("unexpected outcome for a produce call: {other:?}"),
             Err(failure) => {
                 cx.recorder.fail(op, &failure);
                 self.last_failure = failure.to_string();

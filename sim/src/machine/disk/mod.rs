@@ -144,7 +144,7 @@ impl File {
         for number in (start / SECTOR) as u32..=((end - 1) / SECTOR) as u32 {
             let mut before = (self.syncs > 0 || !self.dirty.contains_key(&number)).then(|| self.sector(number));
             let dirty = self.dirty.entry(number).or_insert_with(|| Dirty {
-                durable: before.take().expect("it was not dirty"),
+                durable: before.take().expect("a clean sector's content was copied above"),
                 written: 0,
                 versions: Vec::new(),
                 dropped: false,
@@ -232,7 +232,7 @@ impl Disk {
             DiskCommand::Write { file, at, bytes, .. } => {
                 let len = length(bytes);
                 let Some(existing) = self.files.get(file) else {
-                    panic!("disk misuse: write to {file:?}, which is not there");
+                    panic!("disk misuse: write to {file:?}, which does not exist");
                 };
                 assert!(
                     at.checked_add(len).is_some_and(|end| end <= existing.cache.len() as u64),
@@ -243,7 +243,7 @@ impl Disk {
                     let (operation_kind, from, count) = match &other.command {
                         DiskCommand::Write { file: f, at, bytes, .. } if f == file => ("write", *at, length(bytes)),
                         DiskCommand::Read { file: f, at, len } if f == file => ("read", *at, *len),
-                        DiskCommand::Truncate { file: f, len } if f == file => ("cut", *len, u64::MAX),
+                        DiskCommand::Truncate { file: f, len } if f == file => ("truncation", *len, u64::MAX),
                         _ => continue,
                     };
                     assert!(
@@ -255,7 +255,7 @@ impl Disk {
             DiskCommand::Sync { files } => {
                 for file in files {
                     let Some(existing) = self.files.get_mut(file) else {
-                        panic!("disk misuse: sync of {file:?}, which is not there");
+                        panic!("disk misuse: sync of {file:?}, which does not exist");
                     };
                     existing.syncs += 1;
                 }
@@ -270,7 +270,7 @@ impl Disk {
                         DiskCommand::Write { file: f, at, bytes, .. } => (f, at + length(bytes)),
                         _ => continue,
                     };
-                    assert!(f != file || end <= *len, "disk misuse: {command:?} into what is read or written");
+                    assert!(f != file || end <= *len, "disk misuse: {command:?} overlaps a read or write in flight");
                 }
             }
             DiskCommand::Remove { file } => {

@@ -132,7 +132,7 @@ fn sync_covers_only_writes_completed_before_it_was_issued() {
         fixture.written(100, 2, 100, false);
         fixture.disk.finish(sync).expect("in flight").expect("synced");
         fixture.disk.power_loss(&mut fixture.rng);
-        assert!(fixture.read(0, 100).iter().all(|byte| *byte == 1), "the sync promised it");
+        assert!(fixture.read(0, 100).iter().all(|byte| *byte == 1), "writes before the sync must be durable");
         newer_lost += u32::from(fixture.read(100, 1)[0] == 0);
     }
     assert!(newer_lost > 10, "{newer_lost}");
@@ -144,7 +144,7 @@ fn power_loss_may_undo_an_unsynced_truncation() {
     for seed in 0..100 {
         let mut fixture = Fixture::new(seed);
         fixture.written(0, 1, 2048, true);
-        fixture.execute(DiskCommand::Truncate { file: file(1), len: 1000 }).expect("cut");
+        fixture.execute(DiskCommand::Truncate { file: file(1), len: 1000 }).expect("truncated");
         assert_eq!(fixture.read(0, 9000).len(), 1000);
         fixture.disk.power_loss(&mut fixture.rng);
         fixture.next = 0;
@@ -161,7 +161,7 @@ fn power_loss_may_undo_an_unsynced_truncation() {
 #[test]
 fn allocation_and_removal_are_durable_when_done() {
     let mut fixture = Fixture::new(1);
-    fixture.execute(DiskCommand::Allocate { file: file(2), len: 10 }).expect("made");
+    fixture.execute(DiskCommand::Allocate { file: file(2), len: 10 }).expect("allocated");
     fixture.execute(DiskCommand::Remove { file: file(1) }).expect("removed");
     fixture.disk.power_loss(&mut fixture.rng);
     fixture.next = 0;
@@ -214,8 +214,8 @@ fn later_sync_does_not_restore_sectors_lost_by_a_failed_sync() {
         fixture.written(0, 5, 512, false);
         let sync = fixture.issue(DiskCommand::Sync { files: vec![file(1)] });
         assert!(matches!(fixture.disk.fail(sync, &mut fixture.rng), Some(Err(DiskError::Io(_)))));
-        fixture.execute(DiskCommand::Sync { files: vec![file(1)] }).expect("it says that all is well");
-        assert!(fixture.read(0, 512).iter().all(|byte| *byte == 5), "the page cache shows it");
+        fixture.execute(DiskCommand::Sync { files: vec![file(1)] }).expect("the next sync succeeds");
+        assert!(fixture.read(0, 512).iter().all(|byte| *byte == 5), "reads still return the cached data");
         fixture.disk.power_loss(&mut fixture.rng);
         match fixture.read(0, 512)[0] {
             5 => kept += 1,
@@ -231,7 +231,7 @@ fn later_sync_does_not_restore_sectors_lost_by_a_failed_sync() {
     fixture.disk.fail(sync, &mut fixture.rng);
     fixture.written(0, 6, 512, true);
     fixture.disk.power_loss(&mut fixture.rng);
-    assert!(fixture.read(0, 512).iter().all(|byte| *byte == 6), "written again, it is safe");
+    assert!(fixture.read(0, 512).iter().all(|byte| *byte == 6), "a rewritten sector is durable");
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn full_disk_fails_only_allocations_that_grow_a_file() {
     let mut fixture = Fixture::new(1);
     let more = fixture.issue(DiskCommand::Allocate { file: file(1), len: 16_384 });
     assert_eq!(fixture.disk.fail_allocation(more), Some(Err(DiskError::Full)));
-    assert!(fixture.disk.finish(more).is_none(), "it is answered");
+    assert!(fixture.disk.finish(more).is_none(), "the operation has already completed");
     let same = fixture.issue(DiskCommand::Allocate { file: file(1), len: 8_192 });
     assert_eq!(fixture.disk.fail_allocation(same), None);
     assert_eq!(fixture.disk.finish(same), Some(Ok(DiskOutput::Done)));
@@ -252,7 +252,7 @@ fn bit_flips_spare_the_last_journal_block() {
     let journal = FileId::new(FileKind::Journal, 1, 7);
     for seed in 0..50 {
         let mut fixture = Fixture::new(seed);
-        fixture.execute(DiskCommand::Allocate { file: journal, len: 4096 }).expect("made");
+        fixture.execute(DiskCommand::Allocate { file: journal, len: 4096 }).expect("allocated");
         assert_eq!(fixture.disk.flip_bit(FileKind::Journal, &mut fixture.rng), None);
         for at in [0, 512, 1024] {
             let bytes = vec![Bytes::from(vec![9; 512])];
@@ -262,13 +262,13 @@ fn bit_flips_spare_the_last_journal_block() {
         }
         // Zeroing the header of another file does not count as a later block (seed 0x8968d6).
         let (next, bytes) = (FileId::new(FileKind::Journal, 1, 8), vec![Bytes::from(vec![0; 512])]);
-        fixture.execute(DiskCommand::Allocate { file: next, len: 4096 }).expect("made");
+        fixture.execute(DiskCommand::Allocate { file: next, len: 4096 }).expect("allocated");
         fixture.execute(DiskCommand::Write { file: next, at: 0, bytes, durable: true, cold: false }).expect("written");
-        let (file, at) = fixture.disk.flip_bit(FileKind::Journal, &mut fixture.rng).expect("there are two");
+        let (file, at) = fixture.disk.flip_bit(FileKind::Journal, &mut fixture.rng).expect("two blocks are eligible");
         assert!(file == journal && at < 1024, "{at}");
         fixture.disk.power_loss(&mut fixture.rng);
         let Ok(DiskOutput::Read(bytes)) = fixture.execute(DiskCommand::Read { file: journal, at: 0, len: 1536 }) else {
-            panic!("it can be read")
+            panic!("the journal file must be readable")
         };
         assert_eq!(bytes.iter().filter(|byte| **byte != 9).count(), 1);
     }

@@ -305,14 +305,15 @@ impl Worker {
         let connectors = [("source", Some(source)), ("sink", Some(sink)), ("letters", letters)].into_iter();
         let connector = |(name, more): (&str, Option<String>)| {
             let text = format!("name={name}\nconnector.class={}", more?);
-            let (config, _) = ConnectorConfig::read(&settings(&text), &Providers::default()).expect("a connector");
+            let (config, _) =
+                ConnectorConfig::read(&settings(&text), &Providers::default()).expect("the connector config is valid");
             Some((config, TargetState::Started))
         };
         let connectors: Vec<_> = connectors.filter_map(connector).collect();
-        let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("a worker");
+        let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("the worker config is valid");
         let client = config_for_incarnation(&self.config, self.incarnation);
-        let machine =
-            Machine::new(&worker, &connectors, &self.offsets.bytes, &client, "simulated").expect("its own positions");
+        let machine = Machine::new(&worker, &connectors, &self.offsets.bytes, &client, "simulated")
+            .expect("the worker can read its own offsets file");
         self.machine = Some(machine);
         self.schedule(cx.now, Event::Worker(WorkerInput::Begin));
         if self.arrived {
@@ -369,7 +370,7 @@ impl Worker {
                     skips_backoff: false,
                 }),
                 WorkerEffect::Task(id, message) => {
-                    let nth = self.tasks.iter().rposition(|task| task.id == id).expect("it was started");
+                    let nth = self.tasks.iter().rposition(|task| task.id == id).expect("the task was started");
                     self.schedule(cx.now, Event::Task(nth, TaskInput::Worker(message)));
                 }
                 WorkerEffect::Save { bytes, anew } => {
@@ -379,7 +380,7 @@ impl Worker {
                 WorkerEffect::Net(effect) => self.transmit(WORKER_SLOT, effect, cx),
                 WorkerEffect::Answer { id, answer } => {
                     if answer.body.as_ref().is_some_and(|body| server::leaks_secret(body.to_string().as_bytes())) {
-                        cx.recorder.rows().secret_leaked("an answer of its worker");
+                        cx.recorder.rows().secret_leaked("a REST response");
                     }
                     let read = self.reads.take_if(|(request_id, _)| *request_id == id).zip(answer.body);
                     if let Some(((_, name), body)) = read {
@@ -388,7 +389,7 @@ impl Worker {
                 }
                 WorkerEffect::Note(note) | WorkerEffect::Warning(note) => {
                     if server::leaks_secret(note.as_bytes()) {
-                        cx.recorder.rows().secret_leaked("the log of its worker");
+                        cx.recorder.rows().secret_leaked("the worker's log");
                     }
                 }
                 WorkerEffect::Halt => self.halted = true,
@@ -471,7 +472,7 @@ impl Worker {
             }
             Effect::Transmit { conn, bytes } => {
                 if bytes.iter().any(|part| server::leaks_secret(part)) {
-                    cx.recorder.rows().secret_leaked("what brokers are sent");
+                    cx.recorder.rows().secret_leaked("a request to a broker");
                 }
                 Effect::Transmit { conn: outer + conn, bytes }
             }
@@ -479,7 +480,9 @@ impl Worker {
                 self.conns.retain(|known| *known != outer + conn);
                 Effect::Disconnect { conn: outer + conn }
             }
-            Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("it keeps them to itself"),
+            Effect::WakeAt(_) | Effect::Completed { .. } => {
+                unreachable!("tasks handle their own timers and call results")
+            }
         });
     }
 
@@ -604,7 +607,7 @@ impl Program for Worker {
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         let (Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn }) = input else {
-            unreachable!("its clients are woken and called by its tasks alone")
+            unreachable!("a raw program receives only network input")
         };
         let (task, conn) = (conn / CONN_ID_STRIDE, conn % CONN_ID_STRIDE);
         if task / TASKS_MAX == self.incarnation && self.machine.is_some() {
@@ -622,7 +625,7 @@ impl Program for Worker {
     }
 
     fn completed(&mut self, call: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {
-        unreachable!("the world has no client of it that could end {call:?}")
+        unreachable!("a raw program has no Kafka client that could complete {call:?}")
     }
 
     fn restarted(&mut self, _: u64) -> Config {
@@ -655,7 +658,11 @@ impl Program for Worker {
         match self.arrived {
             true => "its connectors to stop".to_owned(),
             false => {
-                format!("what comes out of connectors: {} bytes of {}", self.outlet().len(), self.source.bytes.len())
+                format!(
+                    "the sink to receive all lines ({} of {} bytes so far)",
+                    self.outlet().len(),
+                    self.source.bytes.len()
+                )
             }
         }
     }

@@ -65,10 +65,10 @@ impl Server {
         self.needs_retry = false;
         while let (Some(action), Some(document)) = (lines.next(), lines.next()) {
             let action: Json = serde_json::from_slice(action).expect("an action is JSON");
-            let id = action["index"]["_id"].as_str().expect("it names the document");
+            let id = action["index"]["_id"].as_str().expect("the action has a document id");
             let mut position = id.rsplit('+').map(|number| number.parse::<u64>().ok());
             let (offset, partition) = (position.next().flatten(), position.next().flatten());
-            let position = partition.zip(offset).expect("a partition and an offset are in the name");
+            let position = partition.zip(offset).expect("the document id contains a partition and an offset");
             if self.rng.per_mille(self.failure_rate / 10) {
                 items.push(json!({ "index": { "status": 429, "error": { "type": "busy", "reason": "later" } } }));
                 (errors, self.needs_retry) = (true, true);
@@ -97,7 +97,7 @@ impl HttpClient for Server {
             return Ok(self.handle(request));
         }
         match self.rng.below(4) {
-            0 => Err("nobody listens".to_owned()),
+            0 => Err("connection refused".to_owned()),
             1 => Ok(response(503, Json::Null)),
             2 => Ok(Response {
                 pause: Some(Duration::from_millis(self.rng.between(1, 3_000))),
@@ -105,7 +105,7 @@ impl HttpClient for Server {
             }),
             _ => {
                 self.handle(request);
-                Err("the connection broke".to_owned())
+                Err("connection reset".to_owned())
             }
         }
     }

@@ -118,7 +118,7 @@ impl Reader {
             }
             out.push(FromConnector::Opened);
         }
-        assert!(self.outbox.committed() <= self.outbox.sent(), "a source is told only of records that it has sent");
+        assert!(self.outbox.committed() <= self.outbox.sent(), "more records were committed than the source has sent");
         if self.system.discards_committed() {
             let committed = self.outbox.committed().checked_sub(1).and_then(|last| self.sent.get(last as usize));
             *lines.discarded = (*lines.discarded).max(committed.copied().unwrap_or_default());
@@ -145,7 +145,9 @@ impl Reader {
         match self.system {
             System::Slot if (position as usize) < *lines.discarded => {
                 let discarded = *lines.discarded;
-                Err(format!("the slot has nothing from {position} on any more, but from {discarded} on"))
+                Err(format!(
+                    "the slot cannot resume at position {position}: it has discarded everything before {discarded}"
+                ))
             }
             System::Slot => {
                 // The stored offset is durable, so confirm it. The previous attempt may have ended before it could.

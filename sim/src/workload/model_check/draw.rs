@@ -84,7 +84,7 @@ struct Draw<'a> {
 
 impl Draw<'_> {
     fn one<T: Clone>(&mut self, items: &[T]) -> T {
-        self.rng.pick(items).expect("there is a choice").clone()
+        self.rng.pick(items).expect("the list of choices is not empty").clone()
     }
 
     fn one_in(&mut self, times: u64) -> bool {
