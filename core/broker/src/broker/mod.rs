@@ -209,7 +209,8 @@ impl Broker {
             );
             out.event(Event::Note(leap));
         }
-        if gap >= PAUSE_THRESHOLD && !self.config.mutants.planted(Mutant::PauseExpiresAll) {
+        let gap = if self.config.mutants.planted(Mutant::PauseExpiresAll) { Duration(0) } else { gap };
+        if gap >= PAUSE_THRESHOLD {
             // Add one tick, because deadlines that had passed at the last step would only have been checked on the next
             // tick.
             self.requests.paused(Duration(gap.0 + self.config.settings.tick.0));

@@ -173,7 +173,10 @@ impl Broker {
                 self.register();
             }
         }
-        if moved && !self.config.mutants.planted(Mutant::FetchesNotWoken) {
+        if self.config.mutants.planted(Mutant::FetchesNotWoken) {
+            return;
+        }
+        if moved {
             self.wake_fetches(group, out);
         }
     }
@@ -245,9 +248,10 @@ impl Broker {
         let Some(tokens) = removed else { return };
         self.cluster.leaders.remove(group);
         self.resume_all(tokens, out);
-        if !self.config.mutants.planted(Mutant::DroppedReadsForgotten) {
-            self.fail_reads(group, out);
+        if self.config.mutants.planted(Mutant::DroppedReadsForgotten) {
+            return self.wake_fetches(group, out);
         }
+        self.fail_reads(group, out);
         self.wake_fetches(group, out);
     }
 
@@ -382,7 +386,11 @@ impl Broker {
         } else {
             self.storage.note_disk_has_space(self.now.mono, out);
         }
-        if self.throttling && !behind && !self.config.mutants.planted(Mutant::HeldForEver) {
+        if self.config.mutants.planted(Mutant::HeldForEver) {
+            self.throttling = behind;
+            return;
+        }
+        if self.throttling && !behind {
             self.connections.release(out);
         }
         self.throttling = behind;
@@ -404,7 +412,10 @@ impl Broker {
             leads = self.replicas.transfer_all_leadership(self.now.mono, &self.config);
             self.settle(out);
         }
-        !leads && !mutants.planted(Mutant::StopLingers)
+        if mutants.planted(Mutant::StopLingers) {
+            return false;
+        }
+        !leads
     }
 
     /// Handles the hint that another broker is down. The Raft groups that it led have no known leader until one
@@ -413,10 +424,11 @@ impl Broker {
         // Do this in every phase, because the broker may have sent envelopes during our recovery.
         self.cluster.broker_lost(node);
         if matches!(self.phase, Phase::Running) {
-            if !self.config.mutants.planted(Mutant::LostLeaderAwaited) {
-                self.replicas.broker_lost(node);
-            }
             self.requests.changed = true;
+            if self.config.mutants.planted(Mutant::LostLeaderAwaited) {
+                return;
+            }
+            self.replicas.broker_lost(node);
         }
     }
 

@@ -477,9 +477,10 @@ impl Log {
 
     /// Evicts written batches from the tail until it holds at most `keep_bytes`, or only unwritten batches.
     pub fn evict_tail(&mut self, keep_bytes: u64) {
-        if !self.mutants.planted(Mutant::TailNeverEvicted) {
-            self.tail.evict(keep_bytes, self.written);
+        if self.mutants.planted(Mutant::TailNeverEvicted) {
+            return;
         }
+        self.tail.evict(keep_bytes, self.written);
     }
 
     /// Returns the segments that end above the log start offset, oldest first.

@@ -212,7 +212,7 @@ impl Log {
         };
         let entry = entries[floor(entries, fetch.from)];
         let end = segment.written;
-        let gaps = segment.gaps().filter(|_| !self.mutants.planted(Mutant::GapIsDamage));
+        let gaps = if self.mutants.planted(Mutant::GapIsDamage) { None } else { segment.gaps() };
         let wanted = self.settings.index_interval_bytes.saturating_add(fetch.chunk_bytes());
         Outcome::Need(Need {
             file: segment.file.expect("batches below the tail are in a file"),

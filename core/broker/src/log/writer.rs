@@ -230,10 +230,10 @@ impl Log {
         for file in std::mem::take(&mut self.removable) {
             if self.reads.is_reading(file) || self.pins.contains_key(&file) {
                 self.removable.push(file);
+            } else if self.mutants.planted(Mutant::HealedStaysDamaged) {
+                self.issue(Op::Remove, DiskCommand::Remove { file }, out);
             } else {
-                if !self.mutants.planted(Mutant::HealedStaysDamaged) {
-                    self.damaged.remove(&file);
-                }
+                self.damaged.remove(&file);
                 self.issue(Op::Remove, DiskCommand::Remove { file }, out);
             }
         }

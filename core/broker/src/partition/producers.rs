@@ -264,6 +264,9 @@ impl Producers {
 
     /// Removes producers that have been idle for at least `after_ms` (Kafka: `producer.id.expiration.ms`).
     pub fn expire(&mut self, group_time: Timestamp, after_ms: u64) {
+        if self.mutants.planted(Mutant::NeverExpires) {
+            return;
+        }
         while let Some((last_used, _)) = self.by_use.first() {
             let idle = u64::try_from(group_time.0.saturating_sub(last_used.0)).unwrap_or(0);
             if idle < after_ms {
@@ -363,7 +366,11 @@ impl Producers {
     pub fn encode(&self) -> Bytes {
         let record = TableRecord {
             version: VERSION,
-            forgotten: self.forgotten.map(|id| id.0).filter(|_| !self.mutants.planted(Mutant::ForgottenUnsaved)),
+            forgotten: if self.mutants.planted(Mutant::ForgottenUnsaved) {
+                None
+            } else {
+                self.forgotten.map(|id| id.0)
+            },
             producers: self.producers.iter().map(|(id, producer)| producer.encode(*id)).collect(),
         };
         record.encode_to_vec().into()

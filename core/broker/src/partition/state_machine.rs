@@ -438,9 +438,7 @@ impl Machine {
             true => self.bounds.silence_ms / 2,
             false => self.bounds.silence_ms,
         };
-        if !self.mutants.planted(Mutant::NeverExpires) {
-            producers.expire(self.group_time, silence_ms);
-        }
+        producers.expire(self.group_time, silence_ms);
         let verdict = match producers.verdict(&batch) {
             Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
                 if self.mutants.planted(Mutant::SequenceGapAccepted) =>
@@ -449,7 +447,7 @@ impl Machine {
             }
             verdict => verdict,
         };
-        let rolls = rolls.filter(|_| !self.mutants.planted(Mutant::RollByOwnSize));
+        let rolls = if self.mutants.planted(Mutant::RollByOwnSize) { None } else { rolls };
         let rolls = if self.mutants.planted(Mutant::NeverRolls) { Some(false) } else { rolls };
         if rolls == Some(true) {
             // Roll even if the batch is rejected, because the leader's segment size accounting assumes it.

@@ -567,10 +567,10 @@ impl RaftGroup {
             events.event(Event::Deposed { group: self.setup.group, term });
             self.role = Role::Following;
             output.lost.extend(std::mem::take(&mut self.pending).into_values().map(|(_, token)| token));
-            let rounds = std::mem::take(&mut self.rounds);
-            if !self.setup.mutants.planted(Mutant::DeposedReadsDropped) {
-                output.unreadable.extend(rounds.into_values().flatten());
+            if self.setup.mutants.planted(Mutant::DeposedReadsDropped) {
+                self.rounds.clear();
             }
+            output.unreadable.extend(std::mem::take(&mut self.rounds).into_values().flatten());
             output.unreadable.extend(std::mem::take(&mut self.confirmed).into_iter().flat_map(|(_, tokens)| tokens));
             output.unreadable.append(&mut self.reads);
             output.lost.extend(std::mem::take(&mut self.proposals).into_iter().map(|(token, _)| token));

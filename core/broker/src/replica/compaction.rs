@@ -122,7 +122,10 @@ impl Replica {
             false => Duration::from_millis(self.config.delete_retention_ms.unsigned_abs()),
         };
         let has_lease = |replica: &ReplicaId| {
-            self.transfer.lease_of(*replica).is_some() && !self.mutants.planted(Mutant::LentLevelForgotten)
+            if self.mutants.planted(Mutant::LentLevelForgotten) {
+                return false;
+            }
+            self.transfer.lease_of(*replica).is_some()
         };
         for (_, replica) in members.iter().filter(|(_, replica)| has_lease(replica)) {
             self.horizon.forget(*replica);

@@ -163,9 +163,10 @@ impl Replicas {
                 timed_out.push(*node);
             }
         }
-        if !config.mutants.planted(Mutant::QuiescentNeverWake) {
-            timed_out.into_iter().for_each(|node| self.peer_timed_out(node));
+        if config.mutants.planted(Mutant::QuiescentNeverWake) {
+            return;
         }
+        timed_out.into_iter().for_each(|node| self.peer_timed_out(node));
     }
 
     /// Wakes the quiescent Raft groups shared with a broker that stopped responding. Its followers lose their leader,

@@ -186,7 +186,10 @@ impl Connections {
                 }
             }
         }
-        if connection.muted && connection.is_below_low_watermark() && !self.mutants.planted(Mutant::FullStaysMuted) {
+        if self.mutants.planted(Mutant::FullStaysMuted) {
+            return;
+        }
+        if connection.muted && connection.is_below_low_watermark() {
             connection.muted = false;
             if !connection.throttled {
                 out.push(Effect::Unmute { conn });

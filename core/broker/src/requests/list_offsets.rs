@@ -212,8 +212,10 @@ impl OffsetLookups {
         if found.timestamp > part.best.timestamp {
             part.best = found;
         }
-        let group = part.group.filter(|_| !cx.planted(Mutant::DeletedTimeMisleads));
-        match group {
+        if cx.planted(Mutant::DeletedTimeMisleads) {
+            return State::Done(Ok(part.best));
+        }
+        match part.group {
             Some(group) if part.best.timestamp < header_max.0 => {
                 cx.actions.push(Action::Find { group, waiter, search: Search::MaxTimestamp(next) });
                 State::Searching

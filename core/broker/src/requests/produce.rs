@@ -68,7 +68,10 @@ impl Slot {
             Ok(partition) if partition.leading => {
                 let quorum = partition.voters / 2 + 1;
                 if needed > quorum && cx.view.replicas_holding(group, index) < needed {
-                    return !cx.planted(Mutant::BelowMinIsrForgotten);
+                    if cx.planted(Mutant::BelowMinIsrForgotten) {
+                        return false;
+                    }
+                    return true;
                 }
                 *self = Self::Done(Ok(placed));
             }
@@ -198,7 +201,7 @@ impl Handler for Produces {
         let (conn, acks) = (produce.caller.conn, produce.acks);
         let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
         let Slot::Proposed { group, sequence, gap_error } = *slot else { return };
-        let gap_error = gap_error.filter(|_| !cx.planted(Mutant::RefusalsForgotten));
+        let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
         let result = match result {
             Err(ErrorCode::OutOfOrderSequenceNumber) => Err(gap_error.unwrap_or(ErrorCode::OutOfOrderSequenceNumber)),
             result => result,

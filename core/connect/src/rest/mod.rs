@@ -255,9 +255,10 @@ impl Handler<'_> {
         }
         settings.set("name", name);
         let existing = self.connectors.get(name);
-        if !self.connectors.mutants().planted(Mutant::MaskWritten) {
-            settings.unhide(existing.map(|existing| &existing.config.settings)).map_err(bad)?;
-        }
+        let previous = existing.map(|existing| &existing.config.settings);
+        let keeps_mask = self.connectors.mutants().planted(Mutant::MaskWritten);
+        let restored = if keeps_mask { Ok(()) } else { settings.unhide(previous) };
+        restored.map_err(bad)?;
         let (config, notes) = ConnectorConfig::read(&settings, self.connectors.providers()).map_err(bad)?;
         self.notes.extend(notes);
         let code = if existing.is_some() { 200 } else { 201 };

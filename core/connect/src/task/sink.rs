@@ -513,8 +513,10 @@ impl Sink {
 
     /// A skipped record's offset must not be committed until its dead letter is acknowledged.
     fn has_pending_dead_letters(&self) -> bool {
-        let waits = self.calls.values().any(|call| matches!(call, Call::DeadLetter(..)));
-        waits && !self.mutants.planted(Mutant::DeadLetterUnacked)
+        if self.mutants.planted(Mutant::DeadLetterUnacked) {
+            return false;
+        }
+        self.calls.values().any(|call| matches!(call, Call::DeadLetter(..)))
     }
 
     /// Returns the offsets that are safe to commit.

@@ -160,7 +160,7 @@ impl Source {
                 }
             };
             self.sent_bytes += bytes;
-            let acked = converted.is_none() && !self.mutants.planted(Mutant::DroppedNeverSettles);
+            let acked = if self.mutants.planted(Mutant::DroppedNeverSettles) { false } else { converted.is_none() };
             self.sent.push_back(InFlight { bytes, acked, alone: false });
             if let Some(offset) = offset {
                 let covers = if self.mutants.planted(Mutant::TieSplit) { first } else { number };
@@ -370,9 +370,12 @@ impl Source {
             self.flush_at = now + self.flush_every;
             if positions.is_empty() {
                 self.has_saved = true;
-                if !self.mutants.planted(Mutant::QueueNeverTold) {
-                    actions.connector.push(ToConnector::Committed { through });
-                }
+                let committed = ToConnector::Committed { through };
+                actions.connector.extend(if self.mutants.planted(Mutant::QueueNeverTold) {
+                    None
+                } else {
+                    Some(committed)
+                });
             } else {
                 self.saving = Some((through, positions.clone()));
                 actions.worker.push(FromTask::Save { attempt: self.attempt, through, positions });

@@ -186,7 +186,10 @@ impl Writer {
     }
 
     pub(in crate::journal) fn is_quiet(&self) -> bool {
-        self.quiet && !self.mutants.planted(Mutant::JournalNeverRests)
+        if self.mutants.planted(Mutant::JournalNeverRests) {
+            return false;
+        }
+        self.quiet
     }
 
     /// The number of old files, oldest first, that should be released to meet the file count and size targets.
@@ -222,11 +225,11 @@ impl Writer {
             let needed: BTreeSet<u64> = self.in_use.keys().copied().filter(|it| self.table.needs(*it)).collect();
             self.release(&needed);
         }
-        if self.free.len() <= SPARES && !self.mutants.planted(Mutant::SparesNotKept) {
+        if self.free.len() <= self.spares_wanted() {
             return;
         }
         let mut kept = self.spares();
-        if kept.len() < SPARES && !self.mutants.planted(Mutant::SparesNotKept) {
+        if kept.len() < self.spares_wanted() {
             // Keep the free files, so that they can become spares.
             return;
         }

@@ -262,7 +262,7 @@ impl Writer {
     }
 
     pub(super) fn is_idle_unsealed(&self) -> bool {
-        let sealed = self.sealed && !self.mutants.planted(Mutant::SealsAgain);
+        let sealed = if self.mutants.planted(Mutant::SealsAgain) { false } else { self.sealed };
         self.is_open() && self.in_flight.is_none() && self.eager == 0 && !sealed && !self.seal_wanted
     }
 
@@ -463,14 +463,17 @@ impl Writer {
         self.wrote(gather.len());
         let file = self.in_use[&sequence].used.file;
         let tag = self.tag();
-        let behind = u64::from(!self.mutants.planted(Mutant::NextBlockCounts));
+        let behind = if self.mutants.planted(Mutant::NextBlockCounts) { 0 } else { 1 };
         let durable = self.queue.front().map_or(self.last_ticket, |item| Ticket(item.ticket.0 - behind));
         self.in_flight = Some(InFlight { tag, durable, listed: opens.map(|(_, listed)| listed) });
         out.push((tag, DiskCommand::Write { file, at, bytes: gather.finish(), durable: true, cold: false }));
     }
 
     pub(super) fn retry(&mut self) {
-        self.full_retry = !self.mutants.planted(Mutant::FullNeverRetried);
+        self.full_retry = true;
+        if self.mutants.planted(Mutant::FullNeverRetried) {
+            self.full_retry = false;
+        }
         self.dirty = true;
     }
 

@@ -363,7 +363,15 @@ impl Writer {
         let required = self.spare_bytes();
         let max_len = required.saturating_mul(SPARE_OVERSIZE_MAX);
         let spares = self.free.iter().filter(|slot| (required..=max_len).contains(&slot.len)).count();
-        spares < SPARES && !self.mutants.planted(Mutant::SparesNotKept)
+        spares < self.spares_wanted()
+    }
+
+    /// The number of free files to reserve for a start on a full disk.
+    pub(super) fn spares_wanted(&self) -> usize {
+        if self.mutants.planted(Mutant::SparesNotKept) {
+            return 0;
+        }
+        SPARES
     }
 
     /// Starts preparing a spare. Returns false if the disk is full and no retry is due.

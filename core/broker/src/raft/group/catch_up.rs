@@ -43,7 +43,10 @@ impl RaftGroup {
             self.catch_up.goal = Some((term, if ready_early { Index(0) } else { commit }));
         }
         let reached = self.catch_up.goal.is_some_and(|(goal_term, goal)| goal_term == term && goal <= self.commit());
-        if reached && !self.setup.mutants.planted(Mutant::LevelLate) {
+        if self.setup.mutants.planted(Mutant::LevelLate) {
+            return;
+        }
+        if reached {
             self.catch_up.reached = term;
         }
     }

@@ -268,9 +268,10 @@ impl GroupCoordinator {
             }
             // The proposal failed but this broker is still the leader, so the next poll retries it.
             _ if shard.is_current(cx.view, partition) => {
-                if !cx.planted(Mutant::LostFlightForgotten) {
-                    shard.batcher.mark_for_retry();
+                if cx.planted(Mutant::LostFlightForgotten) {
+                    return;
                 }
+                shard.batcher.mark_for_retry();
             }
             _ => self.resign(cx, partition),
         }

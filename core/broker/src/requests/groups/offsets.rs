@@ -151,7 +151,10 @@ impl GroupCoordinator {
 
     /// Whether this is an OffsetFetch that must wait for an earlier commit on the same connection.
     pub(super) fn is_behind_commit(&self, cx: &Cx<'_>, conn: ConnId, body: &RequestBody) -> bool {
-        let fetches_offsets = matches!(body, RequestBody::OffsetFetch(_)) && !cx.planted(Mutant::FetchOvertakesCommit);
+        if cx.planted(Mutant::FetchOvertakesCommit) {
+            return false;
+        }
+        let fetches_offsets = matches!(body, RequestBody::OffsetFetch(_));
         fetches_offsets && self.commits.values().any(|commit| commit.caller.conn == conn)
     }
 

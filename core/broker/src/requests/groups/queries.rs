@@ -244,9 +244,12 @@ fn committed_offsets(
     wanted: Option<Vec<RequestedTopic>>,
 ) -> TopicOffsets {
     let image: Option<&Image> = cx.view.image();
-    let hides_deleted = !cx.planted(Mutant::OffsetsOutliveTopic);
-    let valid =
-        |offset: &CommittedOffset| !(hides_deleted && image.is_some_and(|image| image.has_deleted(offset.topic)));
+    let valid = |offset: &CommittedOffset| {
+        if cx.planted(Mutant::OffsetsOutliveTopic) {
+            return true;
+        }
+        !image.is_some_and(|image| image.has_deleted(offset.topic))
+    };
     let Some(wanted) = wanted else {
         let mut found: TopicOffsets = Vec::new();
         for (topic, partition, entry) in groups.offsets(group).filter(|it| valid(&it.2.offset)) {

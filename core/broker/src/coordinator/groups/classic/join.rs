@@ -94,7 +94,10 @@ impl Group {
         let member = &self.members[&id];
         // Test for a subset: a member loaded from the group table has only the selected protocol.
         let same_protocols = member.protocols.iter().all(|known| join.protocols.contains(known));
-        let is_leader = self.leader.as_ref() == Some(&id) && !self.config.mutants.planted(Mutant::LeaderRejoinIgnored);
+        let mut is_leader = self.leader.as_ref() == Some(&id);
+        if self.config.mutants.planted(Mutant::LeaderRejoinIgnored) {
+            is_leader = false;
+        }
         let assignment = member.assignment.clone();
         self.update(now, &id, join, assignment, true);
         let keeps_generation = match self.phase {
@@ -233,10 +236,13 @@ impl Group {
             return;
         }
         // Keep absent static members: they may return before their session expires.
-        let keeps_static = !self.config.mutants.planted(Mutant::StaticRemovedAtDeadline);
+
         self.members.retain(|id, member| {
             let is_static = member.instance.is_some();
-            let kept = member.join_ticket.is_some() || (keeps_static && is_static);
+            let mut kept = member.join_ticket.is_some() || is_static;
+            if self.config.mutants.planted(Mutant::StaticRemovedAtDeadline) {
+                kept = member.join_ticket.is_some();
+            }
             if !kept {
                 out.removed.push((id.clone(), is_static, Missed::Join));
             }

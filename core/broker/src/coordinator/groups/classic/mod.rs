@@ -432,11 +432,8 @@ impl Group {
                 let left = left.collect();
                 out.replies.push((ticket, Reply::Left(left)));
             }
-            Event::Committed { member } => {
-                if !self.config.mutants.planted(Mutant::SessionNotRearmedByCommit) {
-                    self.renew_session(now, &member);
-                }
-            }
+            Event::Committed { .. } if self.config.mutants.planted(Mutant::SessionNotRearmedByCommit) => {}
+            Event::Committed { member } => self.renew_session(now, &member),
             Event::Closed(ticket) => self.closed(now, ticket, out),
         }
     }
@@ -485,7 +482,10 @@ impl Group {
     }
 
     fn awaits_syncs(&self) -> bool {
-        !self.config.mutants.planted(Mutant::NoSyncDeadline) && self.members.values().any(|member| !member.synced)
+        if self.config.mutants.planted(Mutant::NoSyncDeadline) {
+            return false;
+        }
+        self.members.values().any(|member| !member.synced)
     }
 
     fn change(&mut self, pending_change: PendingChange, wall: Timestamp, out: &mut Output) {
@@ -599,10 +599,11 @@ impl Group {
     /// Removes a member, if it exists, and starts a rebalance.
     fn remove(&mut self, now: Instant, id: &str, out: &mut Output) {
         let Some(member) = self.members.remove(id) else { return };
-        let parked = member.join_ticket.into_iter().chain(member.sync_ticket);
-        if !self.config.mutants.planted(Mutant::TicketDropped) {
-            parked.for_each(|ticket| out.reject(ticket, ErrorCode::UnknownMemberId));
+        if self.config.mutants.planted(Mutant::TicketDropped) {
+            return self.prepare_rebalance(now, out);
         }
+        let parked = member.join_ticket.into_iter().chain(member.sync_ticket);
+        parked.for_each(|ticket| out.reject(ticket, ErrorCode::UnknownMemberId));
         self.prepare_rebalance(now, out);
     }
 
@@ -615,8 +616,11 @@ impl Group {
             member.sync_ticket = None;
         }
         member.expires = now + member.session_timeout;
+        if self.config.mutants.planted(Mutant::GhostJoins) {
+            return;
+        }
         // A dynamic member that never received its id cannot rejoin with it.
-        if !member.knows_id && member.instance.is_none() && !self.config.mutants.planted(Mutant::GhostJoins) {
+        if !member.knows_id && member.instance.is_none() {
             let id = id.clone();
             self.remove(now, &id, out);
         }
