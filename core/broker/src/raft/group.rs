@@ -97,6 +97,25 @@ const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The maximum size of the committed entries in one `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
+fn raft_config(setup: &Setup, applied: Index) -> raft::Config {
+    raft::Config {
+        id: setup.replica.0,
+        election_tick: setup.election_ticks_min as usize,
+        heartbeat_tick: setup.heartbeat_ticks as usize,
+        min_election_tick: setup.election_ticks_min as usize,
+        max_election_tick: setup.election_ticks_max as usize,
+        applied: applied.0,
+        // raft-rs rejects a message size limit above the uncommitted size limit.
+        max_size_per_msg: setup.append_bytes.min(UNCOMMITTED_BYTES_MAX),
+        max_inflight_msgs: MESSAGES_INFLIGHT_MAX,
+        max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
+        max_committed_size_per_ready: COMMITTED_BYTES_MAX,
+        check_quorum: true,
+        pre_vote: true,
+        ..raft::Config::default()
+    }
+}
+
 impl RaftGroup {
     /// Creates a replica from its recovered state. The state machine must already have applied the entries up to
     /// `recovered.applied`.
@@ -126,22 +145,7 @@ impl RaftGroup {
         if recovered.base.0 > Index(0) {
             window.set_checkpoint(recovered.base.0, recovered.base.1, conf.to_raft());
         }
-        let config = raft::Config {
-            id: setup.replica.0,
-            election_tick: setup.election_ticks_min as usize,
-            heartbeat_tick: setup.heartbeat_ticks as usize,
-            min_election_tick: setup.election_ticks_min as usize,
-            max_election_tick: setup.election_ticks_max as usize,
-            applied: recovered.applied.0,
-            // raft-rs rejects a message size limit above the uncommitted size limit.
-            max_size_per_msg: setup.append_bytes.min(UNCOMMITTED_BYTES_MAX),
-            max_inflight_msgs: MESSAGES_INFLIGHT_MAX,
-            max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
-            max_committed_size_per_ready: COMMITTED_BYTES_MAX,
-            check_quorum: true,
-            pre_vote: true,
-            ..raft::Config::default()
-        };
+        let config = raft_config(&setup, recovered.applied);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&config, window, &logger).expect("the raft-rs configuration is valid");
         let mut group = Self {
