@@ -173,7 +173,7 @@ fn a_newcomer_listens_and_a_replaced_disk_stays_out() {
     assert_rejected(admit(&mut cluster, 3, EMPTY), ErrorCode::DuplicateVoter, "was a disk copied?");
     assert_eq!(admit(&mut cluster, 3, DirectoryId([77; 16])), Ok(false));
     assert_rejected(admit(&mut cluster, 3, DirectoryId([3; 16])), ErrorCode::DuplicateVoter, "replaced before");
-    assert_rejected(admit(&mut cluster, 2, DirectoryId::ZERO), ErrorCode::InvalidRequest, "formatted");
+    assert_rejected(admit(&mut cluster, 2, DirectoryId::ZERO), ErrorCode::InvalidRequest, "must not be zero");
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn no_client_changes_or_deletes_a_topic_of_the_brokers() {
     let changes = [("retention.ms".into(), Change::Set("1".into()))].into();
     let alter = AlterConfigs { origin: cluster.origin(), topic: OFFSETS.into(), changes, replaces: false };
     let widen = CreatePartitions { origin: cluster.origin(), topic: OFFSETS.into(), count: 2, assignment: vec![] };
-    let (says, topic) = ("belongs to the brokers", ErrorCode::InvalidTopicException);
+    let (says, topic) = ("internal topic", ErrorCode::InvalidTopicException);
     assert_rejected(cluster.apply(Command::AlterConfigs(alter)), ErrorCode::InvalidRequest, says);
     assert_rejected(cluster.apply(Command::CreatePartitions(widen)), topic, says);
     assert_rejected(cluster.delete(name(OFFSETS)), topic, says);
@@ -265,7 +265,7 @@ fn the_level_never_falls_and_to_ask_for_it_again_changes_no_topic() {
         let raise = RaiseLevel { origin: cluster.origin(), level };
         cluster.apply(Command::RaiseLevel(raise))
     };
-    assert_rejected(raise(FeatureLevel(3)), ErrorCode::InvalidUpdateVersion, "nothing lowers");
+    assert_rejected(raise(FeatureLevel(3)), ErrorCode::InvalidUpdateVersion, "cannot be lowered");
     assert!(raise(FeatureLevel::NEWEST).is_ok());
     assert_eq!(cluster.image.topics(), &before);
 }

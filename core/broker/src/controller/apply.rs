@@ -128,10 +128,10 @@ impl Image {
             return invalid("A broker needs a host and a port that clients can reach.");
         }
         if rack.as_ref().is_some_and(|rack| rack.is_empty() || rack.len() > BROKER_NAME_BYTES_MAX) {
-            return invalid("The name of a rack is neither empty nor very long.");
+            return invalid("The rack name must be 1 to 255 bytes long.");
         }
         if directory == DirectoryId::ZERO {
-            return invalid("A broker runs on a formatted directory.");
+            return invalid("The directory id must not be zero.");
         }
         let duplicate = |message: String| Err(Rejection::new(ErrorCode::DuplicateBrokerRegistration, message));
         if let Some((other, _)) = self.brokers.iter().find(|(id, info)| **id != node && info.directory == directory) {
@@ -198,7 +198,7 @@ impl Image {
         new?;
         let reject = |message: String| Err(Rejection::new(ErrorCode::DuplicateVoter, message));
         if directory == DirectoryId::ZERO {
-            return Err(Rejection::new(ErrorCode::InvalidRequest, "A broker runs on a formatted directory."));
+            return Err(Rejection::new(ErrorCode::InvalidRequest, "The directory id must not be zero."));
         }
         let holder = self.brokers.iter().find(|(id, broker)| **id != node && broker.directory == directory);
         let member = self.controllers.iter().find(|(id, member)| **id != node && member.directory == directory);
@@ -276,7 +276,7 @@ impl Image {
     fn raise_level(&mut self, raise: &RaiseLevel) -> Result<Applied, Rejection> {
         self.admit(raise.origin)?;
         if raise.level < self.level {
-            let message = format!("The cluster is at level {}, and nothing lowers that.", self.level);
+            let message = format!("The cluster is at feature level {}, which cannot be lowered.", self.level);
             return Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         }
         if self.level < FeatureLevel::RETENTION && raise.level >= FeatureLevel::RETENTION {
@@ -301,7 +301,7 @@ impl Image {
     pub(super) fn altered_configs(&self, alter: &AlterConfigs) -> Result<(TopicId, Overrides), Rejection> {
         let topic = self.topic_named(&alter.topic).ok_or_else(unknown_topic_name)?;
         if topic.kind != TopicKind::Records {
-            let message = format!("The topic '{}' belongs to the brokers, which set it up themselves.", topic.name);
+            let message = format!("Cannot alter the configs of internal topic '{}'.", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
         let empty = Overrides::new();
@@ -330,7 +330,7 @@ impl Image {
     pub(super) fn added_partitions(&self, create: &CreatePartitions) -> Result<(TopicId, Layout), Rejection> {
         let topic = self.topic_named(&create.topic).ok_or_else(unknown_topic_name)?;
         if topic.kind != TopicKind::Records {
-            let message = "The topic belongs to the brokers, and what its partitions hold would not be found any more.";
+            let message = "Cannot add partitions to an internal topic: consumer groups would map to other partitions.";
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         let (name, current, count) = (&topic.name, topic.partition_count(), create.count);
@@ -566,7 +566,7 @@ impl Image {
             });
         };
         if topic.kind != TopicKind::Records {
-            let message = "The topic belongs to the brokers, which forget consumer groups one by one.";
+            let message = "Cannot delete an internal topic. Delete the consumer groups instead.";
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         let topic = self.remove_topic(topic.id);
