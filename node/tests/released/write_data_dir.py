@@ -74,7 +74,8 @@ class Writer:
         self.address = free_address()
         self.processes: list[subprocess.Popen[bytes]] = []
         # The first release has no consumer groups, compaction, topic changes or Connect.
-        self.full_featured = subprocess.run([binary, "group", "--help"], capture_output=True).returncode == 0
+        group_help = subprocess.run([binary, "group", "--help"], check=False, capture_output=True)
+        self.full_featured = group_help.returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
