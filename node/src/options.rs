@@ -36,7 +36,7 @@ pub struct Options {
     pub cluster: Option<Cluster>,
     /// The inter-broker listen address, as `HOST:PORT`. Defaults to this broker's address in `cluster`.
     pub peer_listen: Option<String>,
-    /// The broker's rack, used for replica placement (Kafka: `broker.rack`).
+    /// The rack that the broker reports to clients (Kafka: `broker.rack`). Replica placement ignores it.
     pub rack: Option<String>,
     /// The default partition count and replication factor of new topics.
     pub defaults: Defaults,

@@ -221,7 +221,7 @@ fn differing_lists_are_named_once_and_waited_over() {
     assert_eq!(NODES.map(|node| membership(&house, node)), [Membership::Forming; 3]);
     for (node, other) in [(ONE, TWO), (TWO, ONE)] {
         let of_node = house.notes.iter().filter(|(whose, _)| *whose == node).map(|(_, note)| note);
-        let about: Vec<_> = of_node.filter(|note| note.contains(&format!("broker {other} was"))).collect();
+        let about: Vec<_> = of_node.filter(|note| note.contains(&format!("broker {other} is configured"))).collect();
         assert_eq!(about.len(), 1, "{:?}", house.notes);
         assert!(about[0].contains("brokers 1, 2, 3") && about[0].contains("brokers 1, 2, 4"), "{about:?}");
         assert!(waiting_for(&house, node).contains("the same list"), "{}", waiting_for(&house, node));

@@ -31,7 +31,7 @@ pub enum ClusterCommand {
     },
     /// Admit a broker that started with an empty data directory
     ///
-    /// Use this for a new broker, or after replacing a broker's disk. The broker gets new replica IDs and copies its
+    /// Use this after replacing a broker's disk. The broker gets new replica IDs and copies its
     /// partitions from the other brokers.
     Admit {
         /// Node ID of the broker, as shown by `tidelog cluster status`

@@ -220,8 +220,8 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     for row in &rows {
         let PartitionLag { topic, partition, position, end } = row;
         let (position, end, lag) = (number(*position), number(*end), number(lag(row)));
-        let assignee = assignee(row).map_or_else(|| "nobody".to_owned(), member_label);
-        writeln!(out, "{topic} {partition}  position {position}  end {end}  lag {lag}  read by {assignee}")?;
+        let assignee = assignee(row).map_or_else(|| "-".to_owned(), member_label);
+        writeln!(out, "{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}")?;
     }
     for idle in members.iter().filter(|member| member.partitions.is_empty()) {
         writeln!(out, "no partitions assigned to {}", member_label(idle))?;

@@ -56,7 +56,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "broker.rack",
         default: Described("none"),
-        doc: "The rack of this broker, used for replica placement. Same as `--rack`.",
+        doc: "The rack that this broker reports to clients. Replica placement ignores it. Same as `--rack`.",
         parser: Parser::Custom(apply_rack),
     },
     Setting {

@@ -158,8 +158,8 @@ pub(crate) struct Fuzz {
     /// Count a seed as failed if it runs for longer than this.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub(crate) hang: Duration,
-    /// Fail if a situation or fault in this file never occurs. The file lists one name per line, like
-    /// sim/required-situations.txt. It can also be an earlier report, whose common situations must then occur.
+    /// Fail unless every situation and fault in this file occurs. Pass a list with one name per line, such as
+    /// sim/required-situations.txt, or an earlier report to require the situations that were frequent in it.
     #[arg(long, value_name = "FILE")]
     pub(crate) expect: Option<PathBuf>,
     #[command(flatten)]
@@ -177,8 +177,8 @@ pub(crate) struct Merge {
     /// Write the merged report to this file and print a summary [default: print the report].
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Fail if a situation or fault in this file never occurs. The file lists one name per line, like
-    /// sim/required-situations.txt. It can also be an earlier report, whose common situations must then occur.
+    /// Fail unless every situation and fault in this file occurs. Pass a list with one name per line, such as
+    /// sim/required-situations.txt, or an earlier report to require the situations that were frequent in it.
     #[arg(long, value_name = "FILE", requires = "output")]
     pub(crate) expect: Option<PathBuf>,
 }
@@ -269,8 +269,8 @@ pub(crate) struct MutantsArgs {
     /// Run each bug only at its seed in sim/planted.tsv, and each control (a harmless change) for 15 seeds.
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
     pub(crate) committed: bool,
-    /// Check an ablation table such as sim/ablation.tsv: each bug must be caught, but missed in `--budget` seeds when
-    /// its oracle or fault is disabled.
+    /// Verify a table such as sim/ablation.tsv. Each bug in it must be caught normally, and must survive `--budget`
+    /// seeds when the listed oracle or fault is disabled.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["names", "starts", "write", "committed", "list", "json", "shrink"])]
     pub(crate) ablate: Option<PathBuf>,
     /// List the planted bugs without running them.
@@ -285,8 +285,8 @@ pub(crate) struct MutantsArgs {
     /// Record in this table, such as sim/planted.tsv, the seed and oracle that caught each bug in its first search.
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
-    /// Update the `--write` table quickly: keep each recorded seed that still catches its bug, and search once for the
-    /// other bugs. Skip the controls, and bugs in sim/rare.tsv that have no recorded seed and are not named.
+    /// Keep the seeds in the `--write` table that still catch their bugs, and search once for the other bugs. Harmless
+    /// changes are skipped. A bug in sim/rare.tsv is skipped unless you name it or it already has a seed.
     #[arg(long, requires = "write", conflicts_with_all = ["starts", "json"])]
     pub(crate) refresh: bool,
 }

@@ -56,7 +56,7 @@ const PRODUCE_DELAY: u64 = SECOND / 2;
 const SHUTDOWN_TIMEOUT: u64 = SECOND;
 /// Time within which background work finishes after the last client disconnects, in microseconds.
 const IDLE_DELAY: u64 = 4 * SECOND;
-/// The most journal writes that an idle broker may issue during a silence.
+/// The most journal writes that an idle broker may issue during a period without clients.
 const SILENT_WRITES_MAX: u64 = 4;
 /// The most steps that an idle broker may take per tick, for each Raft group and each broker.
 const STEPS_PER_TICK_MAX: u64 = 8;
@@ -109,7 +109,7 @@ struct Failover {
     served_at: Option<u64>,
 }
 
-/// A broker's counters and leaders at one moment of a silence.
+/// A broker's counters and leaders at one moment of a period without clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct IdleSnapshot {
     steps: u64,
@@ -240,7 +240,7 @@ impl World {
         if listens && now >= since + PRODUCE_DELAY {
             let waiting = |(_, status): &(u32, Option<Status>)| status.as_ref().map_or(0, |it| it.waiting_requests);
             if self.statuses().iter().map(waiting).sum::<u64>() == 0 {
-                // No Fetch is waiting for a moment between two polls.
+                // Between two polls, there is briefly no pending Fetch.
                 if now < since + 2 * PRODUCE_DELAY {
                     self.liveness.step = Step::Listening { listener, moves };
                     return true;

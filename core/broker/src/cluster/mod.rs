@@ -135,8 +135,8 @@ impl Cluster {
         image: Option<&Image>,
     ) -> Result<bool, String> {
         let addressed = from != node && envelope.from == from && envelope.to == node;
-        // Reject a broker that does not support the current feature level. It would misread our messages, and its own
-        // disk would then stop it.
+        // Reject a broker that does not support the current feature level. It would misread our messages, store them,
+        // and later halt on that data.
         let mut accepted = addressed && envelope.newest >= self.level();
         if accepted && envelope.cluster == ClusterId::ZERO {
             if let (Some(formation), Some(message)) = (&mut self.formation, envelope.formation.take()) {
@@ -150,7 +150,7 @@ impl Cluster {
                 let member = admitted || bootstrap.voters().any(|voter| voter == from);
                 accepted &= envelope.cluster == bootstrap.cluster && member;
             }
-            // Not a stray: other brokers may receive the bootstrap record before this one does.
+            // Do not warn: the sender may have received the bootstrap record before this broker.
             None if accepted => return Ok(false),
             None => {}
         }
@@ -170,8 +170,7 @@ impl Cluster {
         self.formation.as_ref().map_or(FeatureLevel::FIRST, Formation::level)
     }
 
-    /// Returns the newest feature level that another broker supports, if it has sent an envelope and was not lost
-    /// since.
+    /// Returns the highest feature level that a peer supports, or `None` if it is unknown or the peer is down.
     pub(crate) fn newest_of(&self, node: NodeId) -> Option<FeatureLevel> {
         self.newest.get(&node).copied()
     }

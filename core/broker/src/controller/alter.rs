@@ -138,7 +138,9 @@ fn step(
         image.altered_configs(&alter)?;
         return Err(Rejection::new(
             ErrorCode::PolicyViolation,
-            "The config changes exceed the limit of {COMMAND_BYTES_MAX} bytes. Send fewer changes per request.",
+            format!(
+                "The config changes exceed the limit of {COMMAND_BYTES_MAX} bytes. Send fewer changes per request."
+            ),
         ));
     }
     Ok(Step::Propose(command))
@@ -207,8 +209,10 @@ pub fn partition_steps(
                 (false, true) => Ok(Step::Answer(Ok(()))),
                 (false, false) => Err(Rejection::new(
                     ErrorCode::PolicyViolation,
-                    "The manual partition assignment exceeds the limit of {COMMAND_BYTES_MAX} bytes. Add fewer \
-                     partitions per request.",
+                    format!(
+                        "The manual partition assignment exceeds the limit of {COMMAND_BYTES_MAX} bytes. Add fewer \
+                     partitions per request."
+                    ),
                 )),
             };
         }

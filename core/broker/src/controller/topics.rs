@@ -124,7 +124,7 @@ fn create_step(
         image.validate_create(&create)?;
         return Err(Rejection::new(
             ErrorCode::PolicyViolation,
-            "The topic's replica assignment and configs exceed the limit of {COMMAND_BYTES_MAX} bytes.",
+            format!("The topic's replica assignment and configs exceed the limit of {COMMAND_BYTES_MAX} bytes."),
         ));
     }
     Ok(CreateStep::Propose(create))

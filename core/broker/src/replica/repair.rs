@@ -240,7 +240,8 @@ impl Replicas {
         if replica.raft.leading() {
             if replica.repair.transfer_retry_ticks > 0 {
                 replica.repair.transfer_retry_ticks -= 1;
-            } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.is_transferring_leadership() {
+            } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.is_transferring_leadership()
+            {
                 let excluded = replica.damaged_members(now, damage_ttl);
                 replica.raft.transfer_leadership(&excluded);
                 // Back off after starting a transfer, because the target may be damaged without having reported it.

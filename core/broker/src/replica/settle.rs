@@ -118,7 +118,8 @@ impl Replicas {
 
     /// Starts a leadership transfer to `member`. Returns `false` if the transfer cannot start.
     pub(crate) fn transfer_leadership_to(&mut self, group: RaftGroupId, member: ReplicaId) -> bool {
-        let transferring = self.running.get_mut(&group).is_some_and(|replica| replica.raft.transfer_leadership_to(member));
+        let transferring =
+            self.running.get_mut(&group).is_some_and(|replica| replica.raft.transfer_leadership_to(member));
         if transferring {
             self.dirty.insert(group);
         }
