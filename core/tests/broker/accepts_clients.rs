@@ -8,18 +8,18 @@ use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_request, decod
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::{House, joined};
+use crate::support::test_cluster::{TestCluster, joined};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 
-fn answers(house: &House, node: NodeId) -> bool {
+fn answers(house: &TestCluster, node: NodeId) -> bool {
     house.homes[&node].broker.accepts_clients()
 }
 
 /// The brokers that a broker tells of, to a client that connects now.
-fn told(house: &mut House, node: NodeId) -> Vec<i32> {
+fn told(house: &mut TestCluster, node: NodeId) -> Vec<i32> {
     let conn = house.open(node, 77);
     assert!(matches!(house.ask(node, conn, 3, ApiVersionsRequest::default()), ResponseBody::ApiVersions(_)));
     let ResponseBody::Metadata(answer) = house.ask(node, conn, 9, MetadataRequest::default()) else {
@@ -31,7 +31,7 @@ fn told(house: &mut House, node: NodeId) -> Vec<i32> {
 /// The first step after which it may be asked is early enough, and it is asked for good.
 #[test]
 fn a_broker_answers_from_when_it_says_so_on() {
-    let mut house = House::empty(1);
+    let mut house = TestCluster::empty(1);
     house.start(ONE, MemoryDisk::default(), 1);
     let mut steps = 0;
     while !answers(&house, ONE) {
@@ -54,7 +54,7 @@ fn a_broker_answers_from_when_it_says_so_on() {
 /// A broker that waits for the others to form a cluster has nothing to tell.
 #[test]
 fn one_of_three_does_not_answer_before_the_cluster_is_formed() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
     for _ in 0..100 {
@@ -74,7 +74,7 @@ fn one_of_three_does_not_answer_before_the_cluster_is_formed() {
 /// Operators ask the last running broker what has become of the cluster, also after a restart of it.
 #[test]
 fn who_is_left_of_a_cluster_answers_without_a_leader() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     house.stop(TWO);
     house.stop(THREE);
@@ -90,7 +90,7 @@ fn who_is_left_of_a_cluster_answers_without_a_leader() {
 /// Nothing is known on an empty disk, so clients are better served elsewhere until it is admitted.
 #[test]
 fn who_observes_does_not_answer() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     house.stop(THREE);
     house.directories.insert(THREE, DirectoryId([103; 16]));
@@ -107,7 +107,7 @@ fn who_observes_does_not_answer() {
 /// So a client that is newer than the broker learns which version to ask in (KIP-511).
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     // Key 18, version 99, correlation id 5, no client id, no tagged fields.

@@ -10,16 +10,16 @@ use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 
-fn house() -> (House, ConnId) {
+fn house() -> (TestCluster, ConnId) {
     with(Settings::simulation())
 }
 
-fn with(settings: Settings) -> (House, ConnId) {
-    let mut house = House::empty(1);
+fn with(settings: Settings) -> (TestCluster, ConnId) {
+    let mut house = TestCluster::empty(1);
     house.settings = settings;
     house.strict = true;
     house.start(ONE, MemoryDisk::default(), 1);
@@ -31,7 +31,7 @@ fn with(settings: Settings) -> (House, ConnId) {
     (house, conn)
 }
 
-fn produce(house: &mut House, conn: ConnId, bytes: usize) {
+fn produce(house: &mut TestCluster, conn: ConnId, bytes: usize) {
     let mut builder = Builder::new();
     builder.push(Timestamp(1), None, Some(&vec![7; bytes]), &[]);
     let records = Some(Records(vec![builder.build()]));
@@ -49,7 +49,7 @@ fn produce(house: &mut House, conn: ConnId, bytes: usize) {
 }
 
 /// Produces, a moment apart, until the connection is muted. Gives how many it took.
-fn produce_until_muted(house: &mut House, conn: ConnId, bytes: usize) -> usize {
+fn produce_until_muted(house: &mut TestCluster, conn: ConnId, bytes: usize) -> usize {
     for sent in 1..=1_000 {
         produce(house, conn, bytes);
         if house.muted.contains(&(ONE, conn)) {
@@ -61,7 +61,7 @@ fn produce_until_muted(house: &mut House, conn: ConnId, bytes: usize) -> usize {
 }
 
 /// Every produce was answered, and none with an error.
-fn all_produced(house: &House, sent: usize) {
+fn all_produced(house: &TestCluster, sent: usize) {
     let errors: Vec<i16> = house
         .answers
         .iter()
@@ -83,7 +83,7 @@ fn while_segments_are_not_written() {
     house.pass(Duration::from_secs(10));
     assert!(house.muted.contains(&(ONE, conn)), "nothing was written");
     assert!(!house.muted.contains(&(ONE, reader)), "who does not produce is heard");
-    house.hurry();
+    house.release_disk_commands();
     house.pass(Duration::from_millis(100));
     assert!(house.muted.is_empty(), "all is written");
     produce(&mut house, conn, 1_000);
@@ -97,7 +97,7 @@ fn while_checkpoints_keep_journal_files() {
     house.slow = |command| matches!(command, DiskCommand::Sync { .. });
     let sent = produce_until_muted(&mut house, conn, 20_000);
     assert!(sent > 20, "eight files of up to 128 KiB may be in use, and {sent} times 20 KB were sent");
-    house.hurry();
+    house.release_disk_commands();
     house.pass(Duration::from_secs(1));
     assert!(house.muted.is_empty(), "the checkpoint released the files");
     produce(&mut house, conn, 1_000);
@@ -111,7 +111,7 @@ fn a_limit_of_nothing_is_a_limit() {
     house.slow = |command| matches!(command, DiskCommand::Sync { .. });
     let sent = produce_until_muted(&mut house, conn, 20_000);
     house.pass(Duration::from_secs(1));
-    house.hurry();
+    house.release_disk_commands();
     house.pass(Duration::from_secs(1));
     assert!(house.muted.is_empty(), "the checkpoint is done");
     all_produced(&house, sent);

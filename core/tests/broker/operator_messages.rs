@@ -12,23 +12,23 @@ use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::{House, Seen};
 use crate::support::peers::{others, said, serves, strict, topic};
 use crate::support::requests::batch;
+use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-fn waits(house: &House, node: NodeId) -> String {
+fn waits(house: &TestCluster, node: NodeId) -> String {
     house.homes[&node].broker.status().waiting_for
 }
 
-fn disk(house: &mut House, node: NodeId) -> &mut MemoryDisk {
+fn disk(house: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
     &mut house.homes.get_mut(&node).expect("it lives").disk
 }
 
 /// Writes a record of so many bytes to `t`.
-fn write(house: &mut House, bytes: usize) -> ErrorCode {
+fn write(house: &mut TestCluster, bytes: usize) -> ErrorCode {
     let leader = house.leader();
     let conn = house.open(leader, 100 + house.homes[&leader].next_request);
     let answer = house.produce(leader, conn, "t", batch(None, &[&"x".repeat(bytes)], 1));
@@ -37,7 +37,7 @@ fn write(house: &mut House, bytes: usize) -> ErrorCode {
 
 #[test]
 fn a_broker_that_forms_a_cluster_says_whom_it_waits_for_and_lets_no_client_in_before_it_is_named() {
-    let mut house = House::empty(2);
+    let mut house = TestCluster::empty(2);
     house.start(ONE, MemoryDisk::default(), 1);
     assert_eq!(waits(&house, ONE), "recovery from the disk");
     house.settle();
@@ -146,7 +146,7 @@ fn a_journal_that_has_as_many_files_as_it_may_refuses_records() {
     house.slow = |command| matches!(command, DiskCommand::Sync { .. });
     let refused = (0..30).map(|_| write(&mut house, 20_000)).find(|error| *error != ErrorCode::None);
     assert_eq!((refused, house.no_room.len()), (Some(ErrorCode::KafkaStorageError), 0));
-    house.hurry();
+    house.release_disk_commands();
     house.pass(SECOND);
     assert_eq!(write(&mut house, 20_000), ErrorCode::None);
 }
@@ -155,7 +155,7 @@ fn a_journal_that_has_as_many_files_as_it_may_refuses_records() {
 fn a_start_that_lacks_room_says_how_much_and_tries_again_with_each_tick() {
     let mut waited = 0;
     for grants in 0..6 {
-        let mut house = House::empty(1);
+        let mut house = TestCluster::empty(1);
         house.start(ONE, MemoryDisk { grants: Some(grants), ..MemoryDisk::default() }, 1);
         house.watch = Some(|_, _, seen| match seen {
             Seen::Input(Input::DiskDone { result: Err(DiskError::Full), .. }) => Some(String::new()),
@@ -192,11 +192,11 @@ fn a_leap_of_the_wall_clock_is_told_and_no_record_bears_its_time() {
 
 /// Keeps the next command of this kind waiting, while `cause` brings it about, and ends it with an error.
 fn fail(
-    house: &mut House,
+    house: &mut TestCluster,
     node: NodeId,
     slow: fn(&DiskCommand) -> bool,
     error: DiskError,
-    cause: impl FnOnce(&mut House),
+    cause: impl FnOnce(&mut TestCluster),
 ) {
     (house.slow, house.slow_on) = (slow, Some(node));
     house.watch = Some(|house, node, seen| match seen {
@@ -243,7 +243,7 @@ fn a_write_that_fails_ends_the_broker_whatever_it_was_for() {
                 assert_eq!(write(house, 20_000), ErrorCode::None);
             }
             if let Some(home) = away {
-                house.bring_back(node, home);
+                house.start_again(node, home);
                 house.pass(SECOND);
             }
         });
@@ -261,7 +261,7 @@ fn no_cluster_is_formed_on_a_disk_of_which_only_segments_are_left() {
     let mut home = house.stop(ONE);
     home.disk.files.retain(|file, _| file.kind() == FileKind::Segment);
     let before = home.disk.files.clone();
-    house.bring_back(ONE, home);
+    house.start_again(ONE, home);
     assert!(house.homes[&ONE].halted.is_some());
     assert_eq!(disk(&mut house, ONE).files, before);
 }
@@ -281,7 +281,7 @@ fn a_broker_still_recovers_until_its_journal_is_noted_beside_the_charter() {
     house.settle();
     house.pass(SECOND);
     assert_eq!(waits(&house, ONE), "recovery from the disk");
-    house.hurry();
+    house.release_disk_commands();
     house.ready();
 }
 
@@ -293,7 +293,7 @@ fn a_broker_whose_image_is_lost_waits_for_the_controller_and_hears_the_brokers_o
     let mut home = house.stop(node);
     home.disk.files.retain(|file, _| file.kind() != FileKind::State);
     house.cut_off.insert(node);
-    house.bring_back(node, home);
+    house.start_again(node, home);
     let status = house.homes[&node].broker.status();
     assert_eq!((status.waiting_for.as_str(), status.topics), ("the controller", 0));
     house.cut_off.clear();

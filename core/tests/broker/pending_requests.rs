@@ -8,9 +8,9 @@ use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::{House, Seen};
 use crate::support::peers::{others, serves, strict, topic};
 use crate::support::requests::{batch, fetch, produce};
+use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 
@@ -26,7 +26,7 @@ fn delete(name: &str) -> RequestBody {
 }
 
 /// Sends a request on a connection of its own, and lets no time pass.
-fn send(house: &mut House, node: NodeId, body: &RequestBody) -> ConnId {
+fn send(house: &mut TestCluster, node: NodeId, body: &RequestBody) -> ConnId {
     let conn = house.open(node, 100 + house.homes[&node].next_request);
     let version = match body {
         RequestBody::Fetch(_) | RequestBody::Produce(_) => 11,
@@ -38,7 +38,7 @@ fn send(house: &mut House, node: NodeId, body: &RequestBody) -> ConnId {
 }
 
 /// What came of it so far.
-fn outcome(house: &House, conn: ConnId) -> Option<ErrorCode> {
+fn outcome(house: &TestCluster, conn: ConnId) -> Option<ErrorCode> {
     let (.., response) = house.answers.iter().find(|(_, to, _)| *to == conn)?;
     ErrorCode::from_code(match &response.body {
         ResponseBody::Produce(it) => it.responses[0].partition_responses[0].error_code,
@@ -50,12 +50,12 @@ fn outcome(house: &House, conn: ConnId) -> Option<ErrorCode> {
     })
 }
 
-fn segments(house: &House) -> usize {
+fn segments(house: &TestCluster) -> usize {
     house.homes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Segment).count()
 }
 
 /// Gives each topic a record that is in a file and no longer in memory; then the disk keeps reads waiting.
-fn on_a_slow_disk(nodes: u32, topics: &[&str]) -> House {
+fn on_a_slow_disk(nodes: u32, topics: &[&str]) -> TestCluster {
     let mut house = strict(nodes, |house| house.settings.tail_bytes = 0);
     for name in topics {
         let group = topic(&mut house, name, nodes as i16);
@@ -78,7 +78,7 @@ fn reads_of_a_deleted_topic_end_at_once_and_its_files_go_when_the_disk_is_done_w
     assert_eq!(gone.map(|conn| outcome(&house, conn)), [Some(ErrorCode::UnknownTopicOrPartition); 3]);
     house.pass(Duration::from_millis(100));
     assert_eq!((kept.map(|conn| outcome(&house, conn)), segments(&house)), ([None; 2], 2));
-    house.hurry();
+    house.release_disk_commands();
     assert_eq!((kept.map(|conn| outcome(&house, conn)), segments(&house)), ([Some(ErrorCode::None); 2], 1));
 }
 
@@ -161,7 +161,7 @@ fn a_command_waits_for_the_registration_of_its_broker_and_no_longer() {
 
 #[test]
 fn a_client_that_comes_too_early_is_disconnected() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.start(ONE, MemoryDisk::default(), 1);
     house.watch = Some(|_, _, seen| match seen {
         Seen::Effect(Effect::Close { reason, .. }) => Some(reason.to_string()),
@@ -178,7 +178,7 @@ fn what_is_left_of_a_closed_connection_is_not_carried_out() {
     let mut house = strict(1, |_| {});
     topic(&mut house, "t", 1);
     let conn = send(&mut house, ONE, &fetch("t", 0, 9_000));
-    let open = |house: &House| {
+    let open = |house: &TestCluster| {
         let status = house.homes[&ONE].broker.status();
         (status.connections, status.waiting_requests)
     };

@@ -11,15 +11,15 @@ use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftEntry, RaftMes
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::{self, batch, fetch};
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 
 /// A client may create 10,000 partitions; the broker goes on.
 #[test]
 fn a_topic_of_many_partitions_can_be_served() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("many", 5_100, 1), &[]), 0);
@@ -28,7 +28,7 @@ fn a_topic_of_many_partitions_can_be_served() {
 /// An offset beyond the end is out of range however short the client waits.
 #[test]
 fn an_impatient_fetch_beyond_the_end_is_out_of_range() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
@@ -40,7 +40,7 @@ fn an_impatient_fetch_beyond_the_end_is_out_of_range() {
 /// wants: not for as long as that question may take.
 #[test]
 fn a_fetch_that_was_early_waits_as_long_as_its_client_wants() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -53,9 +53,9 @@ fn a_fetch_that_was_early_waits_as_long_as_its_client_wants() {
     house.loses = |_, _, _| true;
     house.send(leader, reads, 12, &fetch("t", 1, 20_000));
     house.loses = |_, _, _| false;
-    house.hurry();
+    house.release_disk_commands();
     house.pass(Duration::from_millis(200));
-    let answered = |house: &House, conn| house.answers.iter().any(|(_, to, _)| *to == conn);
+    let answered = |house: &TestCluster, conn| house.answers.iter().any(|(_, to, _)| *to == conn);
     assert!(answered(&house, writes) && !answered(&house, reads), "there is nothing to read yet");
     house.pass(house.settings.request_timeout);
     house.pass(Duration::from_secs(1));
@@ -67,7 +67,7 @@ fn a_fetch_that_was_early_waits_as_long_as_its_client_wants() {
 /// A duplicate is answered as the first time, its broker timestamp included.
 #[test]
 fn a_duplicate_has_the_original_log_append_time() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     let configs = [("message.timestamp.type", "LogAppendTime")];
@@ -79,7 +79,7 @@ fn a_duplicate_has_the_original_log_append_time() {
     assert_eq!(first.log_append_time_ms, again.log_append_time_ms);
 }
 
-fn lie(house: &mut House, raft: RaftMessage) {
+fn lie(house: &mut TestCluster, raft: RaftMessage) {
     let envelope = Envelope {
         cluster: house.cluster(ONE),
         from: NodeId(2),
@@ -94,7 +94,7 @@ fn lie(house: &mut House, raft: RaftMessage) {
 /// No byte from outside reaches a panic of the crate: entries far beyond the log, said to follow term 0.
 #[test]
 fn an_append_that_follows_nothing_is_refused() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     lie(
         &mut house,
@@ -113,7 +113,7 @@ fn an_append_that_follows_nothing_is_refused() {
 /// The same without entries: only its commit index is believed.
 #[test]
 fn an_empty_append_that_follows_nothing_commits_nothing() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     lie(
         &mut house,
@@ -131,13 +131,13 @@ fn an_empty_append_that_follows_nothing_commits_nothing() {
 /// Leaders of unknown partitions are forgotten before they fill the memory; those of existing partitions are not.
 #[test]
 fn leaders_of_nothing_are_forgotten() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 2), &[]), 0);
     house.pass(Duration::from_secs(1));
     let cluster = house.cluster(ONE);
-    let routes = |house: &House| format!("{:?}", house.homes[&ONE].broker).matches("Route {").count();
+    let routes = |house: &TestCluster| format!("{:?}", house.homes[&ONE].broker).matches("Route {").count();
     for round in 1..=30 {
         let leading = (0..1_000).map(|group| (RaftGroupId(round << 40 | group), Term(5))).collect();
         let envelope = Envelope { cluster, from: NodeId(2), to: ONE, leading, ..Envelope::default() };
@@ -151,7 +151,7 @@ fn leaders_of_nothing_are_forgotten() {
 /// Two of three brokers go on writing, and do not checkpoint without end, while the third is away.
 #[test]
 fn two_of_three_go_on_writing() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -172,7 +172,7 @@ fn two_of_three_go_on_writing() {
 /// Entries that are rewritten at the end of the journal are written once.
 #[test]
 fn entries_are_rewritten_once() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -193,7 +193,7 @@ fn entries_are_rewritten_once() {
 /// Rejections that come late do not silence a follower for the rest of a term.
 #[test]
 fn late_rejections_do_not_silence_a_follower() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -239,7 +239,7 @@ fn late_rejections_do_not_silence_a_follower() {
 /// A connection that is gone leaves no call behind.
 #[test]
 fn a_closed_connection_leaves_no_call() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
@@ -253,7 +253,7 @@ fn a_closed_connection_leaves_no_call() {
 /// A broker whose disk was wiped (another directory id) does not help to elect a leader that lacks what was acknowledged.
 #[test]
 fn a_wiped_broker_does_not_vote_as_the_old_one() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -284,7 +284,7 @@ fn a_wiped_broker_does_not_vote_as_the_old_one() {
 /// OffsetForLeaderEpoch of no epoch at all knows no end.
 #[test]
 fn no_epoch_has_no_end() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
@@ -305,7 +305,7 @@ fn no_epoch_has_no_end() {
 /// A broker that starts on a full disk has no file for its journal; once there is room it goes on by itself.
 #[test]
 fn a_broker_that_starts_on_a_full_disk_waits_for_space() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.homes.remove(&ONE);
     house.start(ONE, MemoryDisk { full: true, ..MemoryDisk::default() }, 1);
     house.settle();
@@ -348,7 +348,7 @@ fn spoil(envelope: &mut Envelope, groups: fn(RaftGroupId) -> bool, change: fn(&m
 
 /// Why a broker ends whose entries are spoiled like this, now and when it is started again.
 fn ends_with(spoils: fn(&mut Envelope)) -> String {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -359,7 +359,7 @@ fn ends_with(spoils: fn(&mut Envelope)) -> String {
     assert_eq!(house.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
     assert_eq!(house.create(leader, conn, ("u", 1, 2), &[]), 0);
     house.pass(Duration::from_secs(1));
-    let ended = |house: &House| {
+    let ended = |house: &TestCluster| {
         let halts = house.homes.iter().filter_map(|(node, home)| Some((*node, home.halted.clone()?)));
         match halts.collect::<Vec<_>>().as_slice() {
             [(node, Halt::Newer(why))] => (*node, why.clone()),
@@ -378,7 +378,7 @@ fn ends_with(spoils: fn(&mut Envelope)) -> String {
 /// reaches its file within one, and is there after a restart.
 #[test]
 fn a_partition_at_rest_wakes_up_for_a_batch() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let mut conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("others", 400, 1), &[]), 0);

@@ -11,17 +11,23 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, Records, ResponseBody};
 use tidelog_core::time::Duration;
 
-use crate::support::house::{House, Seen};
 use crate::support::requests::batch;
+use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 
-fn produce(house: &mut House, node: NodeId, conn: ConnId, topic: &str, records: Bytes) -> (i16, i64) {
+fn produce(house: &mut TestCluster, node: NodeId, conn: ConnId, topic: &str, records: Bytes) -> (i16, i64) {
     let answer = house.produce(node, conn, topic, records);
     (answer.error_code, answer.base_offset)
 }
 
-fn fetch(house: &mut House, node: NodeId, conn: ConnId, topic: &str, offset: i64) -> (i16, Vec<(i64, String)>, i64) {
+fn fetch(
+    house: &mut TestCluster,
+    node: NodeId,
+    conn: ConnId,
+    topic: &str,
+    offset: i64,
+) -> (i16, Vec<(i64, String)>, i64) {
     let data = house.fetch(node, conn, topic, offset, 100);
     let bytes = data.records.as_ref().map(Records::to_bytes).unwrap_or_default();
     let mut seen = Vec::new();
@@ -34,7 +40,7 @@ fn fetch(house: &mut House, node: NodeId, conn: ConnId, topic: &str, offset: i64
     (data.error_code, seen, data.high_watermark)
 }
 
-fn list(house: &mut House, node: NodeId, conn: ConnId, topic: &str, timestamp: i64) -> (i16, i64, i64) {
+fn list(house: &mut TestCluster, node: NodeId, conn: ConnId, topic: &str, timestamp: i64) -> (i16, i64, i64) {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![ListOffsetsTopic {
@@ -50,7 +56,7 @@ fn list(house: &mut House, node: NodeId, conn: ConnId, topic: &str, timestamp: i
 
 #[test]
 fn one_broker_creates_writes_reads_and_remembers() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("logs", 1, 1), &[]), 0);
@@ -74,7 +80,7 @@ fn one_broker_creates_writes_reads_and_remembers() {
 
 #[test]
 fn a_duplicate_gets_the_original_offset_even_after_a_restart() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     house.create(ONE, conn, ("t", 1, 1), &[]);
@@ -99,7 +105,7 @@ fn a_duplicate_gets_the_original_offset_even_after_a_restart() {
 
 #[test]
 fn three_brokers_replicate_and_outlive_their_leader() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -121,7 +127,7 @@ fn three_brokers_replicate_and_outlive_their_leader() {
 
 #[test]
 fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     house.create(ONE, conn, ("t", 2, 1), &[]);
@@ -147,7 +153,7 @@ fn a_deleted_topic_is_gone_and_another_of_its_name_is_empty() {
 
 #[test]
 fn a_full_house_keeps_going_when_the_journal_wraps() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -171,7 +177,7 @@ fn a_full_house_keeps_going_when_the_journal_wraps() {
 /// Clients read from leaders: what a follower writes need not stay in memory.
 #[test]
 fn followers_write_for_no_reader() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
@@ -198,7 +204,7 @@ fn followers_write_for_no_reader() {
 
 #[test]
 fn a_topic_may_be_named_by_its_id() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("logs", 1, 1), &[]), 0);

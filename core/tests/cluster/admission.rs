@@ -11,13 +11,13 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::peers::{others, strict, topic};
+use crate::support::test_cluster::TestCluster;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const MADE_UP: DirectoryId = DirectoryId([77; 16]);
 
-fn controller(house: &House) -> NodeId {
+fn controller(house: &TestCluster) -> NodeId {
     let leads = |node: &NodeId| {
         house.homes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
     };
@@ -25,7 +25,7 @@ fn controller(house: &House) -> NodeId {
 }
 
 /// Asks a broker to take in another; what it answers, once it does.
-fn admit(house: &mut House, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
+fn admit(house: &mut TestCluster, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
     let request = AddRaftVoterRequest {
         timeout_ms: 5_000,
         voter_id: node.0.cast_signed(),
@@ -40,7 +40,7 @@ fn admit(house: &mut House, at: NodeId, conn: ConnId, node: NodeId, directory: D
 type Seat = (i32, DirectoryId);
 
 /// The voters of the controller's group, and the brokers that ask for a vote, as one broker describes them.
-fn quorum(house: &mut House, at: NodeId, conn: ConnId) -> (Vec<Seat>, Vec<Seat>) {
+fn quorum(house: &mut TestCluster, at: NodeId, conn: ConnId) -> (Vec<Seat>, Vec<Seat>) {
     let partition = partition(house, at, conn);
     let named = |states: &[DescribeQuorumReplica]| {
         states.iter().map(|state| (state.replica_id, DirectoryId(state.replica_directory_id.0))).collect()
@@ -48,7 +48,7 @@ fn quorum(house: &mut House, at: NodeId, conn: ConnId) -> (Vec<Seat>, Vec<Seat>)
     (named(&partition.current_voters), named(&partition.observers))
 }
 
-fn partition(house: &mut House, at: NodeId, conn: ConnId) -> DescribeQuorumPartitionState {
+fn partition(house: &mut TestCluster, at: NodeId, conn: ConnId) -> DescribeQuorumPartitionState {
     let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".into(), partitions }];
     let request = DescribeQuorumRequest { topics };
@@ -57,8 +57,8 @@ fn partition(house: &mut House, at: NodeId, conn: ConnId) -> DescribeQuorumParti
 }
 
 /// Three brokers, of which the third, which does not lead, came back with an empty disk.
-fn with_one_wiped() -> (House, NodeId, DirectoryId) {
-    let mut house = House::new(3);
+fn with_one_wiped() -> (TestCluster, NodeId, DirectoryId) {
+    let mut house = TestCluster::new(3);
     house.ready();
     let controller = controller(&house);
     let wiped = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
@@ -118,7 +118,7 @@ fn a_wiped_broker_that_was_admitted_counts() {
 
 #[test]
 fn who_was_admitted_and_only_listens_does_not_seem_to_ask() {
-    let mut house = House::empty(4);
+    let mut house = TestCluster::empty(4);
     let newcomer = NodeId(4);
     for node in NODES.into_iter().chain([newcomer]) {
         house.lists.insert(node, NODES.to_vec());
@@ -142,7 +142,7 @@ fn who_was_admitted_and_only_listens_does_not_seem_to_ask() {
 }
 
 /// The id of a new producer.
-fn producer_id(house: &mut House, node: NodeId) -> i64 {
+fn producer_id(house: &mut TestCluster, node: NodeId) -> i64 {
     let conn = house.open(node, 500 + house.homes[&node].next_request);
     let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
     let ResponseBody::InitProducerId(response) = house.ask(node, conn, 2, request) else { panic!("another answer") };
@@ -153,7 +153,7 @@ fn producer_id(house: &mut House, node: NodeId) -> i64 {
 /// It hears the whole history, one message at a time, and in it what its predecessor of the same boot number was given.
 #[test]
 fn what_a_predecessor_was_given_is_not_given_again() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.settings.append_bytes = 1;
     house.settings.window_bytes = 64 << 20;
     house.settings.checkpoint_bytes = 128 << 20;
@@ -221,7 +221,7 @@ fn what_a_predecessor_was_given_is_not_given_again() {
 
 #[test]
 fn what_is_asked_about_another_quorum_is_refused() {
-    let (mut house, one) = (House::new(1), NodeId(1));
+    let (mut house, one) = (TestCluster::new(1), NodeId(1));
     house.ready();
     let conn = house.open(one, 1);
     let topic = |name: &str, partitions: &[i32]| DescribeQuorumTopic {
@@ -252,7 +252,7 @@ fn what_is_asked_about_another_quorum_is_refused() {
 /// An operator puts the old disk back before the new one has caught up: its replicas are still members, and hear that they are to go.
 #[test]
 fn a_disk_that_was_replaced_ends_its_broker() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let controller = controller(&house);
     let node = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
@@ -265,7 +265,7 @@ fn a_disk_that_was_replaced_ends_its_broker() {
     let conn = house.open(controller, 1);
     assert_eq!(admit(&mut house, controller, conn, node, MADE_UP), ErrorCode::RequestTimedOut, "it does not vote yet");
     house.directories.remove(&node);
-    house.bring_back(node, old);
+    house.start_again(node, old);
     house.pass(Duration::from_secs(3));
     let halted = &house.homes[&node].halted;
     assert!(

@@ -8,14 +8,14 @@ use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house;
-use crate::support::house::House;
 use crate::support::peers::{others, serves, step, strict, topic};
 use crate::support::requests::{batch, produce};
+use crate::support::test_cluster;
+use crate::support::test_cluster::TestCluster;
 
 /// Brokers that serve as leaders, one entry per group.
-fn leaders(house: &House) -> Vec<NodeId> {
-    let of = |node: &NodeId, home: &house::Home| {
+fn leaders(house: &TestCluster) -> Vec<NodeId> {
+    let of = |node: &NodeId, home: &test_cluster::TestNode| {
         let groups = home.broker.status().groups.into_iter().filter(|group| group.serving && !home.stopped);
         groups.map(|_| *node).collect::<Vec<_>>()
     };
@@ -24,7 +24,7 @@ fn leaders(house: &House) -> Vec<NodeId> {
 
 #[test]
 fn a_stopping_broker_leaves_no_group_without_a_leader() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(NodeId(1), 1);
     assert_eq!(house.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
@@ -43,7 +43,7 @@ fn a_stopping_broker_leaves_no_group_without_a_leader() {
 
 #[test]
 fn a_broker_with_nobody_to_hand_over_to_ends_in_time() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let leader = leaders(&house)[0];
     for node in 1..=3 {
@@ -59,7 +59,7 @@ fn a_broker_with_nobody_to_hand_over_to_ends_in_time() {
 
 #[test]
 fn a_lonely_broker_ends_at_once() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     house.inputs.push_back((NodeId(1), Input::Stop));
     house.settle();
@@ -97,7 +97,7 @@ fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
 fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_not() {
     let mut running = strict(3, |_| {});
     let [follower, _] = others(serves(&running, RaftGroupId::CONTROLLER));
-    let mut forming = House::empty(3);
+    let mut forming = TestCluster::empty(3);
     forming.start(follower, MemoryDisk::default(), 1);
     forming.settle();
     for house in [&mut running, &mut forming] {

@@ -4,15 +4,15 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::time::Duration;
 
-use crate::support::house;
-use crate::support::house::House;
+use crate::support::test_cluster;
+use crate::support::test_cluster::TestCluster;
 
 /// Less than any replica waits for a leader it does not take for lost: eight ticks, and a heartbeat ago.
 const SOON: Duration = Duration::from_millis(90);
 
 /// Three brokers with a topic of six partitions.
-fn three() -> House {
-    let mut house = House::new(3);
+fn three() -> TestCluster {
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(NodeId(1), 1);
     assert_eq!(house.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
@@ -23,8 +23,8 @@ fn three() -> House {
 }
 
 /// The leader that serves each group, and its term.
-fn leaders(house: &House) -> Vec<(RaftGroupId, NodeId, Term)> {
-    let of = |(node, home): (&NodeId, &house::Home)| {
+fn leaders(house: &TestCluster) -> Vec<(RaftGroupId, NodeId, Term)> {
+    let of = |(node, home): (&NodeId, &test_cluster::TestNode)| {
         let serving = home.broker.status().groups.into_iter().filter(|group| group.serving);
         serving.map(|group| (group.group, *node, group.term)).collect::<Vec<_>>()
     };
@@ -34,13 +34,13 @@ fn leaders(house: &House) -> Vec<(RaftGroupId, NodeId, Term)> {
 }
 
 /// A broker that leads more than one group.
-fn busy(house: &House) -> NodeId {
+fn busy(house: &TestCluster) -> NodeId {
     let leaders = leaders(house);
     let count = |node: &NodeId| leaders.iter().filter(|(_, leader, _)| leader == node).count();
     house.homes.keys().copied().max_by_key(count).expect("three")
 }
 
-fn lose(house: &mut House, node: NodeId) {
+fn lose(house: &mut TestCluster, node: NodeId) {
     let others: Vec<NodeId> = house.homes.keys().copied().filter(|other| *other != node).collect();
     house.inputs.extend(others.into_iter().map(|other| (other, Input::Lost { node })));
     house.settle();

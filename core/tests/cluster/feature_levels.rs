@@ -12,14 +12,14 @@ use tidelog_core::level::{FEATURE, FeatureLevel};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::peers::others;
+use crate::support::test_cluster::TestCluster;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// Three brokers that have formed a cluster, each of the version that knows this level.
-fn cluster(newest: [FeatureLevel; 3]) -> House {
-    let mut house = House::empty(3);
+fn cluster(newest: [FeatureLevel; 3]) -> TestCluster {
+    let mut house = TestCluster::empty(3);
     house.newest.extend(NODES.into_iter().zip(newest));
     for node in NODES {
         house.start(node, MemoryDisk::default(), 1);
@@ -30,12 +30,12 @@ fn cluster(newest: [FeatureLevel; 3]) -> House {
 }
 
 /// A new connection to a broker.
-fn connect(house: &mut House, at: NodeId) -> ConnId {
+fn connect(house: &mut TestCluster, at: NodeId) -> ConnId {
     house.pass(Duration::from_millis(1));
     house.open(at, house.now.mono.0)
 }
 
-fn controller(house: &House) -> NodeId {
+fn controller(house: &TestCluster) -> NodeId {
     let leads = |node: &NodeId| {
         house.homes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
     };
@@ -43,12 +43,12 @@ fn controller(house: &House) -> NodeId {
 }
 
 /// Asks the controller to raise the level; the error, and what it says.
-fn upgrade(house: &mut House) -> (ErrorCode, String) {
+fn upgrade(house: &mut TestCluster) -> (ErrorCode, String) {
     raise(house, 1, false)
 }
 
 /// The same to this level, or whether it would.
-fn raise(house: &mut House, max_version_level: i16, validate_only: bool) -> (ErrorCode, String) {
+fn raise(house: &mut TestCluster, max_version_level: i16, validate_only: bool) -> (ErrorCode, String) {
     let at = controller(house);
     let update = FeatureUpdateKey { feature: FEATURE.into(), max_version_level, ..FeatureUpdateKey::default() };
     let request = UpdateFeaturesRequest { timeout_ms: 5_000, feature_updates: vec![update], validate_only };
@@ -59,14 +59,14 @@ fn raise(house: &mut House, max_version_level: i16, validate_only: bool) -> (Err
 }
 
 /// The level in force, as a broker tells its clients.
-fn level(house: &mut House, at: NodeId, conn: ConnId) -> i16 {
+fn level(house: &mut TestCluster, at: NodeId, conn: ConnId) -> i16 {
     let ResponseBody::ApiVersions(response) = house.ask(at, conn, 4, ApiVersionsRequest::default()) else {
         panic!("another answer")
     };
     response.finalized_features.first().map_or(0, |feature| feature.max_version_level)
 }
 
-fn create(house: &mut House, at: NodeId, name: &str) {
+fn create(house: &mut TestCluster, at: NodeId, name: &str) {
     let topic =
         CreatableTopic { name: name.into(), num_partitions: 2, replication_factor: 3, ..CreatableTopic::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
@@ -75,12 +75,12 @@ fn create(house: &mut House, at: NodeId, name: &str) {
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
-fn digests(house: &House) -> Vec<u64> {
+fn digests(house: &TestCluster) -> Vec<u64> {
     let digest = |node: &NodeId| house.homes[node].broker.status().groups[0].digest;
     NODES.iter().map(digest).collect()
 }
 
-fn replace(house: &mut House, node: NodeId, newest: FeatureLevel) {
+fn replace(house: &mut TestCluster, node: NodeId, newest: FeatureLevel) {
     house.newest.insert(node, newest);
     house.restart(node);
     house.pass(Duration::from_secs(2));
@@ -129,7 +129,7 @@ fn a_version_is_replaced_broker_by_broker_and_back_until_the_level_is_raised() {
     assert!(matches!(&halted, Some(Halt::Newer(_))), "{halted:?}");
     house.newest.insert(NODES[1], newer);
     let home = house.stop(NODES[1]);
-    house.bring_back(NODES[1], home);
+    house.start_again(NODES[1], home);
     house.ready();
 }
 
@@ -147,7 +147,7 @@ fn the_level_is_not_raised_while_a_broker_is_away() {
     let (error, message) = upgrade(&mut house);
     assert_eq!(error, ErrorCode::InvalidUpdateVersion);
     assert!(message.contains(&format!("Broker {away} is unreachable")), "{message}");
-    house.bring_back(away, home);
+    house.start_again(away, home);
     house.ready();
     assert_eq!(upgrade(&mut house).0, ErrorCode::None);
 }
@@ -189,7 +189,7 @@ fn the_level_is_not_raised_while_a_broker_is_away_that_was_lost_during_a_recover
     house.stop(away);
     house.lose(away);
     house.settle();
-    house.hurry();
+    house.release_disk_commands();
     house.ready();
     while controller(&house) != slow {
         house.restart(other);

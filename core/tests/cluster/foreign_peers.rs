@@ -11,13 +11,13 @@ use tidelog_core::limits::UNCONFIRMED_BROKERS_MAX;
 use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, RaftMessage};
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::peers::{blank, hear, others, said, serves, step, strict};
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-fn strays(house: &House, node: NodeId) -> u64 {
+fn strays(house: &TestCluster, node: NodeId) -> u64 {
     house.homes[&node].broker.status().strays
 }
 
@@ -37,7 +37,7 @@ fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
         (4, |envelope| envelope.from = NodeId(4), "it is not a member of this cluster"),
     ];
     let mut house = strict(3, |_| {});
-    let controller = |house: &House, node| house.homes[&node].broker.status().groups.remove(0);
+    let controller = |house: &TestCluster, node| house.homes[&node].broker.status().groups.remove(0);
     let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(50), ..RaftMessage::default() };
     let (from, to) = (controller(&house, TWO).replica, controller(&house, ONE).replica);
     let messages = vec![GroupMessage { group: RaftGroupId::CONTROLLER, from, to, raft }];
@@ -83,7 +83,7 @@ fn a_wish_to_join_that_is_meant_for_another_broker_makes_no_applicant() {
 /// The others may have the charter first.
 #[test]
 fn before_it_knows_its_cluster_a_broker_complains_only_of_what_is_not_meant_for_it() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
     for (to, count) in [(ONE, 0), (NodeId(3), 1)] {
@@ -103,7 +103,7 @@ fn only_the_controllers_leader_takes_commands_and_only_such_as_it_can_read() {
     let mut house = strict(3, |_| {});
     let leader = serves(&house, RaftGroupId::CONTROLLER);
     let [from, follower] = others(leader);
-    let last = |house: &House| house.homes[&leader].broker.status().groups[0].last.0;
+    let last = |house: &TestCluster| house.homes[&leader].broker.status().groups[0].last.0;
     let cases = [
         (follower, vec![command(from, 1)], 0),
         (leader, vec![Bytes::from_static(&[8, 99]), Bytes::from_static(&[0xff])], 0),
@@ -123,7 +123,7 @@ fn a_member_that_asks_again_is_told_its_replica_unless_a_later_life_has_asked_si
     let leader = serves(&house, RaftGroupId::CONTROLLER);
     let [node, _] = others(leader);
     house.stop(node);
-    let asks = |house: &House, renews| {
+    let asks = |house: &TestCluster, renews| {
         let formation = join(house.cluster(leader), DirectoryId([node.0 as u8; 16]), renews);
         Envelope { cluster: ClusterId::ZERO, formation, ..blank(house, node, leader) }
     };

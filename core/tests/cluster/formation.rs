@@ -13,35 +13,35 @@ use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 const NODES: [NodeId; 3] = [ONE, TWO, THREE];
 
-fn membership(house: &House, node: NodeId) -> Membership {
+fn membership(house: &TestCluster, node: NodeId) -> Membership {
     house.homes[&node].broker.status().membership
 }
 
-fn waiting_for(house: &House, node: NodeId) -> String {
+fn waiting_for(house: &TestCluster, node: NodeId) -> String {
     house.homes[&node].broker.status().waiting_for
 }
 
 /// Starts a broker with an empty disk.
-fn start(house: &mut House, node: NodeId) {
+fn start(house: &mut TestCluster, node: NodeId) {
     house.start(node, MemoryDisk::default(), 1);
     house.settle();
 }
 
 /// Ends a broker and gives its disk.
-fn stop(house: &mut House, node: NodeId) -> (MemoryDisk, u64) {
+fn stop(house: &mut TestCluster, node: NodeId) -> (MemoryDisk, u64) {
     let home = house.homes.remove(&node).expect("it lives");
     (home.disk, home.boots)
 }
 
 /// Starts a broker on another disk, which is empty.
-fn wipe(house: &mut House, node: NodeId) {
+fn wipe(house: &mut TestCluster, node: NodeId) {
     house.homes.remove(&node);
     house.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
     start(house, node);
@@ -51,14 +51,14 @@ fn formation_files(disk: &MemoryDisk) -> Vec<FileId> {
     disk.files.keys().copied().filter(|file| file.kind() == FileKind::Formation).collect()
 }
 
-fn halted(house: &House, node: NodeId) -> Option<&Halt> {
+fn halted(house: &TestCluster, node: NodeId) -> Option<&Halt> {
     house.homes[&node].halted.as_ref()
 }
 
 #[test]
 fn three_empty_disks_form_a_cluster_in_any_order() {
     for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
-        let mut house = House::empty(3);
+        let mut house = TestCluster::empty(3);
         for (at, node) in order.into_iter().enumerate() {
             for before in &order[..at] {
                 assert_eq!(membership(&house, NodeId(*before)), Membership::Forming, "{order:?}");
@@ -80,7 +80,7 @@ fn three_empty_disks_form_a_cluster_in_any_order() {
 
 #[test]
 fn who_waits_says_for_whom() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     start(&mut house, ONE);
     start(&mut house, TWO);
     house.pass(Duration::from_secs(1));
@@ -90,7 +90,7 @@ fn who_waits_says_for_whom() {
 
 #[test]
 fn a_single_node_is_unanimous_with_itself() {
-    let mut house = House::empty(1);
+    let mut house = TestCluster::empty(1);
     start(&mut house, ONE);
     assert!(house.homes[&ONE].broker.status().ready, "no time has to pass");
     let cluster = house.cluster(ONE);
@@ -100,7 +100,7 @@ fn a_single_node_is_unanimous_with_itself() {
 
 #[test]
 fn a_cluster_stays_what_it_is_over_restarts() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let cluster = house.cluster(ONE);
     for node in NODES {
@@ -114,7 +114,7 @@ fn a_cluster_stays_what_it_is_over_restarts() {
 /// A charter whose write never came to its end was never said: the founder begins again.
 #[test]
 fn a_torn_charter_is_no_charter() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     for node in NODES {
         start(&mut house, node);
     }
@@ -122,7 +122,7 @@ fn a_torn_charter_is_no_charter() {
     let (founder, boots) = stop(&mut house, ONE);
     let charter = formation_files(&founder)[0];
     for keep in [0, 1, 8, 12, 40, 511] {
-        let mut house = House::empty(3);
+        let mut house = TestCluster::empty(3);
         let mut disk = MemoryDisk::default();
         let mut bytes = founder.files[&charter].clone();
         let whole = bytes.iter().rposition(|byte| *byte != 0).expect("something") + 1;
@@ -142,7 +142,7 @@ fn a_torn_charter_is_no_charter() {
 /// What is torn does not hide the record before it.
 #[test]
 fn a_torn_charter_leaves_the_pledge() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     start(&mut house, ONE);
     start(&mut house, TWO);
     let (mut disk, boots) = stop(&mut house, TWO);
@@ -159,7 +159,7 @@ fn a_torn_charter_leaves_the_pledge() {
 
 #[test]
 fn a_founder_wiped_before_the_charter_founds_another_cluster() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     start(&mut house, ONE);
     start(&mut house, TWO);
     wipe(&mut house, ONE);
@@ -172,7 +172,7 @@ fn a_founder_wiped_before_the_charter_founds_another_cluster() {
 
 #[test]
 fn a_founder_wiped_after_the_charter_observes() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let cluster = house.cluster(TWO);
     wipe(&mut house, ONE);
@@ -193,7 +193,7 @@ fn a_founder_wiped_after_the_charter_observes() {
 /// The founder is wiped when one other voter has taken its charter: the third hears of it from that one.
 #[test]
 fn a_charter_outlives_its_founder() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     start(&mut house, ONE);
     start(&mut house, THREE);
     let (third, boots) = stop(&mut house, THREE);
@@ -212,7 +212,7 @@ fn a_charter_outlives_its_founder() {
 
 #[test]
 fn differing_lists_are_named_once_and_waited_over() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.lists.insert(TWO, vec![ONE, TWO, NodeId(4)]);
     for node in NODES {
         start(&mut house, node);
@@ -238,7 +238,7 @@ fn a_disk_is_not_started_for_another_list() {
     let lists = [vec![], vec![ONE], vec![ONE, TWO], vec![ONE, TWO, THREE]];
     for (at, formed) in lists.iter().enumerate() {
         for (other, list) in lists.iter().enumerate() {
-            let mut house = House::empty(3);
+            let mut house = TestCluster::empty(3);
             for node in formed.iter().copied().chain([ONE]) {
                 house.lists.insert(node, formed.clone());
                 house.start(node, MemoryDisk::default(), 1);
@@ -260,7 +260,7 @@ fn a_disk_is_not_started_for_another_list() {
 
 #[test]
 fn a_broker_that_is_not_listed_observes() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     start(&mut house, NodeId(4));
     house.pass(Duration::from_secs(1));
     assert_eq!(waiting_for(&house, NodeId(4)), "brokers 1, 2, 3 to form the cluster");
@@ -275,7 +275,7 @@ fn a_broker_that_is_not_listed_observes() {
 
 #[test]
 fn data_without_a_charter_is_refused() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let (mut disk, boots) = stop(&mut house, ONE);
     for file in formation_files(&disk) {
@@ -288,7 +288,7 @@ fn data_without_a_charter_is_refused() {
 
 #[test]
 fn a_charter_copied_to_another_directory_is_refused() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let (disk, boots) = stop(&mut house, ONE);
     house.directories.insert(ONE, DirectoryId([55; 16]));

@@ -9,12 +9,12 @@ use tidelog_core::limits::STRANGE_ROUTES_MAX;
 use tidelog_core::peer::Envelope;
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
 use crate::support::peers::{blank, hear, others, serves, strict, topic};
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 /// The leader of `t` and its epoch, as a broker tells its clients.
-fn told(house: &mut House, at: NodeId) -> Option<(NodeId, i32)> {
+fn told(house: &mut TestCluster, at: NodeId) -> Option<(NodeId, i32)> {
     let conn = house.open(at, 100 + house.homes[&at].next_request);
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
@@ -23,13 +23,13 @@ fn told(house: &mut House, at: NodeId) -> Option<(NodeId, i32)> {
     Some((NodeId(partition.leader_id.try_into().ok()?), partition.leader_epoch))
 }
 
-fn claims(house: &mut House, at: NodeId, from: NodeId, leading: Vec<(RaftGroupId, Term)>) {
+fn claims(house: &mut TestCluster, at: NodeId, from: NodeId, leading: Vec<(RaftGroupId, Term)>) {
     let envelope = Envelope { leading, ..blank(house, from, at) };
     hear(house, at, from, envelope);
 }
 
 /// Three brokers and `t` with so many replicas. Gives its group and its leader.
-fn led(replicas: i16) -> (House, RaftGroupId, NodeId) {
+fn led(replicas: i16) -> (TestCluster, RaftGroupId, NodeId) {
     let mut house = strict(3, |_| {});
     let group = topic(&mut house, "t", replicas);
     house.ready();
@@ -140,7 +140,7 @@ fn a_topic_is_created_in_the_moment_in_which_its_leader_is_known() {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
         let conn = house.open(at, 1);
         house.send(at, conn, 7, &request.into());
-        let status = |house: &House| house.homes[&at].broker.status();
+        let status = |house: &TestCluster| house.homes[&at].broker.status();
         while !status(&house).ready {
             assert_eq!(status(&house).waiting_requests, 1);
             house.pass(Duration::from_millis(1));

@@ -10,12 +10,12 @@ use tidelog_core::kafka::messages::{MetadataRequest, MetadataRequestTopic};
 use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
 use crate::support::peers::{serves, strict, topic};
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 /// Leader and first replica of each partition, as clients are told.
-fn partitions(house: &mut House, node: NodeId) -> Vec<(i32, i32)> {
+fn partitions(house: &mut TestCluster, node: NodeId) -> Vec<(i32, i32)> {
     let conn = house.open(node, 999);
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
@@ -25,11 +25,11 @@ fn partitions(house: &mut House, node: NodeId) -> Vec<(i32, i32)> {
     partitions.map(|partition| (partition.leader_id, partition.replica_nodes[0])).collect()
 }
 
-fn strayed(house: &mut House, node: NodeId) -> usize {
+fn strayed(house: &mut TestCluster, node: NodeId) -> usize {
     partitions(house, node).into_iter().filter(|(leader, first)| leader != first).count()
 }
 
-fn asked(house: &House) -> u32 {
+fn asked(house: &TestCluster) -> u32 {
     let of = |((_, mark), count): (&(NodeId, &'static str), &u32)| {
         if *mark == coverage::PREFERRED_ASKED { *count } else { 0 }
     };
@@ -37,7 +37,7 @@ fn asked(house: &House) -> u32 {
 }
 
 /// A broker ends as its operator wants, and begins again.
-fn restart(house: &mut House, node: NodeId) {
+fn restart(house: &mut TestCluster, node: NodeId) {
     house.inputs.push_back((node, Input::Stop));
     house.settle();
     house.pass(Duration::from_millis(200));
@@ -46,8 +46,8 @@ fn restart(house: &mut House, node: NodeId) {
     house.ready();
 }
 
-fn three() -> House {
-    let mut house = House::new(3);
+fn three() -> TestCluster {
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(NodeId(1), 1);
     assert_eq!(house.create(NodeId(1), conn, ("t", 6, 3), &[]), 0);
@@ -105,7 +105,7 @@ fn who_has_just_come_back_leads_nothing_yet() {
 }
 
 /// The first replica of the one partition has just come back, and no offer to lead will reach it. Gives who leads in its stead.
-fn deaf_to_offers() -> (House, NodeId) {
+fn deaf_to_offers() -> (TestCluster, NodeId) {
     // Ten longest election times are a second.
     let mut house = strict(3, |house| {
         let settings = &mut house.settings;
@@ -122,7 +122,7 @@ fn deaf_to_offers() -> (House, NodeId) {
 }
 
 /// Lets time pass until a first replica is asked to lead, and gives how many milliseconds that took.
-fn until_asked(house: &mut House) -> u64 {
+fn until_asked(house: &mut TestCluster) -> u64 {
     let (before, since) = (asked(house), house.now.mono);
     while asked(house) == before && house.now.mono.since(since) < Duration::from_secs(4) {
         house.pass(house.settings.tick);

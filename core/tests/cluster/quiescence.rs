@@ -7,12 +7,12 @@ use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::kafka::messages::{CreatableTopic, CreateTopicsRequest};
 use tidelog_core::time::Duration;
 
-use crate::support::house;
-use crate::support::house::House;
+use crate::support::test_cluster;
+use crate::support::test_cluster::TestCluster;
 
 /// Three brokers with twelve idle partitions of three replicas.
-fn idle() -> House {
-    let mut house = House::new(3);
+fn idle() -> TestCluster {
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(NodeId(1), 1);
     let topic =
@@ -28,8 +28,8 @@ fn idle() -> House {
 }
 
 /// The leader of each group, as the brokers that run say it of themselves.
-fn leaders(house: &House) -> BTreeMap<RaftGroupId, NodeId> {
-    let led = |(node, home): (&NodeId, &house::Home)| {
+fn leaders(house: &TestCluster) -> BTreeMap<RaftGroupId, NodeId> {
+    let led = |(node, home): (&NodeId, &test_cluster::TestNode)| {
         let serving = home.broker.status().groups.into_iter().filter(|group| group.serving);
         serving.map(|group| (group.group, *node)).collect::<Vec<_>>()
     };
@@ -40,7 +40,7 @@ fn leaders(house: &House) -> BTreeMap<RaftGroupId, NodeId> {
 fn idle_groups_share_a_heartbeat() {
     let mut house = idle();
     house.watch = Some(|_, _, seen| match seen {
-        house::Seen::Effect(Effect::Send { envelope, .. }) if !envelope.messages.is_empty() => {
+        test_cluster::Seen::Effect(Effect::Send { envelope, .. }) if !envelope.messages.is_empty() => {
             Some(format!("{:?}", envelope.messages))
         }
         _ => None,
@@ -69,7 +69,7 @@ fn the_leader_of_an_idle_group_is_missed() {
 #[test]
 fn a_leader_that_speaks_but_lists_nothing_is_missed() {
     let mut house = idle();
-    let terms = |house: &House| -> BTreeMap<RaftGroupId, Term> {
+    let terms = |house: &TestCluster| -> BTreeMap<RaftGroupId, Term> {
         let groups = house.homes.values().flat_map(|home| home.broker.status().groups);
         groups.filter(|group| group.serving).map(|group| (group.group, group.term)).collect()
     };
@@ -86,12 +86,12 @@ fn a_leader_that_speaks_but_lists_nothing_is_missed() {
 
 #[test]
 fn brokers_without_a_common_quiescent_group_are_silent() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     house.pass(Duration::from_secs(5));
     let leader = leaders(&house)[&RaftGroupId::CONTROLLER];
     house.watch = Some(|_, node, seen| match seen {
-        house::Seen::Effect(Effect::Send { to, .. }) => Some(format!("{node} {to}")),
+        test_cluster::Seen::Effect(Effect::Send { to, .. }) => Some(format!("{node} {to}")),
         _ => None,
     });
     house.pass(Duration::from_secs(2));

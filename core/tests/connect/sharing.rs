@@ -14,8 +14,8 @@ use tidelog_core::time::{Duration, Instant};
 use tidelog_spi::contract::{FromConnector, ToConnector};
 
 use super::worker;
-use crate::support::house::{House, joined};
 use crate::support::requests::{batch, produce};
+use crate::support::test_cluster::{TestCluster, joined};
 
 const NODE: NodeId = NodeId(1);
 /// What each of the two partitions holds.
@@ -36,7 +36,7 @@ struct Running {
 
 /// Sinks, and the broker that they read from.
 struct World {
-    house: House,
+    house: TestCluster,
     tasks: Vec<Running>,
     conns: u64,
     /// What clients call their requests.
@@ -73,7 +73,7 @@ impl World {
 
     /// The same, with these settings.
     fn of(more: &Json) -> Self {
-        let mut house = House::new(1);
+        let mut house = TestCluster::new(1);
         house.ready();
         let conn = house.open(NODE, 1);
         assert_eq!(house.create(NODE, conn, ("t", 2, 1), &[]), 0);

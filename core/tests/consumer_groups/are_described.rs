@@ -10,8 +10,8 @@ use tidelog_core::time::Duration;
 use super::support::*;
 
 /// Groups that are called after their states, and `simple`, which only has positions. Of `forming` nothing is written yet.
-fn one_of_each() -> Desk {
-    let mut desk = Desk::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_millis(100)));
+fn one_of_each() -> GroupFixture {
+    let mut desk = GroupFixture::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_millis(100)));
     desk.member(join("stable"));
     let member = desk.member(join("empty"));
     desk.ask(2, leave("empty", &member));
@@ -50,7 +50,7 @@ fn a_group_is_described_in_each_state_and_its_assignments_only_while_they_hold()
 
 #[test]
 fn who_asks_what_he_may_do_with_a_group_is_told_all() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     // Kafka's `AclOperation`: read, delete, describe, describe configs and alter configs.
     let all = [3, 6, 8, 10, 11].iter().map(|operation| 1 << operation).sum();
     for (include_authorized_operations, expected) in [(true, all), (false, i32::MIN)] {
@@ -83,7 +83,7 @@ fn the_status_counts_groups_by_state_and_their_members_generations_and_commits()
 
 #[test]
 fn positions_are_committed_and_fetched_by_the_id_of_their_topic() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let (known, _) = desk.house.homes[&desk.node].broker.inspect().topic("t").expect("it was made");
     let unknown = TopicId([9; 16]);
     for (topic_id, error, offset) in [(known, ErrorCode::None, 7), (unknown, ErrorCode::UnknownTopicId, -1)] {
@@ -101,7 +101,7 @@ fn positions_are_committed_and_fetched_by_the_id_of_their_topic() {
 
 #[test]
 fn a_broker_that_does_not_coordinate_says_so_at_once_where_each_version_has_a_place_for_it() {
-    let mut desk = Desk::new(2, |_| {});
+    let mut desk = GroupFixture::new(2, |_| {});
     let member = desk.member(join("g"));
     desk.node = *desk.house.homes.keys().find(|node| **node != desk.node).expect("there are two");
     for (version, request) in every_request(&member) {
@@ -121,7 +121,7 @@ fn a_broker_that_does_not_coordinate_says_so_at_once_where_each_version_has_a_pl
 
 #[test]
 fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
-    let mut desk = Desk::new(2, |house| house.settings.groups.offsets_partitions = 4);
+    let mut desk = GroupFixture::new(2, |house| house.settings.groups.offsets_partitions = 4);
     // Their hashes are neighbours: each is of another partition.
     let names = ["a", "b", "c", "d"];
     let request = FindCoordinatorRequest { coordinator_keys: names.map(Into::into).into(), ..Default::default() };
@@ -149,7 +149,7 @@ fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
 
 #[test]
 fn all_positions_are_told_by_topic_with_the_epoch_and_metadata_that_were_committed() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let mut request = commit("g", &[("t", 0, 5), ("t", 1, 6), ("u", 0, 7)]);
     for (topic, epoch) in request.topics.iter_mut().zip([3, -1, -7]) {
         topic.partitions[0].committed_leader_epoch = epoch;

@@ -7,19 +7,19 @@ use tidelog_core::peer::Envelope;
 use tidelog_core::time::Duration;
 
 use super::support::*;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const RETENTION: u64 = 1_000;
 
 /// Brokers believe their clocks soon, and look for what is old with every tick.
-fn looks_often(house: &mut House) {
+fn looks_often(house: &mut TestCluster) {
     house.settings.retention_look_every = Duration::from_millis(100);
     house.settings.groups.offsets_retention = Duration::from_millis(RETENTION);
     house.settings.groups.offsets_look_every = Duration::from_millis(TICK);
 }
 
 /// Groups with a member that reads `t`, and a position in `t` and in `u`: one of consumers, and one of another kind. Gives the members.
-fn running(desk: &mut Desk) -> [String; 2] {
+fn running(desk: &mut GroupFixture) -> [String; 2] {
     ["consumer", "connect"].map(|kind| {
         let member = desk.member(JoinGroupRequest { protocol_type: kind.into(), ..join(kind) });
         assert_eq!(desk.told(8, commit_as(kind, &member, &[("t", 0, 1), ("u", 0, 2)])), ErrorCode::None);
@@ -29,7 +29,7 @@ fn running(desk: &mut Desk) -> [String; 2] {
 
 /// The group is there for so many milliseconds from now, and no longer.
 #[track_caller]
-fn lasts(desk: &mut Desk, group: &str, millis: u64) {
+fn lasts(desk: &mut GroupFixture, group: &str, millis: u64) {
     let positions = desk.stands(group);
     desk.pass(millis - TICK);
     assert_eq!((desk.stands(group), &*desk.described(group).group_state), (positions, "Empty"));
@@ -39,7 +39,7 @@ fn lasts(desk: &mut Desk, group: &str, millis: u64) {
 
 #[test]
 fn each_group_that_is_to_be_deleted_has_its_own_answer() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let [member, _] = running(&mut desk);
     desk.ask(2, leave("consumer", &member));
     // Old consumers that assign themselves commit under no name.
@@ -54,7 +54,7 @@ fn each_group_that_is_to_be_deleted_has_its_own_answer() {
 
 #[test]
 fn only_positions_that_are_named_and_that_no_member_may_read_are_deleted() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let [consumer, worker] = running(&mut desk);
     desk.ask(8, commit_as("consumer", &consumer, &[("u", 1, 3)]));
     let request = delete_offsets("consumer", &[("t", 0), ("u", 0), ("u", 2), ("u", -1), ("none", 0)]);
@@ -75,30 +75,30 @@ fn only_positions_that_are_named_and_that_no_member_may_read_are_deleted() {
 
 #[test]
 fn a_deletion_takes_along_what_was_being_committed_when_it_came() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     desk.ask(8, commit("g", &[("t", 0, 1)]));
     desk.house.slow = |_| true;
     let conns = [desk.send(8, commit("g", &[("t", 1, 2)])), desk.send(2, delete(&["g"]))];
-    desk.house.hurry();
+    desk.house.release_disk_commands();
     assert_eq!(conns.map(|conn| error(&desk.awaits(conn).0)), [ErrorCode::None; 2]);
     assert_eq!(desk.described("g").group_state, "Dead");
 }
 
 #[test]
 fn who_joins_a_group_that_is_being_deleted_is_told_to_ask_again_and_begins_a_new_one() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let member = desk.member(join("g"));
     desk.ask(2, leave("g", &member));
     desk.house.slow = |_| true;
     let conns = [desk.send(2, delete(&["g"])), desk.send(3, join("g"))];
-    desk.house.hurry();
+    desk.house.release_disk_commands();
     assert_eq!(conns.map(|conn| error(&desk.awaits(conn).0)), [ErrorCode::None, ErrorCode::NotCoordinator]);
     assert_eq!(the!(JoinGroup, desk.ask(3, join("g"))).generation_id, 1);
 }
 
 #[test]
 fn a_position_without_members_lasts_for_the_retention_or_as_long_as_its_commit_says() {
-    let mut desk = Desk::new(1, looks_often);
+    let mut desk = GroupFixture::new(1, looks_often);
     for (retention_time_ms, expected) in [(-1, RETENTION), (0, TICK), (200, 200), (1_400, 1_400)] {
         desk.ask(2, OffsetCommitRequest { retention_time_ms, ..commit("g", &[("t", 0, 1), ("t", 1, 1)]) });
         lasts(&mut desk, "g", expected);
@@ -108,7 +108,7 @@ fn a_position_without_members_lasts_for_the_retention_or_as_long_as_its_commit_s
 
 #[test]
 fn members_keep_the_positions_that_they_may_read_and_the_retention_begins_when_the_last_leaves() {
-    let mut desk = Desk::new(1, looks_often);
+    let mut desk = GroupFixture::new(1, looks_often);
     let [consumer, worker] = running(&mut desk);
     desk.ask(2, OffsetCommitRequest { retention_time_ms: 100, ..commit_as("connect", &worker, &[("t", 1, 3)]) });
     desk.pass(RETENTION - TICK);
@@ -122,7 +122,7 @@ fn members_keep_the_positions_that_they_may_read_and_the_retention_begins_when_t
 
 #[test]
 fn a_group_without_members_lasts_for_the_retention_and_as_long_as_it_has_a_position() {
-    let mut desk = Desk::new(1, looks_often);
+    let mut desk = GroupFixture::new(1, looks_often);
     for commits in [false, true] {
         let member = desk.member(join("g"));
         desk.ask(2, leave("g", &member));
@@ -137,7 +137,7 @@ fn a_group_without_members_lasts_for_the_retention_and_as_long_as_it_has_a_posit
 
 #[test]
 fn after_a_leap_of_the_clock_nothing_is_old_but_positions_still_go_with_their_topic() {
-    let mut desk = Desk::new(1, looks_often);
+    let mut desk = GroupFixture::new(1, looks_often);
     let member = desk.member(join("empty"));
     desk.ask(2, leave("empty", &member));
     desk.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2)]));
@@ -152,7 +152,7 @@ fn after_a_leap_of_the_clock_nothing_is_old_but_positions_still_go_with_their_to
 
 #[test]
 fn a_group_that_members_are_joining_is_neither_deleted_nor_forgotten() {
-    let mut desk = Desk::new(1, |house| {
+    let mut desk = GroupFixture::new(1, |house| {
         looks_often(house);
         house.settings.groups.initial_delay = Some(Duration::from_millis(RETENTION * 3 / 2));
     });
@@ -169,11 +169,11 @@ fn a_group_that_members_are_joining_is_neither_deleted_nor_forgotten() {
 
 #[test]
 fn a_deleted_group_leaves_a_tombstone_for_each_record_that_it_had() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let member = desk.member(join("joined"));
     desk.ask(2, leave("joined", &member));
     let conn = desk.house.open(desk.node, 1_000);
-    let end = |desk: &mut Desk| desk.house.fetch(desk.node, conn, OFFSETS, 0, 0).high_watermark;
+    let end = |desk: &mut GroupFixture| desk.house.fetch(desk.node, conn, OFFSETS, 0, 0).high_watermark;
     for (group, tombstones) in [("joined", 3), ("simple", 2)] {
         desk.ask(8, commit(group, &[("t", 0, 1), ("t", 1, 1)]));
         let before = end(&mut desk);
@@ -184,7 +184,7 @@ fn a_deleted_group_leaves_a_tombstone_for_each_record_that_it_had() {
 
 #[test]
 fn a_consumer_that_restarts_finds_a_position_that_it_has_not_moved_for_long() {
-    let mut desk = Desk::new(1, |house| {
+    let mut desk = GroupFixture::new(1, |house| {
         looks_often(house);
         house.settings.groups.initial_delay = Some(Duration::from_millis(100));
     });
@@ -205,7 +205,7 @@ fn a_coordinator_that_has_not_heard_of_a_topic_keeps_the_positions_in_it() {
             envelope.messages.retain(|message| message.group != RaftGroupId::CONTROLLER);
         }
     }
-    let mut desk = Desk::new(3, |house| house.settings.groups.offsets_look_every = Duration::from_millis(TICK));
+    let mut desk = GroupFixture::new(3, |house| house.settings.groups.offsets_look_every = Duration::from_millis(TICK));
     let first = desk.node;
     let mut others: Vec<NodeId> = (1..=3).map(NodeId).filter(|node| *node != first).collect();
     others.sort_by_key(|node| desk.house.homes[node].broker.status().groups[0].leading);

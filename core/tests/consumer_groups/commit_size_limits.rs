@@ -6,14 +6,14 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::limits::{CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 
 /// A broker that coordinates groups, with a topic `t` of so many partitions.
-fn coordinator(partitions: i32) -> House {
-    let mut house = House::new(1);
+fn coordinator(partitions: i32) -> TestCluster {
+    let mut house = TestCluster::new(1);
     house.ready();
     house.open(ONE, CONN.0);
     house.ask(ONE, CONN, 4, FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() });
@@ -24,7 +24,7 @@ fn coordinator(partitions: i32) -> House {
 
 /// Commits offset 7 in these partitions of `t`, each with so many bytes of metadata.
 fn commit(
-    house: &mut House,
+    house: &mut TestCluster,
     group: &str,
     partitions: impl IntoIterator<Item = i32>,
     metadata: usize,
@@ -43,7 +43,7 @@ fn commit(
     answer.topics[0].partitions.iter().map(error).collect()
 }
 
-fn positions(house: &mut House, group: &str) -> usize {
+fn positions(house: &mut TestCluster, group: &str) -> usize {
     let groups = vec![OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() }];
     let request = OffsetFetchRequest { groups, ..Default::default() };
     let ResponseBody::OffsetFetch(answer) = house.ask(ONE, CONN, 8, request) else { panic!("another answer") };

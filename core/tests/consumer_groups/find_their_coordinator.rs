@@ -8,7 +8,7 @@ use tidelog_core::level::FeatureLevel;
 use super::support::*;
 
 /// Error, broker, host and port, wherever the version has them.
-fn found(desk: &mut Desk, version: i16, key_type: i8) -> (i16, i32, String, i32) {
+fn found(desk: &mut GroupFixture, version: i16, key_type: i8) -> (i16, i32, String, i32) {
     let answer = the!(FindCoordinator, desk.ask(version, FindCoordinatorRequest { key_type, ..find("g") }));
     match &answer.coordinators[..] {
         [] if version <= 3 => (answer.error_code, answer.node_id, answer.host, answer.port),
@@ -22,14 +22,14 @@ fn nobody(error: ErrorCode) -> (i16, i32, String, i32) {
 }
 
 /// How long the log of the controller is.
-fn commands(desk: &Desk) -> Index {
+fn commands(desk: &GroupFixture) -> Index {
     let groups = desk.house.homes[&desk.node].broker.status().groups;
     groups.iter().find(|it| it.group == RaftGroupId::CONTROLLER).expect("it is a controller").commit
 }
 
 #[test]
 fn every_version_names_the_coordinator_of_a_group_and_none_of_anything_else() {
-    let mut desk = Desk::bare(1, |_| {});
+    let mut desk = GroupFixture::bare(1, |_| {});
     for version in 1..=6 {
         assert_eq!(found(&mut desk, version, 0), (0, 1, "host1".into(), 9092));
         assert_eq!(found(&mut desk, version, 1), nobody(ErrorCode::TransactionalIdAuthorizationFailed));
@@ -40,7 +40,7 @@ fn every_version_names_the_coordinator_of_a_group_and_none_of_anything_else() {
 #[test]
 fn the_topic_is_not_asked_for_below_the_level_of_groups_nor_with_too_few_brokers() {
     for (level, replicas) in [(FeatureLevel(2), 1), (FeatureLevel::NEWEST, 2)] {
-        let mut desk = Desk::bare(1, |house| {
+        let mut desk = GroupFixture::bare(1, |house| {
             house.newest.insert(NodeId(1), level);
             house.settings.groups.offsets_replicas = replicas;
         });
@@ -54,10 +54,10 @@ fn the_topic_is_not_asked_for_below_the_level_of_groups_nor_with_too_few_brokers
 #[test]
 fn the_topic_is_asked_for_once_however_many_look_for_a_coordinator() {
     let [one, many] = [1, 5].map(|consumers| {
-        let mut desk = Desk::bare(1, |_| {});
+        let mut desk = GroupFixture::bare(1, |_| {});
         desk.house.slow = |_| true;
         let conns: Vec<_> = (0..consumers).map(|_| desk.send(3, find("g"))).collect();
-        desk.house.hurry();
+        desk.house.release_disk_commands();
         for conn in conns {
             let (answer, waited) = desk.awaits(conn);
             assert_eq!(the!(FindCoordinator, answer).node_id, 1);
@@ -71,7 +71,7 @@ fn the_topic_is_asked_for_once_however_many_look_for_a_coordinator() {
 #[test]
 fn the_topic_is_compacted_from_the_level_on_that_can() {
     for (level, policy) in [(3, "delete"), (4, "compact")] {
-        let mut desk = Desk::bare(1, |house| house.newest = [(NodeId(1), FeatureLevel(level))].into());
+        let mut desk = GroupFixture::bare(1, |house| house.newest = [(NodeId(1), FeatureLevel(level))].into());
         assert_eq!(found(&mut desk, 4, 0).0, 0, "level {level}");
         let resource = DescribeConfigsResource {
             resource_type: 2,
@@ -86,7 +86,7 @@ fn the_topic_is_compacted_from_the_level_on_that_can() {
 
 #[test]
 fn the_topic_has_three_replicas_in_a_larger_cluster() {
-    let desk = Desk::new(4, |_| {});
+    let desk = GroupFixture::new(4, |_| {});
     let partition = desk.replica(desk.node).group;
     let replicas = desk.house.homes.values().flat_map(|home| home.broker.status().groups);
     assert_eq!(replicas.filter(|replica| replica.group == partition).count(), 3);

@@ -8,11 +8,11 @@ use tidelog_core::limits::{GROUP_NAME_BYTES_MAX, GROUP_PROTOCOLS_MAX};
 use tidelog_core::time::Duration;
 
 use super::support::*;
-use crate::support::house::Seen;
+use crate::support::test_cluster::Seen;
 
 #[test]
 fn a_join_is_admitted_at_each_limit_and_refused_beyond() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let limits = &desk.house.settings.groups;
     let [least, most] = [limits.session_min, limits.session_max].map(|it| it.as_millis() as i32);
     let session = |session_timeout_ms| JoinGroupRequest { session_timeout_ms, ..join("g") };
@@ -40,7 +40,7 @@ fn a_join_is_admitted_at_each_limit_and_refused_beyond() {
 
 #[test]
 fn a_consumer_is_told_its_id_first_from_version_4_on_and_of_no_protocol_by_null_from_7_on() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     for version in 0..=9 {
         let group = format!("g{version}");
         let mut answer = the!(JoinGroup, desk.ask(version, join(&group)));
@@ -59,7 +59,7 @@ fn a_consumer_is_told_its_id_first_from_version_4_on_and_of_no_protocol_by_null_
 
 #[test]
 fn a_static_leader_that_is_back_is_told_to_skip_the_assignment_from_version_9_on() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let request = JoinGroupRequest { group_instance_id: Some("one".into()), ..join("g") };
     desk.member(request.clone());
     for (version, skips) in [(8, false), (9, true)] {
@@ -71,7 +71,7 @@ fn a_static_leader_that_is_back_is_told_to_skip_the_assignment_from_version_9_on
 
 #[test]
 fn from_version_5_on_a_sync_has_to_say_both_the_type_and_the_name_of_its_protocol() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let member = desk.member(join("g"));
     for (kind, name) in [(false, false), (true, false), (false, true), (true, true)] {
         let (protocol_type, protocol_name) = (kind.then(|| "consumer".into()), name.then(|| "range".into()));
@@ -83,7 +83,7 @@ fn from_version_5_on_a_sync_has_to_say_both_the_type_and_the_name_of_its_protoco
 
 #[test]
 fn a_member_leaves_by_itself_up_to_version_2_and_in_a_list_from_then_on() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let member = desk.member(join("g"));
     assert_eq!(desk.told(2, leave("g", "stranger")), ErrorCode::UnknownMemberId);
     assert_eq!(desk.told(2, leave("g", &member)), ErrorCode::None);
@@ -98,7 +98,8 @@ fn a_member_leaves_by_itself_up_to_version_2_and_in_a_list_from_then_on() {
 #[test]
 fn a_new_group_waits_for_more_members_only_in_a_cluster_or_where_that_is_set() {
     for (nodes, set, expected) in [(1, None, 0), (2, None, 500), (1, Some(200), 200), (2, Some(0), 0)] {
-        let mut desk = Desk::new(nodes, |house| house.settings.groups.initial_delay = set.map(Duration::from_millis));
+        let mut desk =
+            GroupFixture::new(nodes, |house| house.settings.groups.initial_delay = set.map(Duration::from_millis));
         let conn = desk.send(3, join("g"));
         let (answer, waited) = desk.awaits(conn);
         assert_eq!((error(&answer), waited), (ErrorCode::None, expected), "{nodes} brokers, {set:?}");
@@ -107,7 +108,7 @@ fn a_new_group_waits_for_more_members_only_in_a_cluster_or_where_that_is_set() {
 
 #[test]
 fn a_rebalance_waits_as_long_as_members_asked_for_and_in_version_0_for_a_session() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     for (version, rebalance_timeout_ms, expected) in [(0, -1, 1_000), (1, 400, 400), (1, 0, 0)] {
         let group = format!("g{expected}");
         let request = JoinGroupRequest { session_timeout_ms: 1_000, rebalance_timeout_ms, ..join(&group) };
@@ -121,7 +122,7 @@ fn a_rebalance_waits_as_long_as_members_asked_for_and_in_version_0_for_a_session
 
 #[test]
 fn a_consumer_that_hangs_up_before_it_knows_its_id_is_no_member() {
-    let mut desk = Desk::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_millis(200)));
+    let mut desk = GroupFixture::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_millis(200)));
     let [gone, stays] = [(); 2].map(|()| desk.send(3, join("g")));
     desk.house.inputs.push_back((desk.node, Input::Closed { conn: gone }));
     let answer = the!(JoinGroup, desk.awaits(stays).0);
@@ -130,7 +131,7 @@ fn a_consumer_that_hangs_up_before_it_knows_its_id_is_no_member() {
 
 #[test]
 fn sessions_do_not_run_while_their_coordinator_is_paused() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     desk.member(JoinGroupRequest { session_timeout_ms: 1_000, ..join("g") });
     desk.house.now.mono = desk.house.now.mono + Duration::from_secs(5);
     desk.house.now.wall.0 += 5_000;
@@ -142,7 +143,7 @@ fn sessions_do_not_run_while_their_coordinator_is_paused() {
 
 #[test]
 fn the_operator_is_told_of_a_member_that_fell_silent() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     desk.house.watch = Some(|_, _, seen| match seen {
         Seen::Event(Event::MemberRemoved { group, member, missed, .. }) => Some(format!("{group} {member} {missed:?}")),
         _ => None,
@@ -154,7 +155,7 @@ fn the_operator_is_told_of_a_member_that_fell_silent() {
 
 #[test]
 fn a_member_that_commits_lives() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let member = desk.member(JoinGroupRequest { session_timeout_ms: 1_000, ..join("g") });
     for offset in 0..3 {
         desk.pass(600);
@@ -170,7 +171,7 @@ fn a_member_that_commits_lives() {
 
 #[test]
 fn a_commit_to_a_generation_of_no_group_is_told_so_from_version_9_on() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     for (version, generation_id, expected) in [
         (8, 0, ErrorCode::IllegalGeneration),
         (9, 0, ErrorCode::GroupIdNotFound),
@@ -186,7 +187,7 @@ fn a_commit_to_a_generation_of_no_group_is_told_so_from_version_9_on() {
 
 #[test]
 fn a_stranger_cannot_commit_for_a_group_whose_first_generation_is_yet_to_be_written() {
-    let mut desk = Desk::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_secs(1)));
+    let mut desk = GroupFixture::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_secs(1)));
     desk.send(3, join("g"));
     for (member, generation_id) in [("stranger", -1), ("stranger", 1), ("", 0)] {
         let request = OffsetCommitRequest { generation_id, ..commit_as("g", member, &[("t", 0, 1)]) };

@@ -19,15 +19,15 @@ fn confirms_entries(_: NodeId, _: NodeId, envelope: &Envelope) -> bool {
 }
 
 /// The coordinator of the groups `g`, `i` and `k` among three brokers. Another one leads the other partition.
-fn cluster() -> Desk {
-    Desk::new(3, |house| {
+fn cluster() -> GroupFixture {
+    GroupFixture::new(3, |house| {
         house.settings.groups.initial_delay = Some(Duration(0));
         house.settings.groups.offsets_partitions = 2;
     })
 }
 
 /// The coordinator ends. The next one is elected, and cannot serve yet.
-fn begin_another(desk: &mut Desk) {
+fn begin_another(desk: &mut GroupFixture) {
     desk.house.loses = confirms_entries;
     desk.house.stop(desk.node);
     desk.house.lose(desk.node);
@@ -113,7 +113,7 @@ fn a_join_is_told_that_its_coordinator_stepped_down_although_nothing_was_being_w
 
 #[test]
 fn a_commit_in_a_cluster_waits_for_its_topic_and_only_its_own_connection_with_it() {
-    let mut desk = Desk::new(2, |_| {});
+    let mut desk = GroupFixture::new(2, |_| {});
     let conn = desk.send(8, commit("g", &[("new", 0, 1), ("t", 0, 1)]));
     desk.send_on(conn, 8, commit("g", &[("t", 0, 2)]));
     desk.send_on(conn, 7, fetch("g"));
@@ -127,7 +127,7 @@ fn a_commit_in_a_cluster_waits_for_its_topic_and_only_its_own_connection_with_it
 
 #[test]
 fn heartbeats_behind_a_commit_that_waits_in_vain_keep_their_member_alive() {
-    let mut desk = Desk::new(2, |_| {});
+    let mut desk = GroupFixture::new(2, |_| {});
     let member = desk.member(JoinGroupRequest { session_timeout_ms: 1_000, ..join("g") });
     let conn = desk.send(8, commit_as("g", &member, &[("never", 0, 1)]));
     for _ in 0..4 {
@@ -140,7 +140,7 @@ fn heartbeats_behind_a_commit_that_waits_in_vain_keep_their_member_alive() {
 
 #[test]
 fn a_fetch_is_answered_as_soon_as_the_commit_before_it_on_its_connection_is_durable() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     desk.ask(8, commit("g", &[("t", 0, 1)]));
     desk.house.slow = |_| true;
     let conn = desk.send(8, commit("g", &[("t", 0, 2)]));
@@ -148,14 +148,14 @@ fn a_fetch_is_answered_as_soon_as_the_commit_before_it_on_its_connection_is_dura
     let other = desk.send(7, fetch("g"));
     assert_eq!(desk.heard(other).map(positions), Some(vec!["t/0@1".into()]));
     desk.pass(100);
-    desk.house.hurry();
+    desk.house.release_disk_commands();
     assert_eq!(desk.heard(conn).as_ref().map(error), Some(ErrorCode::None));
     assert_eq!(desk.heard(conn).map(positions), Some(vec!["t/0@2".into()]));
 }
 
 #[test]
 fn on_a_full_disk_a_commit_is_given_up_in_time_and_a_join_goes_on_when_there_is_room() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     desk.house.homes.get_mut(&desk.node).expect("it lives").disk.full = true;
     let mut request = commit("g", &[("t", 0, 1)]);
     request.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000));
@@ -173,7 +173,7 @@ fn on_a_full_disk_a_commit_is_given_up_in_time_and_a_join_goes_on_when_there_is_
 
 #[test]
 fn commits_that_gather_behind_a_write_share_entries_as_far_as_they_fit() {
-    let mut desk = Desk::alone();
+    let mut desk = GroupFixture::alone();
     let mut small = commit("g", &[("t", 0, 1)]);
     small.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000));
     let mut large = small.clone();
@@ -182,7 +182,7 @@ fn commits_that_gather_behind_a_write_share_entries_as_far_as_they_fit() {
         let before = desk.replica(desk.node).commit;
         desk.house.slow = |_| true;
         let conns = [&small, &gathers, &gathers].map(|request| desk.send(8, request.clone()));
-        desk.house.hurry();
+        desk.house.release_disk_commands();
         assert_eq!(conns.map(|conn| desk.heard(conn).as_ref().map(error)), [Some(ErrorCode::None); 3]);
         assert_eq!(desk.replica(desk.node).commit.0 - before.0, 1 + entries);
     }

@@ -1,6 +1,6 @@
-//! A broker that coordinates groups, and what consumers and operators ask of it.
+//! A fixture with a group coordinator, and builders for the requests that consumers and operators send to it.
 //!
-//! Each request has a connection of its own unless it is given one, so that none waits for the answer to another.
+//! Each request uses a new connection unless the test passes one, so that no request waits for another's response.
 
 use bytes::Bytes;
 use tidelog_core::broker::{ConsumerGroups, GroupStatus};
@@ -10,15 +10,15 @@ use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 pub(super) const OFFSETS: &str = "__consumer_offsets";
 pub(super) const TICK: u64 = 20;
-/// What a consumer of `t` says to the leader of its group.
+/// The encoded subscription of a consumer of topic `t`.
 pub(super) const SUBSCRIPTION: Bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b't']);
 pub(super) const ASSIGNMENT: Bytes = Bytes::from_static(b"all of it");
 
-/// The answer, which is of this kind.
+/// Unwraps a response of the given type.
 macro_rules! the {
     ($kind:ident, $answer:expr) => {
         match $answer {
@@ -29,17 +29,18 @@ macro_rules! the {
 }
 pub(super) use the;
 
-/// A cluster, and the broker in it that is asked.
-pub(super) struct Desk {
-    pub(super) house: House,
+/// A cluster, and the broker that receives the test's requests.
+pub(super) struct GroupFixture {
+    pub(super) house: TestCluster,
     pub(super) node: NodeId,
     conns: u64,
 }
 
-impl Desk {
-    /// So many brokers that nobody has asked anything. One partition will coordinate all groups, unless `prepare` says otherwise.
-    pub(super) fn bare(nodes: u32, prepare: impl FnOnce(&mut House)) -> Self {
-        let mut house = House::empty(nodes);
+impl GroupFixture {
+    /// Starts `nodes` brokers without sending any request. One partition coordinates all groups, unless `prepare`
+    /// changes that.
+    pub(super) fn bare(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
+        let mut house = TestCluster::empty(nodes);
         house.settings.groups.offsets_partitions = 1;
         prepare(&mut house);
         (1..=nodes).for_each(|node| house.start(NodeId(node), MemoryDisk::default(), 1));
@@ -48,8 +49,8 @@ impl Desk {
         Self { house, node: NodeId(1), conns: 0 }
     }
 
-    /// The coordinator among so many brokers, with topics `t` and `u` of two partitions.
-    pub(super) fn new(nodes: u32, prepare: impl FnOnce(&mut House)) -> Self {
+    /// Starts `nodes` brokers, finds the coordinator, and creates the topics `t` and `u` with two partitions each.
+    pub(super) fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut desk = Self::bare(nodes, prepare);
         desk.create("t");
         desk.create("u");
@@ -79,13 +80,13 @@ impl Desk {
         self.house.send(self.node, conn, version, &body.into());
     }
 
-    /// The next answer on a connection, if it has come.
+    /// Returns the next response on a connection, if it has arrived.
     pub(super) fn heard(&mut self, conn: ConnId) -> Option<ResponseBody> {
         let at = self.house.answers.iter().position(|(_, to, _)| *to == conn)?;
         Some(self.house.answers.remove(at).2.body)
     }
 
-    /// The next answer on a connection, and how many milliseconds it took from now.
+    /// Waits for the next response on a connection. Also returns the wait in milliseconds.
     pub(super) fn awaits(&mut self, conn: ConnId) -> (ResponseBody, u64) {
         for ticks in 0..500 {
             if let Some(answer) = self.heard(conn) {
@@ -101,7 +102,7 @@ impl Desk {
         self.awaits(conn).0
     }
 
-    /// The error in the answer, which comes without delay.
+    /// Returns the error code of a response that must arrive immediately.
     #[track_caller]
     pub(super) fn told(&mut self, version: i16, body: impl Into<RequestBody>) -> ErrorCode {
         let conn = self.send(version, body);
@@ -115,7 +116,7 @@ impl Desk {
         assert_eq!(the!(CreateTopics, self.ask(7, request)).topics[0].error_code, 0);
     }
 
-    /// A consumer becomes the only member of its group, in generation 1, and has its assignment. Gives its id.
+    /// Joins and syncs as the only member of a group, in generation 1. Returns the member id.
     pub(super) fn member(&mut self, request: JoinGroupRequest) -> String {
         let (group, version) = (request.group_id.clone(), if request.group_instance_id.is_some() { 5 } else { 3 });
         let member = the!(JoinGroup, self.ask(version, request)).member_id;
@@ -123,7 +124,7 @@ impl Desk {
         member
     }
 
-    /// Everywhere a group stands, as `topic/partition@offset`.
+    /// Returns the group's committed offsets as `topic/partition@offset`.
     pub(super) fn stands(&mut self, group: &str) -> Vec<String> {
         positions(self.ask(7, fetch(group)))
     }
@@ -136,7 +137,7 @@ impl Desk {
         self.house.homes[&self.node].broker.status().consumer_groups
     }
 
-    /// A broker's replica of the last partition that coordinates.
+    /// Returns the status of a broker's replica of the last offsets partition.
     pub(super) fn replica(&self, node: NodeId) -> GroupStatus {
         let broker = &self.house.homes[&node].broker;
         let (_, partitions) = broker.inspect().topic(OFFSETS).expect("there is the topic");
@@ -144,7 +145,7 @@ impl Desk {
     }
 }
 
-/// The first error in an answer, wherever it has its place.
+/// Returns the first error code at any level of a response.
 pub(super) fn error(answer: &ResponseBody) -> ErrorCode {
     let code = match answer {
         ResponseBody::JoinGroup(it) => it.error_code,
@@ -162,7 +163,7 @@ pub(super) fn error(answer: &ResponseBody) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
 }
 
-/// What an answer to OffsetFetch up to version 7 says, as `topic/partition@offset`.
+/// Returns the offsets in an OffsetFetch response up to version 7, as `topic/partition@offset`.
 pub(super) fn positions(answer: ResponseBody) -> Vec<String> {
     assert_eq!(error(&answer), ErrorCode::None);
     let topics = the!(OffsetFetch, answer).topics;
@@ -174,7 +175,7 @@ pub(super) fn find(group: &str) -> FindCoordinatorRequest {
     FindCoordinatorRequest { key: group.into(), coordinator_keys: vec![group.into()], key_type: 0 }
 }
 
-/// Of a new consumer of `t`, with a session of a minute.
+/// A JoinGroup request from a new consumer of `t`, with a session timeout of one minute.
 pub(super) fn join(group: &str) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: group.into(),
@@ -186,7 +187,7 @@ pub(super) fn join(group: &str) -> JoinGroupRequest {
     }
 }
 
-/// Of the leader of generation 1, which assigns everything to itself.
+/// A SyncGroup request in which the leader of generation 1 assigns everything to itself.
 pub(super) fn sync(group: &str, member: &str) -> SyncGroupRequest {
     SyncGroupRequest {
         group_id: group.into(),
@@ -201,12 +202,12 @@ pub(super) fn heartbeat(group: &str, member: &str) -> HeartbeatRequest {
     HeartbeatRequest { group_id: group.into(), generation_id: 1, member_id: member.into(), group_instance_id: None }
 }
 
-/// Up to version 2.
+/// A LeaveGroup request for versions up to 2.
 pub(super) fn leave(group: &str, member: &str) -> LeaveGroupRequest {
     LeaveGroupRequest { group_id: group.into(), member_id: member.into(), members: Vec::new() }
 }
 
-/// Of a consumer that is no member: topic, partition and offset.
+/// An OffsetCommit request from a consumer that is not a member.
 pub(super) fn commit(group: &str, positions: &[(&str, i32, i64)]) -> OffsetCommitRequest {
     let topic = |&(name, partition_index, committed_offset): &(&str, i32, i64)| OffsetCommitRequestTopic {
         name: name.into(),
@@ -216,17 +217,17 @@ pub(super) fn commit(group: &str, positions: &[(&str, i32, i64)]) -> OffsetCommi
     OffsetCommitRequest { group_id: group.into(), topics: positions.iter().map(topic).collect(), ..Default::default() }
 }
 
-/// Of a member of generation 1.
+/// An OffsetCommit request from a member of generation 1.
 pub(super) fn commit_as(group: &str, member: &str, positions: &[(&str, i32, i64)]) -> OffsetCommitRequest {
     OffsetCommitRequest { generation_id: 1, member_id: member.into(), ..commit(group, positions) }
 }
 
-/// For all positions, in versions 2 to 7.
+/// An OffsetFetch request for all offsets, for versions 2 to 7.
 pub(super) fn fetch(group: &str) -> OffsetFetchRequest {
     OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() }
 }
 
-/// From version 8 on.
+/// An OffsetFetch request for version 8 and later.
 pub(super) fn fetch_of(group: &str, topics: Option<Vec<OffsetFetchRequestTopics>>) -> OffsetFetchRequest {
     let groups = vec![OffsetFetchRequestGroup { group_id: group.into(), topics, ..Default::default() }];
     OffsetFetchRequest { groups, ..Default::default() }
@@ -248,8 +249,8 @@ pub(super) fn delete_offsets(group: &str, partitions: &[(&str, i32)]) -> OffsetD
     OffsetDeleteRequest { group_id: group.into(), topics: partitions.iter().map(topic).collect() }
 }
 
-/// A request of each kind, with its version, about `g` or a group that is with it in the second of two partitions. In this order all succeed
-/// while `member` is the only member of `g`, but for the last: it deletes a group that there is not.
+/// One request of each type, with its version, for `g` or another group in the second of two offsets partitions. While
+/// `member` is the only member of `g`, they succeed in this order, except the last, which deletes an unknown group.
 pub(super) fn every_request(member: &str) -> Vec<(i16, RequestBody)> {
     vec![
         (3, heartbeat("g", member).into()),

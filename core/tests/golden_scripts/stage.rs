@@ -13,8 +13,8 @@ use tidelog_core::time::{Duration, Timestamp};
 
 use super::words;
 use crate::support::disk::{MemoryDisk, SECTOR};
-use crate::support::house::{Home, House};
 use crate::support::requests::{fetch, produce};
+use crate::support::test_cluster::{TestCluster, TestNode};
 
 /// The longest a request or a start is waited for.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -104,9 +104,9 @@ fn last_block(disk: &MemoryDisk) -> (FileId, usize, usize) {
 }
 
 pub(crate) struct Stage {
-    house: House,
+    house: TestCluster,
     /// Brokers that do not run.
-    down: BTreeMap<NodeId, Home>,
+    down: BTreeMap<NodeId, TestNode>,
     /// One for each client of a broker.
     connections: BTreeMap<(NodeId, String), ConnId>,
     next_connection: u64,
@@ -118,7 +118,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let mut house = House::empty(0);
+        let mut house = TestCluster::empty(0);
         house.settings.copy_piece_bytes = 1024 * 1024;
         let (down, connections, members) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { house, down, connections, next_connection: 1, members, hidden: Vec::new() }
@@ -194,7 +194,7 @@ impl Stage {
         let mut home = self.down.remove(&node).expect("it does not run");
         let disk = &mut home.disk;
         match verb {
-            "start" => return self.house.bring_back(node, home),
+            "start" => return self.house.start_again(node, home),
             "wipe" => {
                 self.house.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
                 home.disk = MemoryDisk::default();
@@ -266,8 +266,8 @@ impl Stage {
     fn leader(&mut self, topic: &str) -> NodeId {
         let deadline = self.house.now.mono + PATIENCE;
         loop {
-            let group = |home: &Home| home.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
-            let leads = |home: &&Home, group: RaftGroupId| {
+            let group = |home: &TestNode| home.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
+            let leads = |home: &&TestNode, group: RaftGroupId| {
                 home.broker.status().groups.iter().any(|status| status.group == group && status.serving)
             };
             let homes = self.house.homes.iter().filter(|(node, _)| !self.house.cut_off.contains(node));

@@ -14,10 +14,10 @@ use tidelog_core::kafka::messages::{
 use tidelog_core::kafka::{ApiKey, ErrorCode, Records, ResponseBody};
 use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, SnapshotMessage};
 
-use crate::support::house::{House, Seen};
+use crate::support::test_cluster::{Seen, TestCluster};
 
 /// One line about a broker, if there is something to tell: who, to whom, and what, with tabs between.
-pub(crate) fn line(house: &House, node: NodeId, seen: &Seen<'_>) -> Option<String> {
+pub(crate) fn line(house: &TestCluster, node: NodeId, seen: &Seen<'_>) -> Option<String> {
     let (from, to) = (node.to_string(), String::new());
     let client = |conn: &ConnId| house.names.get(conn).cloned().unwrap_or_else(|| "client".to_owned());
     let (from, to, what) = match seen {
@@ -40,7 +40,7 @@ pub(crate) fn line(house: &House, node: NodeId, seen: &Seen<'_>) -> Option<Strin
     Some(format!("{from}\t{to}\t{what}"))
 }
 
-fn name(house: &House, group: RaftGroupId) -> String {
+fn name(house: &TestCluster, group: RaftGroupId) -> String {
     if group == RaftGroupId::CONTROLLER {
         return "controller".to_owned();
     }
@@ -48,7 +48,7 @@ fn name(house: &House, group: RaftGroupId) -> String {
     known.unwrap_or_else(|| "a new partition".to_owned())
 }
 
-fn happened(house: &House, event: &Event) -> Option<String> {
+fn happened(house: &TestCluster, event: &Event) -> Option<String> {
     let name = |group: &RaftGroupId| name(house, *group);
     Some(match event {
         Event::Started => "takes part".to_owned(),
@@ -81,7 +81,7 @@ fn happened(house: &House, event: &Event) -> Option<String> {
 }
 
 /// What is worth telling of an envelope: all but heartbeats and gossip.
-fn said(house: &House, envelope: &Envelope) -> Option<String> {
+fn said(house: &TestCluster, envelope: &Envelope) -> Option<String> {
     let messages = envelope.messages.iter().filter_map(|message| raft(house, message));
     let commands = envelope.commands.iter().map(|_| "a command for the controller".to_owned());
     let formation = envelope.formation.iter().map(|message| {
@@ -100,7 +100,7 @@ fn said(house: &House, envelope: &Envelope) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-fn raft(house: &House, message: &GroupMessage) -> Option<String> {
+fn raft(house: &TestCluster, message: &GroupMessage) -> Option<String> {
     let (group, raft) = (name(house, message.group), &message.raft);
     let (term, index, commit) = (raft.term, raft.index, raft.commit);
     let granted = if raft.reject { "no" } else { "yes" };
@@ -130,7 +130,7 @@ fn raft(house: &House, message: &GroupMessage) -> Option<String> {
     })
 }
 
-fn copied(house: &House, copy: &SnapshotMessage) -> String {
+fn copied(house: &TestCluster, copy: &SnapshotMessage) -> String {
     let what = match &copy.body {
         SnapshotBody::Offer(_) => "here is a checkpoint",
         SnapshotBody::Pull { .. } => "send a piece",

@@ -8,8 +8,8 @@ use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::limits::RELEASED_AT_ONCE;
 use tidelog_core::time::Duration;
 
-use crate::support::house::{House, Seen};
 use crate::support::requests::batch;
+use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 const PARTITIONS: i32 = 200;
@@ -19,7 +19,7 @@ fn is_state(command: &DiskCommand) -> bool {
 }
 
 /// One record for each partition.
-fn produce_to_all(house: &mut House, conn: u64) {
+fn produce_to_all(house: &mut TestCluster, conn: u64) {
     let conn = house.open(ONE, conn);
     let value = "x".repeat(4_000);
     let one = |index| PartitionProduceData { index, records: Some(batch(None, &[&value], 1).into()) };
@@ -36,13 +36,13 @@ fn produce_to_all(house: &mut House, conn: u64) {
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
-fn journal_files(house: &House) -> usize {
+fn journal_files(house: &TestCluster) -> usize {
     house.homes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Journal).count()
 }
 
 #[test]
 fn a_few_partitions_at_a_time_make_a_checkpoint() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", PARTITIONS, 1), &[]), 0);
@@ -56,7 +56,7 @@ fn a_few_partitions_at_a_time_make_a_checkpoint() {
     house.pass(Duration::from_secs(1));
     let (begun, most) = (house.log.len() as u64, journal_files(&house));
     assert!((RELEASED_AT_ONCE / 2..=RELEASED_AT_ONCE).contains(&begun), "{begun} checkpoints at the same time");
-    house.hurry();
+    house.release_disk_commands();
     house.pass(Duration::from_secs(3));
     assert!(house.log.len() as u64 > 3 * RELEASED_AT_ONCE - 10, "the others follow: {}", house.log.len());
     assert!(journal_files(&house) < most, "{} journal files of {most}", journal_files(&house));

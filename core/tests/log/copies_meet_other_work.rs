@@ -132,7 +132,7 @@ fn a_command_of_a_copy_that_was_given_up_is_waited_for() {
             ours.carry_out(&mut files, removal);
         }
         assert_eq!((files.is_cleaned_up(), files.progress(), files.distrusts()), (true, Progress::Failed("no"), false));
-        ours.is_tidy();
+        ours.assert_files_accounted_for();
     }
 }
 
@@ -248,7 +248,7 @@ fn files_of_a_log_that_was_replaced_go_when_its_commands_have_ended() {
     assert_eq!(ours.end(write), []);
     ours.settle();
     assert_eq!((ours.content(file), ours.offsets()), (None, vec![2]));
-    ours.is_tidy();
+    ours.assert_files_accounted_for();
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn whatever_a_log_was_doing_it_is_the_copy_from_then_on() {
         ours.append_keys("h i");
         ours.checkpoint();
         assert_eq!(ours.offsets(), [3, 4, 5, 6, 7, 8]);
-        ours.is_tidy();
+        ours.assert_files_accounted_for();
         assert!(ours.ran.iter().any(|command| matches!(command, DiskCommand::Truncate { .. })), "{steps}");
     }
 }

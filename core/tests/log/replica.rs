@@ -249,11 +249,11 @@ impl Replica {
         self.log.install(files.take());
         self.settle();
         assert_eq!(self.log.next_offset(), theirs.log.next_offset());
-        self.is_tidy();
+        self.assert_files_accounted_for();
         copied
     }
 
-    pub(crate) fn is_tidy(&self) {
+    pub(crate) fn assert_files_accounted_for(&self) {
         self.has_no_other_files();
         assert_eq!(self.log.scrub(|file| self.content(file)), Ok(()));
     }

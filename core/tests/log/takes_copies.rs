@@ -29,7 +29,7 @@ fn an_allocation_that_was_out_holds_nothing_up() {
     ours.append(9);
     ours.checkpoint();
     assert_eq!((ours.log.unwritten_bytes(), ours.log.next_offset().0), (0, 36));
-    ours.is_tidy();
+    ours.assert_files_accounted_for();
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn what_is_given_up_leaves_no_file() {
         (0..steps).for_each(|_| _ = ours.pull(&mut files, &theirs));
         files.abort("no", &mut ours.log);
         assert_eq!(ours.pull_all(&mut files, &theirs), Progress::Failed("no"));
-        ours.is_tidy();
+        ours.assert_files_accounted_for();
     }
 }
 
@@ -195,7 +195,7 @@ fn scrubbing_finds_what_is_not_as_it_was_written() {
     let mut replica = Replica::new(1, 20);
     replica.checkpoint();
     replica.append(2);
-    replica.is_tidy();
+    replica.assert_files_accounted_for();
     let log = &replica.log;
     let files: Vec<FileId> = log.files().collect();
     assert!(files.len() > 4, "segments, indexes and a state: {files:?}");

@@ -186,5 +186,5 @@ fn a_start_shortens_one_file_after_the_other_and_none_grows_meanwhile() {
     assert!(!replica.step());
     replica.end(active);
     replica.checkpoint();
-    replica.is_tidy();
+    replica.assert_files_accounted_for();
 }

@@ -7,15 +7,15 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::peer::MessageKind;
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
 use crate::support::requests::{batch, produce};
+use crate::support::test_cluster::TestCluster;
 
 const NONE: i16 = 0;
 const MOMENT: Duration = Duration::from_millis(10);
 
 /// Three brokers, a partition, a producer whose first record is in it, and a broker that does not lead, but will.
-fn house() -> (House, NodeId) {
-    let mut house = House::new(3);
+fn house() -> (TestCluster, NodeId) {
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(NodeId(1), 1);
     assert_eq!(house.create(NodeId(1), conn, ("t", 1, 3), &[]), 0);
@@ -28,12 +28,12 @@ fn house() -> (House, NodeId) {
 }
 
 /// Sends one record with this sequence.
-fn send(house: &mut House, node: NodeId, conn: ConnId, sequence: i32) -> i16 {
+fn send(house: &mut TestCluster, node: NodeId, conn: ConnId, sequence: i32) -> i16 {
     house.produce(node, conn, "t", batch(Some((7, 0, sequence)), &["x"], 1)).error_code
 }
 
 /// The error codes of what was answered.
-fn told(house: &House) -> Vec<i16> {
+fn told(house: &TestCluster) -> Vec<i16> {
     let code = |response: &ResponseBody| match response {
         ResponseBody::Produce(response) => response.responses[0].partition_responses[0].error_code,
         other => panic!("{other:?}"),
@@ -58,13 +58,14 @@ fn what_follows_a_batch_that_found_no_leader_is_to_be_sent_again_with_it() {
 }
 
 /// A broker that leads what another should, and is about to ask that one to.
-fn about_to_go_home() -> (House, NodeId) {
+fn about_to_go_home() -> (TestCluster, NodeId) {
     let leading = |node| {
         let (mut house, _) = house();
         house.until_leads(node);
         house
     };
-    let asked = |house: &House| house.marks.iter().filter(|((_, mark), _)| *mark == coverage::PREFERRED_ASKED).count();
+    let asked =
+        |house: &TestCluster| house.marks.iter().filter(|((_, mark), _)| *mark == coverage::PREFERRED_ASKED).count();
     for node in (1..=3).map(NodeId) {
         let mut house = leading(node);
         let before = asked(&house);

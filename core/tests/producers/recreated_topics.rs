@@ -8,22 +8,22 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::limits::{BATCHES_BEHIND_MAX, BEGINNERS_HELD_MAX};
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const NONE: i16 = 0;
 const EARLY: i16 = ErrorCode::OutOfOrderSequenceNumber.code();
 const UNKNOWN: i16 = ErrorCode::UnknownTopicOrPartition.code();
 
-fn create(house: &mut House) {
+fn create(house: &mut TestCluster) {
     let replicas = house.homes.len() as i16;
     let conn = house.open(ONE, 1_000 + house.homes[&ONE].next_request);
     assert_eq!(house.create(ONE, conn, ("t", 1, replicas), &[]), 0);
     house.pass(Duration::from_secs(1));
 }
 
-pub(crate) fn delete(house: &mut House) {
+pub(crate) fn delete(house: &mut TestCluster) {
     let conn = house.open(ONE, 1_000 + house.homes[&ONE].next_request);
     let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -33,7 +33,7 @@ pub(crate) fn delete(house: &mut House) {
 }
 
 /// A producer id from this broker.
-fn producer(house: &mut House, node: NodeId) -> i64 {
+fn producer(house: &mut TestCluster, node: NodeId) -> i64 {
     let conn = house.open(node, 1_000 + house.homes[&node].next_request);
     let request = InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..InitProducerIdRequest::default() };
     let ResponseBody::InitProducerId(id) = house.ask(node, conn, 4, request) else { panic!("another answer") };
@@ -42,21 +42,21 @@ fn producer(house: &mut House, node: NodeId) -> i64 {
 }
 
 /// Sends one record, on a connection.
-fn send_on(house: &mut House, node: NodeId, conn: ConnId, producer: i64, sequence: i32) -> (i16, i64) {
+fn send_on(house: &mut TestCluster, node: NodeId, conn: ConnId, producer: i64, sequence: i32) -> (i16, i64) {
     let answer = house.produce(node, conn, "t", batch(Some((producer, 0, sequence)), &["x"], 1));
     (answer.error_code, answer.base_offset)
 }
 
 /// Sends one record to the leader, on a connection of its own.
-fn send(house: &mut House, producer: i64, sequence: i32) -> (i16, i64) {
+fn send(house: &mut TestCluster, producer: i64, sequence: i32) -> (i16, i64) {
     let leader = house.leader();
     let conn = house.open(leader, 1_000 + house.homes[&leader].next_request);
     send_on(house, leader, conn, producer, sequence)
 }
 
 /// Some brokers, and a producer that wrote three records into a topic that was deleted and made again since.
-fn outlived(brokers: u32) -> (House, i64) {
-    let mut house = House::new(brokers);
+fn outlived(brokers: u32) -> (TestCluster, i64) {
+    let mut house = TestCluster::new(brokers);
     house.ready();
     let id = producer(&mut house, ONE);
     create(&mut house);
@@ -96,7 +96,7 @@ fn once_more_and_after_restarts() {
 
 #[test]
 fn whoever_is_younger_than_the_deletion_begins_at_zero() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let id = producer(&mut house, ONE);
     create(&mut house);
@@ -212,7 +212,7 @@ fn who_passes_over_what_found_no_topic_begins_with_the_next() {
 /// The partition sees that gap by itself, and with so many batches under way the producer has heard of the first refusal.
 #[test]
 fn who_may_not_begin_anywhere_is_not_held_back_but_told_of_its_gap() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let (id, conn) = (producer(&mut house, ONE), house.open(ONE, 3));
     let in_flight = 1 + BATCHES_BEHIND_MAX as i32;

@@ -10,16 +10,16 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::limits::RECORD_ERRORS_MAX;
 use tidelog_core::time::{Duration, Timestamp};
 
-use crate::support::house::House;
 use crate::support::requests::{batch, produce};
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const NONE: i16 = 0;
 const INVALID: i16 = ErrorCode::InvalidTimestamp.code();
 const HOUR: i64 = 3_600_000;
 
-fn house(configs: &[(&str, &str)]) -> (House, ConnId, i64) {
-    let mut house = House::new(1);
+fn house(configs: &[(&str, &str)]) -> (TestCluster, ConnId, i64) {
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), configs), 0);
@@ -59,11 +59,11 @@ fn snappy(batch: Bytes) -> Bytes {
     })
 }
 
-fn send(house: &mut House, conn: ConnId, records: Bytes) -> PartitionProduceResponse {
+fn send(house: &mut TestCluster, conn: ConnId, records: Bytes) -> PartitionProduceResponse {
     house.produce(ONE, conn, "t", records)
 }
 
-fn code(house: &mut House, conn: ConnId, timestamps: &[i64]) -> i16 {
+fn code(house: &mut TestCluster, conn: ConnId, timestamps: &[i64]) -> i16 {
     send(house, conn, times(timestamps)).error_code
 }
 

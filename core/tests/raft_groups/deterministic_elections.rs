@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use tidelog_core::id::{NodeId, Term};
 use tidelog_core::time::{Duration, Instant};
 
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const ELECTIONS: usize = 200;
 /// Set for the other process: it says what it saw, on lines that begin with this.
@@ -15,7 +15,7 @@ const OTHER: &str = "TIDELOG_OTHER_PROCESS";
 
 /// The leaders of the controller, and from when each led, as each is ended in turn.
 fn elections(count: usize) -> Vec<(Instant, NodeId, Term)> {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     let mut held = Vec::new();
     while held.len() < count {
         house.pass(Duration::from_millis(20));

@@ -5,10 +5,10 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::time::Duration;
 
 use super::support::*;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 /// The offsets at which the sealed segments of `t` end.
-fn ends(house: &mut House) -> Vec<i64> {
+fn ends(house: &mut TestCluster) -> Vec<i64> {
     ticks(house, 2);
     let audit = house.homes[&ONE].broker.inspect().audit(|_| None);
     audit.groups[1].segments.iter().map(|(end, _)| end.0).collect()
@@ -22,7 +22,7 @@ fn a_segment_is_filled_to_its_last_byte_also_by_batches_that_are_under_way_toget
         for bytes in [2_000, 2_000, 2_000, 1_000, 1_001, 2_000, 999, 5_000, 500] {
             put(&mut house, ONE, "t", bytes);
         }
-        house.hurry();
+        house.release_disk_commands();
         assert_eq!(ends(&mut house), [2, 4, 7, 8]);
     }
 }
@@ -65,7 +65,7 @@ fn records_that_are_deleted_make_room_in_the_active_segment_only_if_it_goes_with
         let conn = open(&mut house, ONE);
         house.send(ONE, conn, 2, &start_at(offset).into());
         [900, 2_000].into_iter().for_each(|bytes| put(&mut house, ONE, "t", bytes));
-        house.hurry();
+        house.release_disk_commands();
         assert_eq!(ends(&mut house), expected);
     }
 }

@@ -5,12 +5,12 @@ use tidelog_core::id::{FileKind, NodeId, RaftGroupId};
 use tidelog_core::peer::MessageKind;
 
 use super::support::*;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const FILE_BYTES: usize = 32 * 1024;
 
 /// The first broker holds two batches of `t`, of so many bytes together, which cannot be committed; `u` is its own.
-fn uncommitted(bytes: usize) -> House {
+fn uncommitted(bytes: usize) -> TestCluster {
     let mut house = brokers(3, |settings| {
         settings.journal_file_bytes = FILE_BYTES as u64;
         settings.journal_rest_bytes = 4 * FILE_BYTES as u64;
@@ -25,7 +25,7 @@ fn uncommitted(bytes: usize) -> House {
     house
 }
 
-fn needed(house: &House, node: NodeId) -> u64 {
+fn needed(house: &TestCluster, node: NodeId) -> u64 {
     house.homes[&node].broker.inspect().journal_files()
 }
 
@@ -52,7 +52,7 @@ fn entries_that_cannot_be_committed_move_on_unless_they_would_fill_what_they_fre
 #[test]
 fn entries_are_on_their_way_once_however_slow_the_disk_is() {
     let mut house = uncommitted(2_000);
-    let carried = |house: &House| met(house, ONE, coverage::ENTRIES_CARRIED);
+    let carried = |house: &TestCluster| met(house, ONE, coverage::ENTRIES_CARRIED);
     house.slow_on = Some(ONE);
     // From when they are given to the journal, it writes nothing.
     for _ in 0..50 {
@@ -62,7 +62,7 @@ fn entries_are_on_their_way_once_however_slow_the_disk_is() {
         if carried(&house) > 0 {
             break;
         }
-        house.hurry();
+        house.release_disk_commands();
     }
     ticks(&mut house, 5);
     assert_eq!(carried(&house), 1);
@@ -96,7 +96,7 @@ fn segments_that_are_over_go_when_one_mark_without_them_is_durable() {
     ticks(&mut house, 20);
     assert_eq!(files(&house, ONE, FileKind::Segment), before);
     disk(&mut house, ONE).writes.clear();
-    house.hurry();
+    house.release_disk_commands();
     assert_eq!(files(&house, ONE, FileKind::Segment)[0], before[2]);
     let blocks = &house.homes[&ONE].disk.writes;
     assert!(blocks.iter().all(|it| it.len <= 1_024), "no more marks have gathered: {blocks:?}");

@@ -8,10 +8,10 @@ use tidelog_core::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS
 use tidelog_core::peer::{Envelope, MessageKind, SnapshotBody};
 
 use super::support::*;
-use crate::support::house::{House, Seen};
+use crate::support::test_cluster::{Seen, TestCluster};
 
 /// Three brokers, with three segments of `t` in a checkpoint.
-fn laden() -> House {
+fn laden() -> TestCluster {
     let mut house = with_topic(3, &[], |settings| settings.tail_bytes = 0);
     write(&mut house, "t", 9);
     ticks(&mut house, 4);
@@ -19,7 +19,7 @@ fn laden() -> House {
 }
 
 /// A broker begins again, and finds that the first of its files of this kind is cut short; of states, the last.
-fn damage(house: &mut House, node: NodeId, kind: FileKind, spoils: fn(&mut Envelope)) {
+fn damage(house: &mut TestCluster, node: NodeId, kind: FileKind, spoils: fn(&mut Envelope)) {
     let all = files(house, node, kind);
     let file = if kind == FileKind::State { all[all.len() - 1] } else { all[0] };
     disk(house, node).files.get_mut(&file).expect("it is there").truncate(10);
@@ -29,29 +29,29 @@ fn damage(house: &mut House, node: NodeId, kind: FileKind, spoils: fn(&mut Envel
 }
 
 /// The leader finds a flipped bit in its first segment, of which a client wants to read from this offset on.
-fn damage_leader(house: &mut House, offset: i64) {
+fn damage_leader(house: &mut TestCluster, offset: i64) {
     let file = files(house, ONE, FileKind::Segment)[0];
     disk(house, ONE).files.get_mut(&file).expect("it is there").flip(500);
     let conn = open(house, ONE);
     assert_ne!(house.fetch(ONE, conn, "t", offset, 100).error_code, 0);
 }
 
-fn wants(house: &House) -> usize {
+fn wants(house: &TestCluster) -> usize {
     said(house, TWO, |body| *body == SnapshotBody::Want).len()
 }
 
-fn has_healed(house: &House) -> bool {
+fn has_healed(house: &TestCluster) -> bool {
     met(house, TWO, coverage::HEALED) > 0
 }
 
 /// The second broker has copied files for its repair, and applied more meanwhile. It has asked for newer ones, which is not heard.
-fn outdated() -> House {
+fn outdated() -> TestCluster {
     let mut house = laden();
     outdate(&mut house);
     house
 }
 
-fn outdate(house: &mut House) {
+fn outdate(house: &mut TestCluster) {
     damage(house, TWO, FileKind::Segment, loses_pieces);
     until(house, |house| !said(house, TWO, is_pull).is_empty());
     write(house, "t", 1);
@@ -118,7 +118,7 @@ fn nothing_is_applied_to_files_that_are_about_to_be_replaced() {
     let after = status(&house, TWO, "t");
     assert!(after.commit > before.commit && after.applied == before.applied, "{after:?}");
     assert_eq!(wants(&house), 0);
-    house.hurry();
+    house.release_disk_commands();
     assert!(has_healed(&house) && is_level(&house, TWO, "t"));
 }
 
@@ -265,7 +265,7 @@ fn files_that_are_ahead_of_what_is_durable_wait_for_it_however_long() {
     house.copies.clear();
     let waited = until(&mut house, |house| wants(house) > 0);
     assert!(waited >= lease_ticks(&house), "it has files, until its leader must have forgotten them: {waited}");
-    house.hurry();
+    house.release_disk_commands();
     assert!(until(&mut house, has_healed) <= COPY_RETRY_TICKS);
 }
 
@@ -284,7 +284,7 @@ fn a_replica_that_waits_for_files_keeps_its_journal_however_much_comes() {
         put(&mut house, ONE, topic, bytes);
         ticks(&mut house, 2);
     }
-    house.hurry();
+    house.release_disk_commands();
     assert_eq!((status(&house, TWO, "t").checkpoint, met(&house, TWO, coverage::ENTRIES_CARRIED)), (before, 0));
     house.restart(TWO);
     assert_eq!(status(&house, TWO, "t").last, status(&house, ONE, "t").last);

@@ -10,7 +10,7 @@ use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_core::raft::Conf;
 use tidelog_core::time::Duration;
 
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 
@@ -93,7 +93,7 @@ proptest! {
 
     #[test]
     fn lies_change_nothing(lies in proptest::collection::vec(lie(), 1..30)) {
-        let mut house = House::new(3);
+        let mut house = TestCluster::new(3);
         house.ready();
         let before = house.homes[&ONE].broker.status().groups[0].applied;
         for (at, message) in lies.into_iter().enumerate() {

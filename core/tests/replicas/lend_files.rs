@@ -11,20 +11,20 @@ use tidelog_core::log::Manifest;
 use tidelog_core::peer::SnapshotBody;
 
 use super::support::*;
-use crate::support::house::{House, Seen};
+use crate::support::test_cluster::{Seen, TestCluster};
 
 /// What the offered checkpoint covers, and its state.
-fn lent(house: &House, topic: &str) -> (Index, FileId) {
+fn lent(house: &TestCluster, topic: &str) -> (Index, FileId) {
     let (index, offer) = offer(house, topic);
     (index, Manifest::decode(offer.manifest).expect("it can be read").state)
 }
 
-fn pull(house: &mut House, topic: &str, (index, file): (Index, FileId), at: u64, len: u32) {
+fn pull(house: &mut TestCluster, topic: &str, (index, file): (Index, FileId), at: u64, len: u32) {
     say(house, (TWO, ONE), topic, index, SnapshotBody::Pull { file: file.raw(), at, len });
 }
 
 /// Files of `t` and of `u` are lent. Reads wait until the house hurries; each is a line of its log.
-fn two_leases() -> (House, (Index, FileId), (Index, FileId)) {
+fn two_leases() -> (TestCluster, (Index, FileId), (Index, FileId)) {
     let mut house = three(&[]);
     create(&mut house, "u", &[1, 2, 3], &[]);
     fall_behind(&mut house, &["t", "u"], loses_copies);
@@ -41,7 +41,7 @@ fn a_lease_lasts_as_long_as_its_follower_speaks_of_it() {
     let mut house = three(&[]);
     fall_behind(&mut house, &["t"], loses_copies);
     let (lent, lease) = (lent(&house, "t"), lease_ticks(&house));
-    let expired = |house: &House| met(house, ONE, coverage::LEASE_EXPIRED);
+    let expired = |house: &TestCluster| met(house, ONE, coverage::LEASE_EXPIRED);
     ticks(&mut house, lease - 2);
     assert_eq!(said(&house, ONE, is_offer).len() as u32, 1 + lease / COPY_RETRY_TICKS, "it is offered again and again");
     say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Busy);
@@ -95,7 +95,7 @@ fn few_pieces_are_read_at_a_time_each_once_and_few_wait_for_one_follower() {
     }
     pull(&mut house, "u", other, 30, 1);
     assert_eq!(house.log.len(), COPY_READS_MAX);
-    house.hurry();
+    house.release_disk_commands();
     let place = |copy| match copy {
         SnapshotBody::Piece { at, .. } => at,
         other => panic!("{other:?}"),
@@ -122,7 +122,7 @@ fn pieces_of_a_lease_that_ends_are_read_no_more_and_those_of_others_are() {
             say(&mut house, (TWO, ONE), "t", lent.0, SnapshotBody::Failed);
         }
         assert!(files(&house, ONE, FileKind::State).contains(&lent.1), "it is being read");
-        house.hurry();
+        house.release_disk_commands();
         assert_eq!(files(&house, ONE, FileKind::State).contains(&lent.1), !deleted);
         let groups: Vec<_> = said(&house, ONE, is_piece).iter().map(|it| it.group).collect();
         assert_eq!(groups, [group(&house, "u"); 3]);
@@ -133,7 +133,7 @@ fn pieces_of_a_lease_that_ends_are_read_no_more_and_those_of_others_are() {
 fn who_wants_files_for_a_repair_is_offered_a_checkpoint_of_all_that_it_has_applied() {
     let mut house = three(&[]);
     house.spoils = loses_copies;
-    let want = |house: &mut House, of, index| {
+    let want = |house: &mut TestCluster, of, index| {
         house.copies.clear();
         say(house, (TWO, of), "t", index, SnapshotBody::Want);
         said(house, of, is_offer).iter().map(|it| it.index).collect::<Vec<_>>()
@@ -168,7 +168,7 @@ fn one_checkpoint_is_made_however_often_it_is_wanted() {
         say(&mut house, (TWO, ONE), "t", applied, SnapshotBody::Want);
         write(&mut house, "t", 1);
     }
-    house.hurry();
+    house.release_disk_commands();
     assert_eq!(status(&house, ONE, "t").checkpoint, applied);
 }
 
@@ -176,7 +176,7 @@ fn one_checkpoint_is_made_however_often_it_is_wanted() {
 #[test]
 fn a_follower_is_asked_how_far_it_is_compacted_until_it_is_as_far_and_again_when_it_is_lent_files() {
     let mut house = three(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]);
-    let asked = |house: &mut House| {
+    let asked = |house: &mut TestCluster| {
         house.copies.clear();
         ticks(house, 2 * COPY_RETRY_TICKS);
         let questions = house.copies.iter().filter(|(.., copy)| copy.body == SnapshotBody::HowCompacted);

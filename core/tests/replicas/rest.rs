@@ -8,11 +8,11 @@ use tidelog_core::id::RaftGroupId;
 use tidelog_core::level::FeatureLevel;
 
 use super::support::*;
-use crate::support::house::{House, Seen};
 use crate::support::requests::fetch;
+use crate::support::test_cluster::{Seen, TestCluster};
 
 /// Whether no group says anything of its own, once there was time to come to rest.
-fn is_quiescent(house: &mut House) -> bool {
+fn is_quiescent(house: &mut TestCluster) -> bool {
     let still = 2 * house.settings.election_ticks_max;
     ticks(house, still);
     house.watch = Some(|_, _, seen| {
@@ -44,7 +44,7 @@ fn quiescent_groups_wake_for_a_batch_or_a_deletion_and_keep_their_leaders() {
 #[test]
 fn groups_quiesce_from_feature_level_1_on() {
     for (level, quiesces) in [(0, false), (1, true)] {
-        let mut house = House::empty(2);
+        let mut house = TestCluster::empty(2);
         house.newest = [ONE, TWO].map(|node| (node, FeatureLevel(level))).into();
         [ONE, TWO].into_iter().for_each(|node| house.start(node, Default::default(), 1));
         house.settle();
@@ -58,7 +58,7 @@ fn the_groups_with_the_most_entries_in_memory_let_go_first_and_no_more_than_they
     let mut house = with_topic(3, &[], |settings| settings.window_bytes = 16_000);
     create(&mut house, "u", &[1, 2, 3], &[]);
     house.stop(TWO);
-    let kept = |house: &House, topic| status(house, ONE, topic).last.0 + 1 - status(house, ONE, topic).first.0;
+    let kept = |house: &TestCluster, topic| status(house, ONE, topic).last.0 + 1 - status(house, ONE, topic).first.0;
     write(&mut house, "u", 2);
     write(&mut house, "t", 10);
     for _ in 0..12 {
@@ -83,7 +83,7 @@ fn a_checkpoint_counts_and_files_go_only_when_the_journal_has_it() {
         Seen::Event(Event::Checkpointed { .. }) => Some("counts".into()),
         _ => None,
     });
-    house.hurry();
+    house.release_disk_commands();
     assert_eq!(house.log, ["write", "done", "write", "done", "counts"]);
     house.log.clear();
     delete(&mut house, "t");

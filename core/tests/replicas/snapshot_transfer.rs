@@ -10,14 +10,14 @@ use tidelog_core::limits::COPY_PIECE_BYTES_MAX;
 use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Duration;
 
-use crate::support::house;
-use crate::support::house::{House, Seen};
 use crate::support::peers::{others, said, serves, strict, topic};
 use crate::support::requests::batch;
+use crate::support::test_cluster;
+use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 
-fn produce(house: &mut House, conn: ConnId, count: usize) {
+fn produce(house: &mut TestCluster, conn: ConnId, count: usize) {
     let node = house.leader();
     for _ in 0..count {
         let answer = house.produce(node, conn, "t", batch(None, &[&"x".repeat(3_000)], 1));
@@ -25,13 +25,17 @@ fn produce(house: &mut House, conn: ConnId, count: usize) {
     }
 }
 
-fn met(house: &House, node: NodeId, mark: &'static str) -> u32 {
+fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
     house.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// Three brokers, of which one follower is away while the others go on. Gives the leader and the one away, with its disk.
-fn one_away(configs: &[(&str, &str)], before: usize, meanwhile: usize) -> (House, NodeId, NodeId, house::Home) {
-    let mut house = House::new(3);
+fn one_away(
+    configs: &[(&str, &str)],
+    before: usize,
+    meanwhile: usize,
+) -> (TestCluster, NodeId, NodeId, test_cluster::TestNode) {
+    let mut house = TestCluster::new(3);
     house.ready();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), configs), 0);
@@ -45,13 +49,13 @@ fn one_away(configs: &[(&str, &str)], before: usize, meanwhile: usize) -> (House
     (house, first, away, home)
 }
 
-fn same(house: &House, a: NodeId, b: NodeId) {
+fn same(house: &TestCluster, a: NodeId, b: NodeId) {
     let (a, b) = (house.partition(a), house.partition(b));
     assert_eq!((a.applied, a.digest, a.next_offset), (b.applied, b.digest, b.next_offset));
 }
 
 /// Everything that is in the partition, read from `node`, which leads.
-fn read_all(house: &mut House, node: NodeId) -> i64 {
+fn read_all(house: &mut TestCluster, node: NodeId) -> i64 {
     let conn = house.open(node, 77);
     let (mut at, end) = (0, house.partition(node).next_offset.0);
     while at < end {
@@ -144,8 +148,9 @@ fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
     }
     house.pass(Duration::from_secs(5));
     same(&house, first, away);
-    let files =
-        |house: &House| house.homes[&away].disk.files.keys().filter(|file| file.kind() != FileKind::Journal).count();
+    let files = |house: &TestCluster| {
+        house.homes[&away].disk.files.keys().filter(|file| file.kind() != FileKind::Journal).count()
+    };
     let named = files(&house);
     house.restart(away);
     house.pass(Duration::from_secs(3));
@@ -154,7 +159,7 @@ fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
 
 #[test]
 fn only_what_is_missing_travels() {
-    fn copied(house: &House, node: NodeId) -> u64 {
+    fn copied(house: &TestCluster, node: NodeId) -> u64 {
         let note =
             house.notes.iter().rev().find(|(n, text)| *n == node && text.contains("installed a snapshot of t-0"));
         let (_, text) = note.expect("it caught up");
@@ -304,7 +309,7 @@ fn a_pull_beyond_its_lease_is_refused() {
         |it| spoil(it, |_, _, len| *len = COPY_PIECE_BYTES_MAX + 1),
     ];
     let (mut house, first, away, home) = one_away(&[], 3, 80);
-    let refused = |house: &House| house.homes[&first].broker.status().copies_refused;
+    let refused = |house: &TestCluster| house.homes[&first].broker.status().copies_refused;
     house.start(away, home.disk, home.boots + 1);
     for (nth, spoils) in spoils.into_iter().enumerate() {
         let before = refused(&house);
@@ -327,7 +332,7 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
         home.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
     segment.expect("it has records").1.flip(100);
     house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
-    house.bring_back(away, home);
+    house.start_again(away, home);
     house.pass(Duration::from_secs(2));
     // The mark of the repair stays on its way to the disk, while the replica falls far behind and is offered a snapshot.
     house.watch = Some(|_, _, seen| match seen {
@@ -345,8 +350,8 @@ fn a_snapshot_waits_until_a_repair_is_installed() {
     produce(&mut house, ConnId(2), 80);
     house.cut_off.clear();
     house.pass(Duration::from_secs(2));
-    house.hurry();
-    house.is_tidy(away);
+    house.release_disk_commands();
+    house.assert_files_accounted_for(away);
     assert_eq!(house.log, ["begins", "healed", "begins", "installed"]);
     same(&house, first, away);
 }

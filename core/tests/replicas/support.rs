@@ -12,16 +12,16 @@ use tidelog_core::peer::{Envelope, Offer, SnapshotBody, SnapshotMessage};
 use tidelog_core::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::{batch, produce};
+use crate::support::test_cluster::TestCluster;
 
 pub(super) const ONE: NodeId = NodeId(1);
 pub(super) const TWO: NodeId = NodeId(2);
 pub(super) const THREE: NodeId = NodeId(3);
 
 /// So many brokers, without a topic.
-pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> House {
-    let mut house = House::empty(nodes);
+pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> TestCluster {
+    let mut house = TestCluster::empty(nodes);
     house.strict = true;
     house.settings = Settings {
         election_ticks_min: 4,
@@ -41,23 +41,23 @@ pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> House {
 }
 
 /// So many brokers, and `t` on all of them.
-pub(super) fn with_topic(nodes: u32, configs: &[(&str, &str)], tune: fn(&mut Settings)) -> House {
+pub(super) fn with_topic(nodes: u32, configs: &[(&str, &str)], tune: fn(&mut Settings)) -> TestCluster {
     let mut house = brokers(nodes, tune);
     create(&mut house, "t", &[1, 2, 3][..nodes as usize], configs);
     house
 }
 
-pub(super) fn three(configs: &[(&str, &str)]) -> House {
+pub(super) fn three(configs: &[(&str, &str)]) -> TestCluster {
     with_topic(3, configs, |_| {})
 }
 
 /// A connection of which no request was sent yet.
-pub(super) fn open(house: &mut House, node: NodeId) -> ConnId {
+pub(super) fn open(house: &mut TestCluster, node: NodeId) -> ConnId {
     house.open(node, house.homes[&node].next_request)
 }
 
 /// Creates a topic of one partition on these brokers, and waits until the first leads.
-pub(super) fn create(house: &mut House, name: &str, on: &[i32], configs: &[(&str, &str)]) {
+pub(super) fn create(house: &mut TestCluster, name: &str, on: &[i32], configs: &[(&str, &str)]) {
     let config =
         |(name, value): &(&str, &str)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) };
     let topic = CreatableTopic {
@@ -75,7 +75,7 @@ pub(super) fn create(house: &mut House, name: &str, on: &[i32], configs: &[(&str
     until(house, |house| status(house, first, name).serving);
 }
 
-pub(super) fn delete(house: &mut House, name: &str) {
+pub(super) fn delete(house: &mut TestCluster, name: &str) {
     let conn = open(house, ONE);
     let topics = vec![DeleteTopicState { name: Some(name.into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -89,7 +89,7 @@ pub(super) fn start_at(offset: i64) -> DeleteRecordsRequest {
     DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 5_000 }
 }
 
-pub(super) fn delete_records(house: &mut House, offset: i64) {
+pub(super) fn delete_records(house: &mut TestCluster, offset: i64) {
     let conn = open(house, ONE);
     let answer = house.ask(ONE, conn, 2, start_at(offset));
     let ResponseBody::DeleteRecords(response) = answer else { panic!("another answer") };
@@ -97,7 +97,7 @@ pub(super) fn delete_records(house: &mut House, offset: i64) {
 }
 
 /// Writes so many batches of a kilobyte to the first broker.
-pub(super) fn write(house: &mut House, topic: &str, count: usize) {
+pub(super) fn write(house: &mut TestCluster, topic: &str, count: usize) {
     let mut builder = Builder::new();
     builder.push(Timestamp(1), Some(b"k"), Some(&[0; 1_000]), &[]);
     let (conn, records) = (open(house, ONE), builder.build());
@@ -107,34 +107,34 @@ pub(super) fn write(house: &mut House, topic: &str, count: usize) {
 }
 
 /// Sends a batch of exactly so many bytes, and waits for no answer.
-pub(super) fn put(house: &mut House, node: NodeId, topic: &str, bytes: usize) {
+pub(super) fn put(house: &mut TestCluster, node: NodeId, topic: &str, bytes: usize) {
     let around = batch(None, &[&"x".repeat(bytes)], 1).len() - bytes;
     let conn = open(house, node);
     house.send(node, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes - around)], 1)));
 }
 
-pub(super) fn group(house: &House, topic: &str) -> RaftGroupId {
+pub(super) fn group(house: &TestCluster, topic: &str) -> RaftGroupId {
     house.homes.values().find_map(|home| home.broker.inspect().topic(topic)).expect("it is known").1[0]
 }
 
-pub(super) fn status(house: &House, node: NodeId, topic: &str) -> GroupStatus {
+pub(super) fn status(house: &TestCluster, node: NodeId, topic: &str) -> GroupStatus {
     let (id, groups) = (group(house, topic), house.homes[&node].broker.status().groups);
     groups.into_iter().find(|it| it.group == id).unwrap_or_default()
 }
 
 /// Whether a broker has applied the same as the first.
-pub(super) fn is_level(house: &House, node: NodeId, topic: &str) -> bool {
+pub(super) fn is_level(house: &TestCluster, node: NodeId, topic: &str) -> bool {
     let [ours, theirs] = [node, ONE].map(|node| status(house, node, topic));
     (ours.applied, ours.digest) == (theirs.applied, theirs.digest)
 }
 
-pub(super) fn ticks(house: &mut House, count: u32) {
+pub(super) fn ticks(house: &mut TestCluster, count: u32) {
     house.pass(Duration(house.settings.tick.0 * u64::from(count)));
 }
 
 /// Lets time pass until this holds. Gives how many ticks that took.
 #[track_caller]
-pub(super) fn until(house: &mut House, holds: impl Fn(&House) -> bool) -> u32 {
+pub(super) fn until(house: &mut TestCluster, holds: impl Fn(&TestCluster) -> bool) -> u32 {
     for passed in 0..1_000 {
         if holds(house) {
             return passed;
@@ -145,24 +145,24 @@ pub(super) fn until(house: &mut House, holds: impl Fn(&House) -> bool) -> u32 {
 }
 
 /// For how many ticks either side of a copy may be silent.
-pub(super) fn lease_ticks(house: &House) -> u32 {
+pub(super) fn lease_ticks(house: &TestCluster) -> u32 {
     house.settings.election_ticks_max * LEASE_ELECTIONS
 }
 
-pub(super) fn met(house: &House, node: NodeId, mark: &'static str) -> u32 {
+pub(super) fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
     house.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// What a broker has noted with these words in it.
-pub(super) fn noted<'a>(house: &'a House, node: NodeId, words: &str) -> Vec<&'a str> {
+pub(super) fn noted<'a>(house: &'a TestCluster, node: NodeId, words: &str) -> Vec<&'a str> {
     house.notes.iter().filter(|(of, text)| *of == node && text.contains(words)).map(|(_, text)| &**text).collect()
 }
 
-pub(super) fn files(house: &House, node: NodeId, kind: FileKind) -> Vec<FileId> {
+pub(super) fn files(house: &TestCluster, node: NodeId, kind: FileKind) -> Vec<FileId> {
     house.homes[&node].disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
 }
 
-pub(super) fn disk(house: &mut House, node: NodeId) -> &mut MemoryDisk {
+pub(super) fn disk(house: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
     &mut house.homes.get_mut(&node).expect("it lives").disk
 }
 
@@ -171,7 +171,7 @@ pub(super) fn writes_journal(command: &DiskCommand) -> bool {
 }
 
 /// What a broker has said about files, of this kind.
-pub(super) fn said(house: &House, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
+pub(super) fn said(house: &TestCluster, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
     let of_kind = house.copies.iter().filter(|(_, from, _, copy)| *from == node && kind(&copy.body));
     of_kind.map(|(.., copy)| copy.clone()).collect()
 }
@@ -189,7 +189,7 @@ pub(super) fn is_piece(body: &SnapshotBody) -> bool {
 }
 
 /// The checkpoint that the first broker offered last, of this topic.
-pub(super) fn offer(house: &House, topic: &str) -> (Index, Offer) {
+pub(super) fn offer(house: &TestCluster, topic: &str) -> (Index, Offer) {
     match said(house, ONE, is_offer).into_iter().rfind(|it| it.group == group(house, topic)) {
         Some(SnapshotMessage { index, body: SnapshotBody::Offer(offer), .. }) => (index, offer),
         _ => panic!("nothing was offered"),
@@ -197,7 +197,13 @@ pub(super) fn offer(house: &House, topic: &str) -> (Index, Offer) {
 }
 
 /// One broker hears this of another, about the files of a topic.
-pub(super) fn say(house: &mut House, (from, to): (NodeId, NodeId), topic: &str, index: Index, body: SnapshotBody) {
+pub(super) fn say(
+    house: &mut TestCluster,
+    (from, to): (NodeId, NodeId),
+    topic: &str,
+    index: Index,
+    body: SnapshotBody,
+) {
     let [sender, receiver] = [from, to].map(|node| status(house, node, topic).replica);
     let copies = vec![SnapshotMessage { group: group(house, topic), from: sender, to: receiver, index, body }];
     let envelope = Envelope { cluster: house.cluster(to), from, to, copies, ..Envelope::default() };
@@ -215,12 +221,13 @@ pub(super) fn loses_pieces(envelope: &mut Envelope) {
 }
 
 /// The second broker misses more of these topics than is kept in memory, and is offered files. What is said of them is spoiled so.
-pub(super) fn fall_behind(house: &mut House, topics: &[&str], spoils: fn(&mut Envelope)) {
+pub(super) fn fall_behind(house: &mut TestCluster, topics: &[&str], spoils: fn(&mut Envelope)) {
     house.spoils = |envelope| envelope.messages.retain(|it| envelope.to != TWO || it.group == RaftGroupId::CONTROLLER);
     topics.iter().for_each(|topic| write(house, topic, 10));
     ticks(house, 2);
     house.spoils = spoils;
     house.copies.clear();
-    let is_offered = |house: &House, topic| said(house, ONE, is_offer).iter().any(|it| it.group == group(house, topic));
+    let is_offered =
+        |house: &TestCluster, topic| said(house, ONE, is_offer).iter().any(|it| it.group == group(house, topic));
     until(house, |house| topics.iter().all(|topic| is_offered(house, topic)));
 }

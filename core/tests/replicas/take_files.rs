@@ -13,10 +13,10 @@ use tidelog_core::peer::{Offer, SnapshotBody};
 use tidelog_core::raft::Conf;
 
 use super::support::*;
-use crate::support::house::House;
+use crate::support::test_cluster::TestCluster;
 
 /// An offer of a state of so many bytes, as the leader of the topic might make it.
-fn offer_of(house: &House, topic: &str, state_len: u64, state_crc: u32) -> Offer {
+fn offer_of(house: &TestCluster, topic: &str, state_len: u64, state_crc: u32) -> Offer {
     let members = [ONE, TWO, THREE].map(|node| (node, status(house, node, topic).replica, true));
     let (state, zero, term) = (FileId::new(FileKind::State, 1, 900), Offset(0), status(house, ONE, topic).term);
     let manifest = Manifest { state, state_len, state_crc, next_offset: zero, log_start: zero, removed_below: zero };
@@ -24,14 +24,14 @@ fn offer_of(house: &House, topic: &str, state_len: u64, state_crc: u32) -> Offer
 }
 
 /// Whether the second broker asks for something that it is offered.
-fn takes(house: &mut House, topic: &str, index: u64, offer: &Offer) -> bool {
+fn takes(house: &mut TestCluster, topic: &str, index: u64, offer: &Offer) -> bool {
     house.copies.clear();
     say(house, (ONE, TWO), topic, Index(index), SnapshotBody::Offer(offer.clone()));
     !said(house, TWO, is_pull).is_empty()
 }
 
 /// Answers what the second broker asks for with these bytes, until it asks no more.
-fn serve(house: &mut House, content: impl Fn(usize, usize) -> Bytes) {
+fn serve(house: &mut TestCluster, content: impl Fn(usize, usize) -> Bytes) {
     while let Some(at) = house.copies.iter().position(|(.., copy)| is_pull(&copy.body)) {
         let (.., copy) = house.copies.remove(at);
         let SnapshotBody::Pull { file, at, len } = copy.body else { unreachable!() };
@@ -100,7 +100,7 @@ fn few_groups_copy_at_once_but_a_silent_leader_holds_up_nobody() {
     let topics: Vec<String> = (0..=COPIES_IN_MAX).map(|nth| format!("t{nth}")).collect();
     topics.iter().for_each(|topic| create(&mut house, topic, &[1, 2, 3], &[]));
     house.spoils = loses_copies;
-    let is_taken = |house: &mut House, topic: &str| {
+    let is_taken = |house: &mut TestCluster, topic: &str| {
         let offer = offer_of(house, topic, 10, 0);
         takes(house, topic, 50, &offer)
     };
@@ -204,7 +204,7 @@ fn a_checkpoint_that_a_copy_overtakes_does_not_count() {
     house.spoils = |_| {};
     until(&mut house, |house| house.homes[&TWO].broker.inspect().is_damaged());
     assert_eq!(status(&house, TWO, "t").checkpoint, Index(0));
-    house.hurry();
+    house.release_disk_commands();
     until(&mut house, |house| is_level(house, TWO, "t"));
     let copied = status(&house, TWO, "t").checkpoint;
     house.restart(TWO);
@@ -216,7 +216,7 @@ fn a_checkpoint_that_a_copy_overtakes_does_not_count() {
 #[test]
 fn a_follower_whose_log_is_about_to_be_replaced_does_not_say_that_it_is_compacted() {
     let mut house = three(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]);
-    let how_far = |house: &mut House| {
+    let how_far = |house: &mut TestCluster| {
         say(house, (ONE, TWO), "t", Index(1), SnapshotBody::HowCompacted);
         said(house, TWO, |body| matches!(body, SnapshotBody::Compacted(_))).pop().expect("it answers").body
     };
@@ -229,7 +229,7 @@ fn a_follower_whose_log_is_about_to_be_replaced_does_not_say_that_it_is_compacte
     house.spoils = |_| {};
     until(&mut house, |house| house.homes[&TWO].broker.inspect().is_damaged());
     assert_eq!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
-    house.hurry();
+    house.release_disk_commands();
     ticks(&mut house, 20);
     assert_ne!(how_far(&mut house), SnapshotBody::Compacted(Offset(0)));
 }
@@ -274,7 +274,7 @@ fn a_follower_whose_pieces_keep_coming_asks_for_none_again() {
             SnapshotBody::Piece { file, at, bytes: vec![0; len as usize].into() },
         );
     }
-    let busy = |house: &House| said(house, TWO, |body| *body == SnapshotBody::Busy).len();
+    let busy = |house: &TestCluster| said(house, TWO, |body| *body == SnapshotBody::Busy).len();
     ticks(&mut house, COPY_RETRY_TICKS - 1);
     assert_eq!(busy(&house), 0);
     // What it has not asked for is no progress.

@@ -9,8 +9,8 @@ use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 /// The answer, which is of this kind.
 macro_rules! told {
@@ -66,7 +66,7 @@ fn trimming(starts: &[(Place, i64)]) -> DeleteRecordsRequest {
 
 /// A cluster, and the broker of it that is asked.
 struct Client {
-    house: House,
+    house: TestCluster,
     node: NodeId,
 }
 
@@ -78,7 +78,7 @@ impl Client {
 
     /// The leader of the first partition of a topic `t`, which has a replica on each of so many brokers.
     fn new(brokers: u8, partitions: i32, set: fn(&mut Settings)) -> Self {
-        let mut house = House::empty(brokers.into());
+        let mut house = TestCluster::empty(brokers.into());
         set(&mut house.settings);
         (1..=brokers).for_each(|node| house.start(NodeId(node.into()), MemoryDisk::default(), 1));
         house.settle();
@@ -181,7 +181,7 @@ impl Client {
         client
     }
 
-    /// Reads wait until [`House::hurry`].
+    /// Reads wait until [`TestCluster::release_disk_commands`].
     fn hold_reads(&mut self) {
         self.house.slow = |command| matches!(command, DiskCommand::Read { .. });
     }

@@ -176,7 +176,7 @@ fn a_fetch_that_is_at_the_disk_is_not_begun_anew_by_a_write() {
     client.hold_reads();
     client.send(BY_NAME, client.reading(&[(T0, 7), (T1, 0)]));
     client.write(T1, batch(None, &["a"], 1));
-    client.house.hurry();
+    client.house.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1), (FINE, 0)]);
 }
 
@@ -219,7 +219,7 @@ fn what_is_deleted_while_an_answer_waits_for_the_disk_is_not_given() {
     client.trim(u0, 1);
     client.delete_t();
     client.waits();
-    client.house.hurry();
+    client.house.release_disk_commands();
     assert_eq!(given(client.answer()), [(ErrorCode::OffsetOutOfRange, 0), (FINE, 1), (ErrorCode::UnknownTopicId, 0)]);
 }
 
@@ -230,7 +230,7 @@ fn what_is_written_while_a_fetch_is_at_the_disk_counts_towards_its_bytes() {
     client.send(BY_NAME, FetchRequest { min_bytes: 4_000, ..client.reading(&[(T0, 7), (T1, 0)]) });
     client.write(T1, batch(None, &[&"x".repeat(1_000)], 1));
     client.waits();
-    client.house.hurry();
+    client.house.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1); 2]);
 }
 
@@ -242,7 +242,7 @@ fn a_read_of_the_disk_is_waited_for_beyond_the_time_of_the_fetch() {
     client.send(BY_NAME, client.reading(&[(T0, 7)]));
     client.house.pass(ms(600));
     client.waits();
-    client.house.hurry();
+    client.house.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1)]);
 }
 

@@ -7,8 +7,8 @@ use tidelog_core::level::{FEATURE, FeatureLevel};
 
 use super::{Client, ONE, T0, T1, error, ms, trimming};
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 impl Client {
     /// The leader of the controller is asked from now on.
@@ -162,7 +162,7 @@ fn a_level_is_raised_by_the_leader_of_the_controller_alone_and_never_called_a_do
 
 #[test]
 fn an_upgrade_that_times_out_may_still_come_into_force() {
-    let mut house = House::empty(1);
+    let mut house = TestCluster::empty(1);
     house.newest.insert(ONE, FeatureLevel::FIRST);
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
@@ -185,7 +185,7 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
     assert_eq!(in_force.error_code, 0, "that needs no disk");
     client.send(2, upgrading(FeatureLevel::NEWEST));
     assert_eq!(error(told!(UpdateFeatures, client.answer_after(ms(70))).error_code), ErrorCode::RequestTimedOut);
-    client.house.hurry();
+    client.house.release_disk_commands();
     let raised = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
     assert_eq!(raised.finalized_features[0].max_version_level, newest);
     assert!(raised.finalized_features_epoch > supported.finalized_features_epoch, "clients keep the newer of two");

@@ -198,6 +198,6 @@ fn a_producer_that_hangs_up_while_it_is_held_back_is_forgotten() {
     client.house.inputs.push_back((client.node, Input::Closed { conn: CONN }));
     client.house.settle();
     client.house.homes[&client.node].broker.check();
-    client.house.hurry();
+    client.house.release_disk_commands();
     client.write(T0, one());
 }

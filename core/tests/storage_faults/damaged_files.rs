@@ -11,8 +11,8 @@ use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 
@@ -20,7 +20,7 @@ fn files(disk: &MemoryDisk, kind: FileKind) -> Vec<FileId> {
     disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
 }
 
-fn corrupt(house: &House, node: NodeId) -> String {
+fn corrupt(house: &TestCluster, node: NodeId) -> String {
     match &house.homes[&node].halted {
         Some(Halt::Corrupt(why)) => why.clone(),
         other => panic!("it is {other:?}"),
@@ -28,13 +28,13 @@ fn corrupt(house: &House, node: NodeId) -> String {
 }
 
 /// A topic of one partition, with so many replicas.
-fn create(house: &mut House, replicas: i16) {
+fn create(house: &mut TestCluster, replicas: i16) {
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, replicas), &[("segment.bytes", "1048576")]), 0);
     house.pass(Duration::from_secs(1));
 }
 
-fn delete(house: &mut House) {
+fn delete(house: &mut TestCluster) {
     let conn = house.open(ONE, 2_000);
     let topics = vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -42,11 +42,11 @@ fn delete(house: &mut House) {
     assert_eq!(response.responses[0].error_code, 0);
 }
 
-fn try_produce(house: &mut House, node: NodeId, conn: ConnId) -> i16 {
+fn try_produce(house: &mut TestCluster, node: NodeId, conn: ConnId) -> i16 {
     house.produce(node, conn, "t", batch(None, &["x".repeat(30_000).as_str()], 1)).error_code
 }
 
-fn produce(house: &mut House, count: usize) {
+fn produce(house: &mut TestCluster, count: usize) {
     let node = house.leader();
     let conn = house.open(node, 1_000 + house.homes[&node].next_request);
     for _ in 0..count {
@@ -54,7 +54,7 @@ fn produce(house: &mut House, count: usize) {
     }
 }
 
-fn fetch(house: &mut House, node: NodeId, at: i64) -> PartitionData {
+fn fetch(house: &mut TestCluster, node: NodeId, at: i64) -> PartitionData {
     let conn = house.open(node, 1_000 + house.homes[&node].next_request);
     house.fetch(node, conn, "t", at, 100)
 }
@@ -71,7 +71,7 @@ fn spoil_state(disk: &mut MemoryDisk, partition: bool) {
 }
 
 /// Reads every record from the beginning, from the leader. Gives how many there are.
-fn read_all(house: &mut House) -> i64 {
+fn read_all(house: &mut TestCluster) -> i64 {
     let node = house.leader();
     let (mut at, end) = (0, house.partition(node).next_offset.0);
     while at < end {
@@ -89,13 +89,13 @@ fn read_all(house: &mut House) -> i64 {
     at
 }
 
-fn met(house: &House, node: NodeId, mark: &'static str) -> u32 {
+fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
     house.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// Three brokers with five megabytes in one partition; gives a follower of it.
-fn laden() -> (House, NodeId) {
-    let mut house = House::new(3);
+fn laden() -> (TestCluster, NodeId) {
+    let mut house = TestCluster::new(3);
     house.ready();
     create(&mut house, 3);
     produce(&mut house, 150);
@@ -105,7 +105,7 @@ fn laden() -> (House, NodeId) {
     (house, follower)
 }
 
-fn has_healed(house: &mut House, node: NodeId) {
+fn has_healed(house: &mut TestCluster, node: NodeId) {
     for _ in 0..50 {
         if met(house, node, coverage::HEALED) > 0 {
             break;
@@ -136,7 +136,7 @@ fn a_follower_without_a_segment_heals() {
     let segment = files(&home.disk, FileKind::Segment)[1];
     home.disk.files.remove(&segment);
     let replica = home.broker.status().groups[1].replica;
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     has_healed(&mut house, follower);
     assert_eq!(house.partition(follower).replica, replica, "it stays the replica it is");
@@ -149,7 +149,7 @@ fn a_follower_with_a_short_segment_or_index_heals() {
         let mut home = house.stop(follower);
         let file = files(&home.disk, kind)[0];
         home.disk.files.get_mut(&file).expect("it is there").truncate(10);
-        house.bring_back(follower, home);
+        house.start_again(follower, home);
         house.pass(Duration::from_secs(2));
         has_healed(&mut house, follower);
     }
@@ -161,7 +161,7 @@ fn a_follower_without_its_last_segment_heals() {
     let mut home = house.stop(follower);
     let segment = *files(&home.disk, FileKind::Segment).last().expect("there are some");
     home.disk.files.remove(&segment);
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     if met(&house, follower, coverage::DAMAGE_FOUND) > 0 {
         has_healed(&mut house, follower);
@@ -178,7 +178,7 @@ fn a_follower_whose_state_is_damaged_votes_and_acknowledges_until_it_heals() {
     house.loses = loses_offers;
     let mut home = house.stop(follower);
     spoil_state(&mut home.disk, true);
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     assert_eq!(met(&house, follower, coverage::DAMAGE_FOUND), 1, "{:?}", house.notes);
     let (first, before) = (house.leader(), house.partition(follower));
@@ -187,13 +187,13 @@ fn a_follower_whose_state_is_damaged_votes_and_acknowledges_until_it_heals() {
     produce(&mut house, 2);
     let after = house.partition(follower);
     assert!(after.persisted > before.persisted && after.applied == before.applied, "{after:?}");
-    house.bring_back(third, away);
+    house.start_again(third, away);
     house.pass(Duration::from_secs(2));
     // The leader dies: the other can be elected, and only it.
     let away = house.stop(first);
     house.pass(Duration::from_secs(5));
     assert_eq!(house.leader(), third);
-    house.bring_back(first, away);
+    house.start_again(first, away);
     house.pass(Duration::from_secs(2));
     house.loses = |_, _, _| false;
     has_healed(&mut house, follower);
@@ -212,13 +212,13 @@ fn a_replica_without_a_state_that_alone_has_all_leads_only_to_hand_over() {
     let mut home = house.stop(follower);
     spoil_state(&mut home.disk, true);
     house.loses = loses_offers;
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     produce(&mut house, 5);
     // What was acknowledged last is nowhere but in the log of the one that cannot apply it.
     drop(house.stop(first));
     house.loses = |_, _, _| false;
-    house.bring_back(third, away);
+    house.start_again(third, away);
     house.pass(Duration::from_secs(2));
     for _ in 0..20 {
         if house.partition(third).serving {
@@ -242,9 +242,9 @@ fn nobody_hands_over_to_a_replica_that_says_it_is_damaged() {
     let third = house.homes.keys().copied().find(|node| *node != second).expect("two");
     spoil_state(&mut home.disk, true);
     house.loses = loses_offers;
-    house.bring_back(first, home);
+    house.start_again(first, home);
     house.pass(Duration::from_secs(2));
-    let asked = |house: &House, node| met(house, node, coverage::PREFERRED_ASKED);
+    let asked = |house: &TestCluster, node| met(house, node, coverage::PREFERRED_ASKED);
     let before = [second, third].map(|node| asked(&house, node));
     // It is the partition's first replica, and would be asked.
     house.pass(Duration::from_secs(30));
@@ -268,7 +268,7 @@ fn a_controller_whose_state_is_damaged_heals() {
     let mut home = house.stop(follower);
     spoil_state(&mut home.disk, false);
     house.cut_off.insert(follower);
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     // Until then it hangs up: its clients are better served by another broker than by silence, or by a cluster without topics.
     let conn = house.open(follower, 1);
     house.answers.clear();
@@ -290,7 +290,7 @@ fn a_controller_that_heals_does_not_begin_anew_what_was_deleted_since_its_checkp
     let mut home = house.stop(follower);
     // Of the partition nothing is left.
     spoil_state(&mut home.disk, true);
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     assert_eq!(met(&house, follower, coverage::HEALED), 1, "{:?}", house.notes);
     assert_eq!(met(&house, follower, coverage::REPLICA_DROPPED), 1, "{:?}", house.notes);
@@ -299,7 +299,7 @@ fn a_controller_that_heals_does_not_begin_anew_what_was_deleted_since_its_checkp
 
 #[test]
 fn a_single_node_whose_controller_is_damaged_stops() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     create(&mut house, 1);
     produce(&mut house, 50);
@@ -307,7 +307,7 @@ fn a_single_node_whose_controller_is_damaged_stops() {
     for state in files(&home.disk, FileKind::State) {
         home.disk.files.get_mut(&state).expect("it is there")[9] ^= 1;
     }
-    house.bring_back(ONE, home);
+    house.start_again(ONE, home);
     house.pass(Duration::from_secs(2));
     assert!(corrupt(&house, ONE).contains("the controller"), "{}", corrupt(&house, ONE));
 }
@@ -331,7 +331,7 @@ fn a_leader_whose_batch_is_damaged_hands_over_and_heals() {
 
 #[test]
 fn the_only_replica_of_a_partition_refuses_and_others_go_on() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     create(&mut house, 1);
     produce(&mut house, 50);
@@ -341,7 +341,7 @@ fn the_only_replica_of_a_partition_refuses_and_others_go_on() {
     let mut home = house.stop(ONE);
     let before = files(&home.disk, FileKind::Segment);
     spoil_state(&mut home.disk, true);
-    house.bring_back(ONE, home);
+    house.start_again(ONE, home);
     house.pass(Duration::from_secs(2));
     house.ready();
     assert!(house.notes.iter().any(|(_, text)| text.contains("there is no other replica")), "{:?}", house.notes);
@@ -351,7 +351,7 @@ fn the_only_replica_of_a_partition_refuses_and_others_go_on() {
     assert_eq!(files(&house.homes[&ONE].disk, FileKind::Segment), before, "nothing of it is removed");
     // Until its topic is deleted.
     delete(&mut house);
-    house.is_tidy(ONE);
+    house.assert_files_accounted_for(ONE);
     assert_eq!(files(&house.homes[&ONE].disk, FileKind::Segment), []);
 }
 
@@ -362,11 +362,11 @@ fn a_follower_without_a_state_that_was_away_for_long_takes_files_and_clears_the_
     spoil_state(&mut home.disk, true);
     house.pass(Duration::from_secs(2));
     produce(&mut house, 300);
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(5));
     assert_eq!(met(&house, follower, coverage::HEALED), 0);
     assert!(met(&house, follower, coverage::SNAPSHOT_INSTALLED) > 0);
-    house.is_tidy(follower);
+    house.assert_files_accounted_for(follower);
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn a_flipped_bit_is_found_before_anybody_reads_it() {
     let mut home = house.stop(follower);
     let file = files(&home.disk, FileKind::Segment)[0];
     home.disk.files.get_mut(&file).expect("it is there")[700_000] ^= 4;
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     has_healed(&mut house, follower);
 }
@@ -386,7 +386,7 @@ fn a_flipped_bit_of_an_index_is_found_before_anybody_looks_there() {
     let mut home = house.stop(follower);
     let file = files(&home.disk, FileKind::SegmentIndex)[0];
     home.disk.files.get_mut(&file).expect("it is there")[3] ^= 4;
-    house.bring_back(follower, home);
+    house.start_again(follower, home);
     house.pass(Duration::from_secs(2));
     has_healed(&mut house, follower);
 }
@@ -402,7 +402,7 @@ fn damage_that_is_found_after_other_damage_was_healed_heals_too() {
             1 => drop(home.disk.files.remove(&segments[0])),
             _ => home.disk.files.get_mut(&segments[1]).expect("it is there")[700_000] ^= 4,
         }
-        house.bring_back(follower, home);
+        house.start_again(follower, home);
         house.pass(Duration::from_secs(10));
         assert_eq!(met(&house, follower, coverage::HEALED), healed, "{:?}", house.notes);
     }
@@ -426,7 +426,7 @@ fn a_leader_that_lends_damaged_files_finds_out_and_another_lends() {
             behind.disk.files.remove(&file);
         }
     }
-    house.bring_back(follower, behind);
+    house.start_again(follower, behind);
     house.pass(Duration::from_secs(2));
     house.pass(Duration::from_secs(10));
     assert_eq!(met(&house, first, coverage::HEALED), 1, "{:?}", house.notes);

@@ -12,8 +12,8 @@ use tidelog_core::peer::Envelope;
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -30,18 +30,18 @@ fn newest(disk: &MemoryDisk) -> FileId {
     files(disk, FileKind::Journal).into_iter().max_by_key(sequence).expect("there is one")
 }
 
-fn met(house: &House, node: NodeId, mark: &'static str) -> u32 {
+fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
     house.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// Which replica a broker is in each group.
-fn replicas(house: &House, node: NodeId) -> Vec<(RaftGroupId, ReplicaId)> {
+fn replicas(house: &TestCluster, node: NodeId) -> Vec<(RaftGroupId, ReplicaId)> {
     house.homes[&node].broker.status().groups.iter().map(|group| (group.group, group.replica)).collect()
 }
 
 /// Three brokers, topics with three replicas, and some records, in the journals and in files.
-fn laden(topics: &[&str]) -> House {
-    let mut house = House::empty(3);
+fn laden(topics: &[&str]) -> TestCluster {
+    let mut house = TestCluster::empty(3);
     house.settings.checkpoint_bytes = 256;
     for node in [ONE, TWO, THREE] {
         house.start(node, MemoryDisk::default(), 1);
@@ -55,7 +55,7 @@ fn laden(topics: &[&str]) -> House {
     house
 }
 
-fn load(house: &mut House, topics: &[&str]) {
+fn load(house: &mut TestCluster, topics: &[&str]) {
     for topic in topics {
         create(house, topic, 3);
     }
@@ -68,14 +68,14 @@ fn load(house: &mut House, topics: &[&str]) {
 }
 
 /// Creates a topic of one partition, and gives its group.
-fn create(house: &mut House, topic: &str, replicas: i16) -> RaftGroupId {
+fn create(house: &mut TestCluster, topic: &str, replicas: i16) -> RaftGroupId {
     let conn = open(house, ONE);
     assert_eq!(house.create(ONE, conn, (topic, 1, replicas), &[]), 0);
     house.pass(Duration::from_secs(1));
     house.homes[&ONE].broker.inspect().topic(topic).expect("it is known").1[0]
 }
 
-fn delete(house: &mut House, topic: &str) {
+fn delete(house: &mut TestCluster, topic: &str) {
     let conn = open(house, ONE);
     let topics = vec![DeleteTopicState { name: Some(topic.into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -85,12 +85,12 @@ fn delete(house: &mut House, topic: &str) {
 }
 
 /// A connection of which no request was sent yet.
-fn open(house: &mut House, node: NodeId) -> ConnId {
+fn open(house: &mut TestCluster, node: NodeId) -> ConnId {
     house.open(node, 1_000 + house.homes[&node].next_request)
 }
 
 /// Writes a record to the leader.
-fn produce(house: &mut House, topic: &str, value: &str) {
+fn produce(house: &mut TestCluster, topic: &str, value: &str) {
     for _ in 0..50 {
         for node in house.homes.keys().copied().collect::<Vec<_>>() {
             let conn = open(house, node);
@@ -105,7 +105,7 @@ fn produce(house: &mut House, topic: &str, value: &str) {
 }
 
 /// How many records of a topic the leader has, from the first.
-fn count(house: &mut House, topic: &str) -> i64 {
+fn count(house: &mut TestCluster, topic: &str) -> i64 {
     for node in house.homes.keys().copied().collect::<Vec<_>>() {
         let conn = open(house, node);
         let partition = house.fetch(node, conn, topic, 0, 100);
@@ -117,15 +117,15 @@ fn count(house: &mut House, topic: &str) -> i64 {
 }
 
 /// The second broker comes back after `damage`.
-fn damage(house: &mut House, damage: impl FnOnce(&mut MemoryDisk)) {
+fn damage(house: &mut TestCluster, damage: impl FnOnce(&mut MemoryDisk)) {
     let mut home = house.stop(TWO);
     house.pass(Duration::from_secs(2));
     damage(&mut home.disk);
-    house.bring_back(TWO, home);
+    house.start_again(TWO, home);
 }
 
 /// The second broker counts: with another away, records are acknowledged, and all are there.
-fn counts(house: &mut House, topics: &[&str]) {
+fn counts(house: &mut TestCluster, topics: &[&str]) {
     for away in [ONE, THREE] {
         let home = house.stop(away);
         house.pass(Duration::from_secs(3));
@@ -134,7 +134,7 @@ fn counts(house: &mut House, topics: &[&str]) {
             produce(house, topic, "more");
             assert_eq!(count(house, topic), before + 1);
         }
-        house.bring_back(away, home);
+        house.start_again(away, home);
         house.ready();
     }
 }
@@ -153,7 +153,7 @@ fn a_broker_whose_journal_vanished_becomes_other_replicas_of_everything() {
     }
     assert!(house.notes.iter().any(|(of, text)| *of == TWO && text.contains("is missing")), "{:?}", house.notes);
     counts(&mut house, &["t", "u"]);
-    house.is_tidy(TWO);
+    house.assert_files_accounted_for(TWO);
     // It is over: the next start finds a journal that is whole.
     house.restart(TWO);
     house.ready();
@@ -206,7 +206,7 @@ fn a_file_of_which_only_the_header_is_left_is_no_torn_write() {
 
 #[test]
 fn a_journal_that_was_never_opened_is_not_missed() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     for _ in 0..3 {
         house.restart(TWO);
@@ -239,7 +239,7 @@ fn a_flipped_bit_costs_the_replicas_whose_groups_stood_there() {
         partly += usize::from((1..before.len()).contains(&renewed));
         counts(&mut house, &["t", "u"]);
         assert_eq!((count(&mut house, "t"), count(&mut house, "u")), (22, 22), "at {at}");
-        house.is_tidy(TWO);
+        house.assert_files_accounted_for(TWO);
     }
     assert!(partly > 0, "damage that names a group spares the others");
 }
@@ -261,13 +261,13 @@ fn dying_while_it_begins_anew_costs_nothing() {
         house.ready();
         counts(&mut house, &["t"]);
         assert_eq!(count(&mut house, "t"), 22, "after {steps} steps");
-        house.is_tidy(TWO);
+        house.assert_files_accounted_for(TWO);
     }
 }
 
 /// Creates topics with one replica, until the second broker has one; if that broker is stopped, until no running broker has
 /// one. Gives its name.
-fn on_two(house: &mut House, prefix: char) -> String {
+fn on_two(house: &mut TestCluster, prefix: char) -> String {
     for nth in 0..12 {
         let topic = format!("{prefix}{nth}");
         let group = create(house, &topic, 1);
@@ -284,7 +284,7 @@ fn vanish(disk: &mut MemoryDisk) {
 }
 
 /// The errors with which the second broker answers a Produce and a Fetch.
-fn answers(house: &mut House, topic: &str) -> (i16, i16) {
+fn answers(house: &mut TestCluster, topic: &str) -> (i16, i16) {
     let conn = open(house, TWO);
     let written = house.produce(TWO, conn, topic, batch(None, &["x"], 1)).error_code;
     (written, house.fetch(TWO, conn, topic, 0, 100).error_code)
@@ -313,21 +313,21 @@ fn what_has_no_other_replica_stays_suspended_until_it_is_deleted() {
     // What is new is not what was lost, wherever it is created.
     let home = house.stop(TWO);
     let fresh = on_two(&mut house, 'b');
-    house.bring_back(TWO, home);
+    house.start_again(TWO, home);
     house.ready();
     house.pass(Duration::from_secs(1));
     assert_eq!((answers(&mut house, &fresh), answers(&mut house, &alone)), ((0, 0), (error, error)));
-    let files = |house: &House| house.homes[&TWO].disk.files.len();
+    let files = |house: &TestCluster| house.homes[&TWO].disk.files.len();
     let before = files(&house);
     delete(&mut house, &alone);
-    house.is_tidy(TWO);
+    house.assert_files_accounted_for(TWO);
     assert!(files(&house) < before, "nothing of what was lost takes room any more");
     counts(&mut house, &["t"]);
 }
 
 #[test]
 fn of_two_replicas_neither_can_be_made_again() {
-    let mut house = House::new(3);
+    let mut house = TestCluster::new(3);
     house.ready();
     let topic = ["a", "b", "c"].into_iter().find(|topic| {
         let group = create(&mut house, topic, 2);
@@ -367,20 +367,20 @@ fn harm_controller(disk: &mut MemoryDisk) {
 }
 
 /// All power fails; the second broker comes back last, with this damage.
-fn power_fails(house: &mut House, damage: impl FnOnce(&mut MemoryDisk)) {
+fn power_fails(house: &mut TestCluster, damage: impl FnOnce(&mut MemoryDisk)) {
     let [one, mut two, three] = [ONE, TWO, THREE].map(|node| house.stop(node));
-    house.bring_back(ONE, one);
-    house.bring_back(THREE, three);
+    house.start_again(ONE, one);
+    house.start_again(THREE, three);
     house.pass(Duration::from_secs(2));
     damage(&mut two.disk);
-    house.bring_back(TWO, two);
+    house.start_again(TWO, two);
     house.ready();
 }
 
 /// A new replica of the controller hears its whole history, and meanwhile knows what was, not what is.
 #[test]
 fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.settings.window_bytes = 64 << 20;
     house.settings.checkpoint_bytes = 128 << 20;
     house.settings.append_bytes = 1;
@@ -419,7 +419,7 @@ fn what_it_was_once_it_never_is_again_when_the_controller_begins_anew() {
 /// The new replica of the controller hears of its former wishes too, and what they brought: none of it is for this life.
 #[test]
 fn damage_in_two_lives_costs_two_ids() {
-    let mut house = House::empty(3);
+    let mut house = TestCluster::empty(3);
     house.settings.append_bytes = 1;
     for node in [ONE, TWO, THREE] {
         house.start(node, MemoryDisk::default(), 1);
@@ -469,7 +469,7 @@ fn only_an_answer_to_this_wish_is_believed() {
 
 #[test]
 fn a_single_node_whose_journal_is_damaged_stops() {
-    let mut house = House::new(1);
+    let mut house = TestCluster::new(1);
     house.ready();
     let conn = open(&mut house, ONE);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
@@ -477,7 +477,7 @@ fn a_single_node_whose_journal_is_damaged_stops() {
     let mut home = house.stop(ONE);
     vanish(&mut home.disk);
     let before = home.disk.files.clone();
-    house.bring_back(ONE, home);
+    house.start_again(ONE, home);
     let Some(Halt::Corrupt(why)) = &house.homes[&ONE].halted else { panic!("{:?}", house.homes[&ONE].halted) };
     assert!(why.contains("is missing"), "{why}");
     assert_eq!(house.homes[&ONE].disk.files, before, "nothing was touched");

@@ -9,15 +9,15 @@ use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// A cluster with topics "old", which holds a record, and "new".
-fn filled(nodes: u32) -> House {
-    let mut house = House::empty(nodes);
+fn filled(nodes: u32) -> TestCluster {
+    let mut house = TestCluster::empty(nodes);
     // As many starts fit a spare as on a node.
     house.settings.journal_file_bytes = 512 * 1024;
     // And a few starts leave half of a first file: beyond that another is asked for, which has no room.
@@ -37,14 +37,14 @@ fn filled(nodes: u32) -> House {
     house
 }
 
-fn conn(house: &mut House, node: NodeId) -> ConnId {
+fn conn(house: &mut TestCluster, node: NodeId) -> ConnId {
     // One for each request.
     let next = house.homes[&node].next_request;
     house.open(node, 1_000 + next)
 }
 
 /// Whether a record can be written, wherever there is a leader.
-fn writes(house: &mut House, topic: &str) -> bool {
+fn writes(house: &mut TestCluster, topic: &str) -> bool {
     let nodes: Vec<NodeId> = house.homes.keys().copied().collect();
     nodes.into_iter().any(|node| {
         let conn = conn(house, node);
@@ -53,7 +53,7 @@ fn writes(house: &mut House, topic: &str) -> bool {
 }
 
 /// Whether a record can be read.
-fn reads(house: &mut House, topic: &str) -> bool {
+fn reads(house: &mut TestCluster, topic: &str) -> bool {
     let nodes: Vec<NodeId> = house.homes.keys().copied().collect();
     nodes.into_iter().any(|node| {
         let conn = conn(house, node);
@@ -62,7 +62,7 @@ fn reads(house: &mut House, topic: &str) -> bool {
     })
 }
 
-fn deletes(house: &mut House, topic: &str) -> bool {
+fn deletes(house: &mut TestCluster, topic: &str) -> bool {
     let conn = conn(house, ONE);
     let state = DeleteTopicState { name: Some(topic.into()), ..DeleteTopicState::default() };
     let request = DeleteTopicsRequest { topics: vec![state], timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
@@ -70,12 +70,12 @@ fn deletes(house: &mut House, topic: &str) -> bool {
     answer.responses[0].error_code == ErrorCode::None.code()
 }
 
-fn disk(house: &mut House, node: NodeId) -> &mut MemoryDisk {
+fn disk(house: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
     &mut house.homes.get_mut(&node).expect("it lives").disk
 }
 
 /// Everything a full disk must not keep a broker from, and what room gives back.
-fn serves(house: &mut House, nodes: &[NodeId], what: &str) {
+fn serves(house: &mut TestCluster, nodes: &[NodeId], what: &str) {
     house.pass(Duration::from_secs(3));
     for node in nodes {
         let status = house.homes[node].broker.status();
@@ -90,7 +90,7 @@ fn serves(house: &mut House, nodes: &[NodeId], what: &str) {
     house.pass(Duration::from_secs(2));
     assert!(writes(house, "new"), "{what}: it writes again");
     assert!(reads(house, "new"), "{what}");
-    house.is_tidy(nodes[0]);
+    house.assert_files_accounted_for(nodes[0]);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn whichever_allocation_of_a_start_is_refused_the_broker_serves() {
     let mut before = filled(1);
     let home = before.stop(ONE);
     for grants in 0..12 {
-        let mut house = House::empty(1);
+        let mut house = TestCluster::empty(1);
         (house.now, house.settings) = (before.now, before.settings.clone());
         let disk = MemoryDisk { grants: Some(grants), ..home.disk.clone() };
         house.start(ONE, disk, home.boots + 1);
@@ -113,7 +113,7 @@ fn whichever_allocation_of_a_start_is_refused_the_broker_serves() {
 #[test]
 fn whichever_allocation_of_the_first_start_is_refused_it_goes_on_when_there_is_room() {
     for grants in 0..8 {
-        let mut house = House::empty(1);
+        let mut house = TestCluster::empty(1);
         house.start(ONE, MemoryDisk { grants: Some(grants), ..MemoryDisk::default() }, 1);
         house.settle();
         house.pass(Duration::from_secs(1));
@@ -167,7 +167,7 @@ fn records_that_are_not_in_a_checkpoint_outlive_starts_on_a_full_disk() {
         assert_eq!(answer.error_code, ErrorCode::None.code());
     }
     disk(&mut house, ONE).full = true;
-    house.hurry();
+    house.release_disk_commands();
     for _ in 0..7 {
         house.restart(ONE);
         house.pass(Duration::from_secs(1));

@@ -9,7 +9,7 @@ pub(crate) mod draw;
 #[rustfmt::skip]
 pub(crate) mod draw_messages;
 pub(crate) mod group;
-pub(crate) mod house;
 pub(crate) mod journal;
 pub(crate) mod peers;
 pub(crate) mod requests;
+pub(crate) mod test_cluster;

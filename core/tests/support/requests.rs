@@ -10,7 +10,7 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Timestamp};
 
-use super::house::House;
+use super::test_cluster::TestCluster;
 
 /// A batch of these values; `producer` is its id, epoch and first sequence.
 pub(crate) fn batch(producer: Option<(i64, i16, i32)>, values: &[&str], timestamp: i64) -> Bytes {
@@ -59,7 +59,7 @@ pub(crate) fn fetch(topic: &str, offset: i64, max_wait_ms: i32) -> RequestBody {
     })
 }
 
-impl House {
+impl TestCluster {
     /// Creates a topic and gives the error code.
     pub(crate) fn create(
         &mut self,
@@ -111,7 +111,7 @@ impl House {
 
     /// The leader of the first partition that has one.
     pub(crate) fn leader(&self) -> NodeId {
-        let serves = |home: &super::house::Home| {
+        let serves = |home: &super::test_cluster::TestNode| {
             let groups = home.broker.status().groups;
             groups.iter().any(|group| group.group != RaftGroupId::CONTROLLER && group.serving)
         };
@@ -127,7 +127,7 @@ impl House {
             }
             let home = self.stop(first);
             self.pass(Duration::from_secs(3));
-            self.bring_back(first, home);
+            self.start_again(first, home);
             self.pass(Duration::from_secs(2));
         }
         panic!("{node:?} never led");

@@ -9,15 +9,15 @@ use tidelog_core::limits::TOPIC_PARTITIONS_MAX;
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const CONN: ConnId = ConnId(1);
 
 /// One broker at this level, with a topic `t` of two partitions.
-fn broker(level: FeatureLevel) -> House {
-    let mut house = House::empty(1);
+fn broker(level: FeatureLevel) -> TestCluster {
+    let mut house = TestCluster::empty(1);
     house.newest.insert(ONE, level);
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
@@ -31,7 +31,7 @@ fn errors(codes: impl Iterator<Item = i16>) -> Vec<ErrorCode> {
     codes.map(|code| ErrorCode::from_code(code).expect("a known code")).collect()
 }
 
-impl House {
+impl TestCluster {
     /// Gives each of these topics this configuration.
     fn alter(&mut self, topics: &[&str], configs: &[(&str, &str)], validate_only: bool) -> Vec<ErrorCode> {
         let config =
@@ -75,7 +75,8 @@ impl House {
 #[test]
 fn a_configuration_is_heeded_unless_it_was_refused_or_only_validated() {
     let mut house = broker(FeatureLevel::NEWEST);
-    let takes = |house: &mut House| house.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0;
+    let takes =
+        |house: &mut TestCluster| house.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0;
     let small = ("max.message.bytes", "200");
     assert_eq!(house.alter(&["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
     assert_eq!(house.alter(&["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);

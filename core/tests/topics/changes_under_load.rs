@@ -11,15 +11,15 @@ use tidelog_core::time::{Duration, Timestamp};
 
 use crate::support::controller::{Cluster, assert_rejected};
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const TOPIC: i8 = 2;
 
 /// The error of a change of one config.
-fn set(house: &mut House, node: NodeId, conn: ConnId, (name, value): (&str, Option<&str>)) -> (i16, String) {
+fn set(house: &mut TestCluster, node: NodeId, conn: ConnId, (name, value): (&str, Option<&str>)) -> (i16, String) {
     let config = IncrementalAlterableConfig {
         name: name.into(),
         config_operation: i8::from(value.is_none()),
@@ -36,7 +36,7 @@ fn set(house: &mut House, node: NodeId, conn: ConnId, (name, value): (&str, Opti
 }
 
 /// Where a log is to start; where it does, and the error.
-pub(crate) fn delete_records(house: &mut House, node: NodeId, conn: ConnId, offset: i64) -> (i64, i16) {
+pub(crate) fn delete_records(house: &mut TestCluster, node: NodeId, conn: ConnId, offset: i64) -> (i64, i16) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 5_000 };
@@ -46,7 +46,7 @@ pub(crate) fn delete_records(house: &mut House, node: NodeId, conn: ConnId, offs
 }
 
 /// Writes batches of one record each, with the time of the broker.
-fn write(house: &mut House, node: NodeId, conn: ConnId, count: usize) {
+fn write(house: &mut TestCluster, node: NodeId, conn: ConnId, count: usize) {
     for _ in 0..count {
         let records = batch(None, &[&"x".repeat(1_000)], house.now.wall.0);
         assert_eq!(house.produce(node, conn, "t", records).error_code, 0);
@@ -54,8 +54,8 @@ fn write(house: &mut House, node: NodeId, conn: ConnId, count: usize) {
 }
 
 /// Brokers that keep records for a week, as nodes do, in segments of so many bytes.
-pub(crate) fn cluster(nodes: u32, segment_bytes: u64) -> House {
-    let mut house = House::empty(nodes);
+pub(crate) fn cluster(nodes: u32, segment_bytes: u64) -> TestCluster {
+    let mut house = TestCluster::empty(nodes);
     house.settings.topics.clear();
     house.settings.segment_bytes_max = segment_bytes;
     for node in 1..=nodes {
@@ -66,11 +66,11 @@ pub(crate) fn cluster(nodes: u32, segment_bytes: u64) -> House {
     house
 }
 
-fn starts(house: &House) -> Vec<i64> {
+fn starts(house: &TestCluster) -> Vec<i64> {
     house.homes.keys().map(|node| house.partition(*node).log_start.0).collect()
 }
 
-fn segment_files(house: &House) -> usize {
+fn segment_files(house: &TestCluster) -> usize {
     house.homes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Segment).count()
 }
 
@@ -103,7 +103,7 @@ fn what_is_too_old_goes_with_its_files_and_a_change_is_heeded_at_once() {
     let conn = house.open(ONE, 2);
     write(&mut house, ONE, conn, 1);
     assert_eq!(house.fetch(ONE, conn, "t", 20, 100).error_code, 0);
-    house.is_tidy(ONE);
+    house.assert_files_accounted_for(ONE);
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_topic_gets_more_partitions_that_serve_at_once() {
     let mut house = cluster(3, 1_000_000);
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 3), &[]), 0);
-    let grow = |house: &mut House, count| {
+    let grow = |house: &mut TestCluster, count| {
         let topic = CreatePartitionsTopic { name: "t".into(), count, assignments: None };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
         let ResponseBody::CreatePartitions(response) = house.ask(ONE, conn, 3, request) else {
@@ -234,7 +234,7 @@ fn an_upgrade_takes_nobodys_data() {
 /// Nor do brokers that hold the topic while the cluster gets there.
 #[test]
 fn an_upgrade_that_runs_takes_nobodys_data() {
-    let mut house = House::empty(1);
+    let mut house = TestCluster::empty(1);
     house.settings.topics.clear();
     house.newest.insert(ONE, FeatureLevel(3));
     house.start(ONE, MemoryDisk::default(), 1);
@@ -352,7 +352,7 @@ pub(crate) fn keyed(producer: (i64, i16, i32), records: &[(&str, Option<&str>)],
 }
 
 /// The offsets and keys of all records, as a reader meets them who begins at the start.
-pub(crate) fn read(house: &mut House, node: NodeId, conn: ConnId, end: i64) -> Vec<(i64, Bytes)> {
+pub(crate) fn read(house: &mut TestCluster, node: NodeId, conn: ConnId, end: i64) -> Vec<(i64, Bytes)> {
     let (mut seen, mut from) = (Vec::new(), 0);
     while from < end {
         let answer = house.fetch(node, conn, "t", from, 100);
@@ -376,7 +376,7 @@ fn a_tombstone_stays_while_a_replica_that_is_away_has_what_it_deleted() {
     let leader = house.leader();
     let conn = house.open(leader, 2);
     let (now, long) = (house.now.wall.0, "x".repeat(900));
-    let write = |house: &mut House, key: &str, value: Option<&str>| {
+    let write = |house: &mut TestCluster, key: &str, value: Option<&str>| {
         assert_eq!(house.produce(leader, conn, "t", keyed((-1, -1, -1), &[(key, value)], now)).error_code, 0);
         house.pass(Duration::from_millis(300));
     };
@@ -387,7 +387,7 @@ fn a_tombstone_stays_while_a_replica_that_is_away_has_what_it_deleted() {
     (0..20).for_each(|_| write(&mut house, "other", Some(&long)));
     let keys = read(&mut house, leader, conn, 22);
     assert!(keys.len() < 10 && keys[0] == (1, Bytes::from("gone")), "only the tombstone is left: {keys:?}");
-    house.bring_back(away, home);
+    house.start_again(away, home);
     (0..20).for_each(|_| write(&mut house, "other", Some(&long)));
     let keys = read(&mut house, leader, conn, 42);
     assert!(keys.iter().all(|(_, key)| key != "gone"), "all have lost it: {keys:?}");
@@ -408,7 +408,7 @@ fn a_compacted_topic_keeps_the_newest_of_each_key_and_whom_it_fenced() {
     assert_eq!(delete_records(&mut house, leader, conn, 0), (-1, ErrorCode::PolicyViolation.code()));
     // Two producers are raised to another epoch before all that they wrote is replaced.
     let long = "x".repeat(600);
-    let write = |house: &mut House, leader, conn, producer, records: &[(&str, Option<&str>)]| {
+    let write = |house: &mut TestCluster, leader, conn, producer, records: &[(&str, Option<&str>)]| {
         house.produce(leader, conn, "t", keyed(producer, records, now)).error_code
     };
     assert_eq!(write(&mut house, leader, conn, (7, 1, 0), &[("gone", Some(&long)), ("a", Some(&long))]), 0);
@@ -424,7 +424,7 @@ fn a_compacted_topic_keeps_the_newest_of_each_key_and_whom_it_fenced() {
         let audit = broker.inspect().audit(|_| None);
         let group = audit.groups.iter().last().expect("it has the partition");
         assert!(group.compacted_to > Offset(15), "broker {node}: {group:?}");
-        house.is_tidy(node);
+        house.assert_files_accounted_for(node);
     }
     for node in NODES {
         house.restart(node);

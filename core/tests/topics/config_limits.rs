@@ -14,8 +14,8 @@ use tidelog_core::time::Duration;
 
 use crate::producers::recreated_topics::delete;
 use crate::support::disk::MemoryDisk;
-use crate::support::house::House;
 use crate::support::requests::batch;
+use crate::support::test_cluster::TestCluster;
 use crate::topics::changes_under_load::{cluster, delete_records, keyed, read};
 
 const ONE: NodeId = NodeId(1);
@@ -27,7 +27,7 @@ fn entries(envelope: &mut Envelope) -> impl Iterator<Item = &mut RaftEntry> {
 }
 
 /// Commits a few large positions in `t` at the broker that coordinates their group.
-fn commit(house: &mut House) {
+fn commit(house: &mut TestCluster) {
     let conn = house.open(ONE, 100);
     let find = || FindCoordinatorRequest { key: "g".into(), ..FindCoordinatorRequest::default() };
     house.ask(ONE, conn, 3, find());
@@ -48,7 +48,7 @@ fn commit(house: &mut House) {
 }
 
 /// How each partition stands at a broker.
-fn audits(house: &House, node: NodeId) -> Vec<GroupAudit> {
+fn audits(house: &TestCluster, node: NodeId) -> Vec<GroupAudit> {
     house.homes[&node].broker.inspect().audit(|_| None).groups.split_off(1)
 }
 
@@ -96,7 +96,7 @@ fn segments_of_committed_positions_end_like_any_others() {
 /// To pass over it would make this replica another than those that know what it says.
 #[test]
 fn a_version_without_consumer_groups_stops_at_an_entry_of_theirs() {
-    let mut house = House::empty(2);
+    let mut house = TestCluster::empty(2);
     for node in [ONE, NodeId(2)] {
         house.newest.insert(node, FeatureLevel(2));
         house.start(node, MemoryDisk::default(), 1);
@@ -155,7 +155,7 @@ fn how_far_a_log_is_to_be_compacted_only_grows_and_never_beyond_its_end() {
 /// Heirs of a former topic, how far to compact, consumer groups: none of that is in the records.
 #[test]
 fn a_replica_that_comes_back_from_a_checkpoint_is_like_one_that_stayed() {
-    let mut house = House::empty(2);
+    let mut house = TestCluster::empty(2);
     (house.settings.checkpoint_bytes, house.settings.segment_bytes_max) = (1, 1_000);
     [ONE, NodeId(2)].into_iter().for_each(|node| house.start(node, MemoryDisk::default(), 1));
     house.settle();
@@ -182,13 +182,13 @@ fn a_replica_that_comes_back_from_a_checkpoint_is_like_one_that_stayed() {
 
 #[test]
 fn a_partition_forgets_the_producers_that_are_too_many_or_too_silent() {
-    let mut house = House::empty(1);
+    let mut house = TestCluster::empty(1);
     (house.settings.producers_max, house.settings.producer_expires_after) = (2, Duration::from_secs(1));
     house.start(ONE, MemoryDisk::default(), 1);
     house.settle();
     let conn = house.open(ONE, 1);
     assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
-    let send = |house: &mut House, id, sequence| {
+    let send = |house: &mut TestCluster, id, sequence| {
         let answer = house.produce(ONE, conn, "t", batch(Some((id, 0, sequence)), &["x"], 1));
         (answer.error_code, answer.base_offset)
     };

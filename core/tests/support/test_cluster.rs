@@ -1,7 +1,6 @@
-//! A cluster of brokers in one process, for tests: quick disks in memory, a network that delivers in order, time that moves
-//! when told.
+//! A cluster of brokers in one process, with in-memory disks, an in-order network, and a clock that the test advances.
 //!
-//! Everything passes as bytes, through the functions a host calls; a test may watch it.
+//! All messages are encoded and decoded by the functions that a real host calls. A test can observe them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,78 +23,78 @@ use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 use super::disk::MemoryDisk;
 
-pub(crate) struct Home {
+pub(crate) struct TestNode {
     pub(crate) broker: Broker,
     pub(crate) disk: MemoryDisk,
     pub(crate) boots: u64,
     pub(crate) wake_at: Option<Instant>,
     pub(crate) next_request: u64,
     pub(crate) stopped: bool,
-    /// Why it ended, if it has.
+    /// The reason why the broker halted, if it did.
     pub(crate) halted: Option<Halt>,
 }
 
-/// What a test may see of a broker.
+/// An input or effect that a test can observe.
 pub(crate) enum Seen<'a> {
     Input(&'a Input),
     Event(&'a Event),
     Effect(&'a Effect),
 }
 
-/// What a test makes of it: a line, or nothing.
-pub(crate) type Watch = fn(&House, NodeId, &Seen<'_>) -> Option<String>;
+/// Turns an observation into a log line, or ignores it.
+pub(crate) type Watch = fn(&TestCluster, NodeId, &Seen<'_>) -> Option<String>;
 
-/// Brokers, and what is under way between them.
-pub(crate) struct House {
+/// The brokers and the messages in flight between them.
+pub(crate) struct TestCluster {
     pub(crate) now: Now,
-    pub(crate) homes: BTreeMap<NodeId, Home>,
+    pub(crate) homes: BTreeMap<NodeId, TestNode>,
     pub(crate) inputs: VecDeque<(NodeId, Input)>,
     pub(crate) answers: Vec<(NodeId, ConnId, Response)>,
-    /// The lines that `watch` made.
+    /// The lines that `watch` returned.
     pub(crate) log: Vec<String>,
     pub(crate) watch: Option<Watch>,
     pub(crate) largest_envelope: usize,
-    /// What the clients of connections are called, where there are several.
+    /// The client name of each connection, for tests with several clients.
     pub(crate) names: BTreeMap<ConnId, String>,
-    /// Connections that are not read from.
+    /// Connections that their broker has stopped reading.
     pub(crate) muted: BTreeSet<(NodeId, ConnId)>,
-    /// Which disk commands are kept waiting until [`House::hurry`].
+    /// Selects the disk commands that are held until [`TestCluster::release_disk_commands`].
     pub(crate) slow: fn(&DiskCommand) -> bool,
-    /// The only broker whose disk is so slow, if not all are.
+    /// Restricts `slow` to one broker.
     pub(crate) slow_on: Option<NodeId>,
     kept: Vec<(NodeId, OpId, DiskCommand)>,
     pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
-    /// The voters that a broker is told of, where those are not all brokers.
+    /// Overrides a broker's configured voters. The default is all brokers.
     pub(crate) lists: BTreeMap<NodeId, Vec<NodeId>>,
-    /// How often each broker met each rare situation.
+    /// How often each broker reached each coverage point.
     pub(crate) marks: BTreeMap<(NodeId, &'static str), u32>,
-    /// Which replica brokers came back as, or began to be, in the order in which they did.
+    /// The replicas that brokers recovered or created, in order.
     pub(crate) recovered: Vec<(NodeId, RaftGroupId, ReplicaId)>,
-    /// What brokers noted.
+    /// The messages that brokers logged.
     pub(crate) notes: Vec<(NodeId, String)>,
-    /// Brokers that reported a full disk, and whether a start waited for room.
+    /// Brokers that reported a full disk, and whether it blocked their startup.
     pub(crate) no_room: Vec<(NodeId, bool)>,
-    /// Brokers whose messages are lost, and to whom all are.
+    /// Brokers that are isolated from the network.
     pub(crate) cut_off: BTreeSet<NodeId>,
-    /// Messages for which this holds are lost.
+    /// Selects messages to drop.
     pub(crate) loses: fn(NodeId, NodeId, &Envelope) -> bool,
-    /// What happens to messages on the way.
+    /// Modifies messages in transit.
     pub(crate) spoils: fn(&mut Envelope),
-    /// What brokers that are started are told of sizes and times.
+    /// The settings of brokers that start from now on.
     pub(crate) settings: Settings,
-    /// The newest feature level that a broker knows, where it runs an older version.
+    /// The highest supported feature level of each broker that simulates an older version.
     pub(crate) newest: BTreeMap<NodeId, FeatureLevel>,
-    /// Each step is held to all that its input and the time asked for: that takes twice as long.
+    /// Checks after each step that the broker did all the work that was due. This doubles the run time.
     pub(crate) strict: bool,
-    /// What brokers said about files, lost or not: when, who, and to whom.
+    /// All snapshot messages, including dropped ones, with time, sender and receiver.
     pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
     nodes: u32,
     steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
 }
 
-impl House {
-    /// So many brokers with empty disks, which have formed a cluster.
+impl TestCluster {
+    /// Starts `nodes` brokers with empty disks and waits until they have formed a cluster.
     pub(crate) fn new(nodes: u32) -> Self {
         let mut house = Self::empty(nodes);
         for node in 1..=nodes {
@@ -105,7 +104,7 @@ impl House {
         house
     }
 
-    /// Room for so many brokers; none is started.
+    /// Configures `nodes` brokers without starting them.
     pub(crate) fn empty(nodes: u32) -> Self {
         Self {
             now: Now { mono: Instant(1_000_000), wall: Timestamp(1_700_000_000_000) },
@@ -129,7 +128,7 @@ impl House {
             cut_off: BTreeSet::new(),
             loses: |_, _, _| false,
             spoils: |_| {},
-            // The records of most tests are of 1970.
+            // Most tests write records with timestamps in 1970.
             settings: Settings { topics: [("retention.ms".into(), "-1".into())].into(), ..Settings::simulation() },
             newest: BTreeMap::new(),
             strict: false,
@@ -140,12 +139,12 @@ impl House {
         }
     }
 
-    /// There is room for so many brokers.
+    /// Raises the number of configured brokers to `nodes`.
     pub(crate) fn grow(&mut self, nodes: u32) {
         self.nodes = nodes;
     }
 
-    /// The cluster that a broker says it is of.
+    /// Returns the cluster id that a broker reports.
     pub(crate) fn cluster(&self, node: NodeId) -> ClusterId {
         self.homes[&node].broker.status().cluster
     }
@@ -173,13 +172,13 @@ impl House {
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
         let boot = Boot { counter: boots, seed: u64::from(node.0) * 1_000 + boots };
         let broker = Broker::new(self.config(node), boot);
-        let home = Home { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
+        let home = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
         self.homes.insert(node, home);
         self.inputs.push_back((node, Input::Wake));
     }
 
-    /// Ends the process; the disk stays.
-    pub(crate) fn stop(&mut self, node: NodeId) -> Home {
+    /// Stops the process and keeps its disk.
+    pub(crate) fn stop(&mut self, node: NodeId) -> TestNode {
         let home = self.homes.remove(&node).expect("it lives");
         self.inputs.retain(|(to, _)| *to != node);
         self.asked.retain(|(to, ..), _| *to != node);
@@ -188,24 +187,24 @@ impl House {
         home
     }
 
-    /// The others hear that its connections were closed.
+    /// Notifies the other brokers that this broker's connections have closed.
     pub(crate) fn lose(&mut self, node: NodeId) {
         let others = self.homes.keys().filter(|other| **other != node);
         self.inputs.extend(others.map(|other| (*other, Input::Lost { node })));
     }
 
-    /// The next life of what was stopped.
-    pub(crate) fn bring_back(&mut self, node: NodeId, home: Home) {
+    /// Starts a stopped broker again on its disk.
+    pub(crate) fn start_again(&mut self, node: NodeId, home: TestNode) {
         self.start(node, home.disk, home.boots + 1);
         self.settle();
     }
 
     pub(crate) fn restart(&mut self, node: NodeId) {
         let home = self.stop(node);
-        self.bring_back(node, home);
+        self.start_again(node, home);
     }
 
-    /// Carries everything out until nothing is left to do at this moment.
+    /// Processes all pending work without advancing time.
     pub(crate) fn settle(&mut self) {
         let mut steps = 0;
         while self.step() {
@@ -214,7 +213,7 @@ impl House {
         }
     }
 
-    /// Carries one thing out. False if there is nothing.
+    /// Processes one pending item. Returns `false` if there is none.
     pub(crate) fn step(&mut self) -> bool {
         let mut out = Effects::default();
         if let Some((node, input)) = self.inputs.pop_front() {
@@ -307,8 +306,8 @@ impl House {
         }
     }
 
-    /// Disks are quick again, and do what they kept waiting.
-    pub(crate) fn hurry(&mut self) {
+    /// Runs the held disk commands and stops holding new ones.
+    pub(crate) fn release_disk_commands(&mut self) {
         self.slow = |_| false;
         for (node, op, command) in std::mem::take(&mut self.kept) {
             self.carry_out(node, Effect::Disk { op, command });
@@ -316,7 +315,7 @@ impl House {
         self.settle();
     }
 
-    /// Lets time pass, and wakes each broker at the moment it asked for.
+    /// Advances time, and wakes each broker at the time that it requested.
     pub(crate) fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         loop {
@@ -371,7 +370,7 @@ impl House {
         id
     }
 
-    /// Sends a request and waits for its answer, at most ten seconds.
+    /// Sends a request and waits up to ten seconds for the response.
     pub(crate) fn ask(
         &mut self,
         node: NodeId,
@@ -390,8 +389,8 @@ impl House {
         panic!("no answer in ten seconds");
     }
 
-    /// After five seconds, the broker knows every file on its disk, and none of them is damaged.
-    pub(crate) fn is_tidy(&mut self, node: NodeId) {
+    /// Asserts that after five seconds the broker tracks every file on its disk, and that none is damaged.
+    pub(crate) fn assert_files_accounted_for(&mut self, node: NodeId) {
         self.pass(Duration::from_secs(5));
         let home = &self.homes[&node];
         let audit =
