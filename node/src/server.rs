@@ -302,9 +302,9 @@ impl Ended {
                      cluster of three or more brokers, empty its data directory, restart it and run `tidelog \
                      cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup"
             )),
-            Self::Halted(Halt::Foreign(why)) => {
-                Some(format!("the data directory does not belong to this node ({why}): choose another with --data-dir"))
-            }
+            Self::Halted(Halt::Foreign(why)) => Some(format!(
+                "the data directory does not match this node's settings (check --data-dir and --cluster): {why}"
+            )),
             Self::Halted(Halt::Newer(why)) => {
                 Some(format!("{why}: run that version or a newer one on this data directory; the data is intact"))
             }

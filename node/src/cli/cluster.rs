@@ -195,8 +195,8 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
         state.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && awaits_admission(member));
     let Some(pending) = pending else {
         return Err(CommandError::Failed(format!(
-            "broker {node} is not waiting for admission: start it with an empty data directory and the same \
-             --cluster list as the other brokers, then check `tidelog cluster status`"
+            "broker {node} is not waiting for admission: only a running broker from the --cluster list whose disk was \
+             replaced needs it; `tidelog cluster status` shows the state of each broker"
         )));
     };
     if state.leader.is_none()

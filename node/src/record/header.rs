@@ -17,6 +17,10 @@ const UNVERSIONED_FORMAT: u16 = 5;
 pub(crate) struct Header {
     format: u16,
     /// The version that wrote the recording.
+    #[cfg_attr(
+        madsim,
+        allow(dead_code, reason = "only `tidelog replay` reads it, and madsim builds have no commands")
+    )]
     pub(crate) version: String,
 }
 
