@@ -385,6 +385,22 @@ pub enum Mutant {
     CommandTwice,
     /// Control, not a bug: new consumer groups wait twice as long for more members.
     WaitsTwice,
+    /// Segments are deleted after half of retention.ms.
+    RetentionHalved,
+    /// Retention keeps only half of retention.bytes.
+    RetentionBytesHalved,
+    /// Retention also deletes from topics that are only compacted.
+    RetentionOnCompacted,
+    /// Records are compacted after half of min.compaction.lag.ms.
+    CompactionLagHalved,
+    /// Compaction treats an empty value as a tombstone.
+    EmptyValueDeletes,
+    /// An empty group's offsets expire by their commit time alone.
+    OffsetsExpireFromCommit,
+    /// Old offsets expire although a member subscribes to their topic.
+    SubscribedOffsetsExpire,
+    /// A member that rejoins with other topics causes no rebalance.
+    NewSubscriptionIgnored,
 }
 
 /// Selects the planted bug, if any.

@@ -5,7 +5,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::GroupMessage;
-use tidelog_core::time::Timestamp;
+use tidelog_core::time::{Now, Timestamp};
 use tidelog_properties::Violation;
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
@@ -125,6 +125,8 @@ pub(crate) struct Emitted<'a> {
     pub(crate) event: &'a Event,
     /// The broker, after the step that emitted the event.
     pub(crate) broker: &'a Broker,
+    /// The broker's clocks in that step, without a clock glitch.
+    pub(crate) clocks: Now,
     /// Whether that step was the broker's first after a pause or a clock leap.
     pub(crate) after_pause: bool,
 }

@@ -130,8 +130,8 @@ impl World {
             _ => None,
         };
         let lost = if let Input::Lost { node } = &input { Some(*node) } else { None };
-        let clocks = process.clock.read(now);
-        let clocks = self.apply_clock_glitch(clocks, &input);
+        let true_clocks = process.clock.read(now);
+        let clocks = self.apply_clock_glitch(true_clocks, &input);
         let accepted = self.observe_input(broker_index, clocks.wall, &input);
         self.digest.word(now);
         self.digest.word(u64::from(broker_index));
@@ -165,7 +165,7 @@ impl World {
         if process.next_step.is_some() {
             self.queue.push(next, SimEvent::Step { broker_index, incarnation, at: next });
         }
-        self.handle_events(broker_index, paused, &mut effects);
+        self.handle_events(broker_index, true_clocks, paused, &mut effects);
         self.apply_effects(broker_index, incarnation, now + cost, &mut effects);
         effects.clear();
         if let Some(process) = self.hosts[broker_index as usize].alive(incarnation) {
@@ -237,7 +237,7 @@ impl World {
         true
     }
 
-    fn handle_events(&mut self, broker_index: u32, paused: bool, effects: &mut Effects) {
+    fn handle_events(&mut self, broker_index: u32, clocks: Now, paused: bool, effects: &mut Effects) {
         for event in effects.events.drain(..) {
             trace::event(&mut self.digest, &event);
             if self.trace.is_some() {
@@ -245,7 +245,7 @@ impl World {
             }
             self.react_to_event(broker_index, &event);
             if let Some(process) = &self.hosts[broker_index as usize].process {
-                let emitted = Emitted { event: &event, broker: &process.broker, after_pause: paused };
+                let emitted = Emitted { event: &event, broker: &process.broker, clocks, after_pause: paused };
                 self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_event(cx, &emitted));
             }
         }

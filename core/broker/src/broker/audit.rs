@@ -13,6 +13,7 @@ use crate::controller::image::{Image, Tombstone};
 use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::journal::Journal;
 use crate::limits::LEASE_ELECTIONS;
+use crate::partition::entry::{EntryHead, EntryKind};
 use crate::replica::Replica;
 use crate::rng::mix;
 
@@ -63,6 +64,21 @@ pub struct DiskUsage {
     pub written: Vec<(FileId, u64, bool)>,
     /// The number of journal files that cannot be recycled yet, including the one being written.
     pub journal_files: u64,
+}
+
+/// The content of a Raft entry that removes records from a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Cleanup {
+    /// Deletes the records below this offset, for retention or DeleteRecords.
+    LogStart(Offset),
+    /// Sets the compaction target.
+    Compaction {
+        /// Superseded records below this offset may be removed.
+        to: Offset,
+        /// Tombstones below this offset may be removed.
+        tombstones_to: Offset,
+    },
 }
 
 /// Hashes the text written to it.
@@ -125,6 +141,26 @@ impl<'a> Inspection<'a> {
     pub fn preferred_leader(self, group: RaftGroupId) -> Option<NodeId> {
         let (.., partition) = self.image()?.partition_of(group)?;
         partition.replicas.first().map(|(node, _)| *node)
+    }
+
+    /// Returns the stored batch that starts at `base`, if it is in memory. A batch stays in memory at least until it is
+    /// written to its segment.
+    pub fn recent_batch(self, group: RaftGroupId, base: Offset) -> Option<Bytes> {
+        let batch = self.broker.replicas.get(group)?.machine.log.tail_batch(base)?;
+        Some([&batch.head[..], &batch.body].concat().into())
+    }
+
+    /// Returns what the entry at `index` removes, if it is in memory and removes records.
+    pub fn cleanup_at(self, group: RaftGroupId, index: Index) -> Option<Cleanup> {
+        let entries = self.broker.replicas.get(group)?.raft.entries_after(Index(index.0.checked_sub(1)?));
+        let entry = entries.first().filter(|entry| entry.index == index)?;
+        match EntryHead::decode(&entry.context)?.kind {
+            EntryKind::LogStart(offset) => Some(Cleanup::LogStart(offset)),
+            EntryKind::Compact(goal) => {
+                Some(Cleanup::Compaction { to: goal.compacted.to, tombstones_to: goal.compacted.tombstones_to })
+            }
+            EntryKind::Produce | EntryKind::Command | EntryKind::Groups => None,
+        }
     }
 
     /// Returns whether any local log has yet to reach its Raft group's committed compaction target.

@@ -70,7 +70,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use crate::config::{Boot, Config, GroupSettings, Settings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
-pub use audit::{Audit, DiskUsage, GroupAudit, Inspection};
+pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
 pub use status::{GroupStatus, Status};
 

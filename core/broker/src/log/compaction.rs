@@ -163,6 +163,9 @@ impl Log {
         if self.mutants.planted(Mutant::ShortHash) {
             last.shorten();
         }
+        if self.mutants.planted(Mutant::EmptyValueDeletes) {
+            last.confuse_empty_values();
+        }
         self.compaction = Some(Compaction {
             goal,
             reached: self.compacted.to,

@@ -505,6 +505,11 @@ impl Log {
         self.active().and_then(|active| active.appended).map(|appended| appended.first)
     }
 
+    /// Returns the batch that starts at `base`, if the tail holds it. For invariant checks.
+    pub(crate) fn tail_batch(&self, base: Offset) -> Option<&Stored> {
+        self.tail.from(base).next().filter(|batch| batch.base_offset == base)
+    }
+
     /// The first offset the tail holds.
     fn tail_start(&self) -> Offset {
         self.tail.start().unwrap_or(self.next_offset)

@@ -144,7 +144,7 @@ impl Replica {
         }
         let extents: Vec<_> = log.extents().collect();
         let from = self.machine.goal().compacted.to;
-        let Some(to) = due(&extents, from, &self.config, now) else { return false };
+        let Some(to) = due(&extents, from, &self.cleanup_config(), now) else { return false };
         let compacted = Compacted { to, tombstones_to };
         let goal = Goal { compacted, segment_bytes: log.segment_bytes() };
         let head = EntryHead { kind: EntryKind::Compact(goal), stamp, rolls: None };

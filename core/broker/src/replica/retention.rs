@@ -29,10 +29,21 @@ impl Replica {
     /// Returns the prefix of the log that has expired, if any.
     fn expired(&self, now: Option<Timestamp>) -> Option<Expired> {
         let log = &self.machine.log;
-        if !log.is_usable() || !self.config.deletes || self.machine.groups().is_some() {
+        let config = self.cleanup_config();
+        if !log.is_usable() || !config.deletes || self.machine.groups().is_some() {
             return None;
         }
-        expired(&log.extents().collect::<Vec<_>>(), &self.config, now)
+        expired(&log.extents().collect::<Vec<_>>(), &config, now)
+    }
+
+    /// Returns the config for retention and compaction. Only planted bugs make it differ from the topic's config.
+    pub(super) fn cleanup_config(&self) -> TopicConfig {
+        let mut config = self.config;
+        config.deletes |= self.mutants.planted(Mutant::RetentionOnCompacted);
+        config.retention_ms >>= u8::from(self.mutants.planted(Mutant::RetentionHalved));
+        config.retention_bytes >>= u8::from(self.mutants.planted(Mutant::RetentionBytesHalved));
+        config.min_compaction_lag_ms >>= u8::from(self.mutants.planted(Mutant::CompactionLagHalved));
+        config
     }
 }
 

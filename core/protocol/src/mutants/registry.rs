@@ -454,6 +454,30 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
     (Mutant::SinkOffsetAhead, "sink-offset-ahead", "a sink commits offsets before it has flushed the records"),
     (Mutant::StaleOwner, "stale-owner", "a partition is reassigned before its owner has revoked it"),
     (Mutant::CommandTwice, "command-twice", "a retried controller command is applied twice"),
+    (Mutant::RetentionHalved, "retention-halved", "segments are deleted after half of retention.ms"),
+    (Mutant::RetentionBytesHalved, "retention-bytes-halved", "retention keeps only half of retention.bytes"),
+    (
+        Mutant::RetentionOnCompacted,
+        "retention-on-compacted",
+        "retention also deletes from topics that are only compacted",
+    ),
+    (Mutant::CompactionLagHalved, "compaction-lag-halved", "records are compacted after half of min.compaction.lag.ms"),
+    (Mutant::EmptyValueDeletes, "empty-value-deletes", "compaction treats an empty value as a tombstone"),
+    (
+        Mutant::OffsetsExpireFromCommit,
+        "offsets-expire-from-commit",
+        "an empty group's offsets expire by their commit time alone",
+    ),
+    (
+        Mutant::SubscribedOffsetsExpire,
+        "subscribed-offsets-expire",
+        "old offsets expire although a member subscribes to their topic",
+    ),
+    (
+        Mutant::NewSubscriptionIgnored,
+        "new-subscription-ignored",
+        "a member that rejoins with other topics causes no rebalance",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

@@ -208,6 +208,12 @@ impl GroupCoordinator {
                     // empty. For standalone consumers and unsubscribed topics, it runs from the commit.
                     let is_expired = |since: Timestamp| since.0.saturating_add(retention) <= wall.0;
                     match generation {
+                        Some(_) if empty && cx.planted(Mutant::OffsetsExpireFromCommit) => {
+                            is_expired(offset.committed_at)
+                        }
+                        Some(_) if stable && cx.planted(Mutant::SubscribedOffsetsExpire) => {
+                            is_expired(offset.committed_at)
+                        }
                         Some(group) if empty => is_expired(offset.committed_at.max(group.since)),
                         Some(group) => {
                             stable

@@ -61,19 +61,27 @@ pub struct LastOffsets {
     from: Offset,
     /// Planted bug: truncates the hashes.
     short: bool,
+    /// Planted bug: an empty value counts as a tombstone.
+    empty_deletes: bool,
     offsets: Offsets,
 }
 
 impl LastOffsets {
     /// Creates an empty map that ignores records below `from`.
     pub fn new(seed: u64, from: Offset) -> Self {
-        Self { seed, from, short: false, offsets: Offsets::default() }
+        Self { seed, from, short: false, empty_deletes: false, offsets: Offsets::default() }
     }
 
     /// Plants a bug that truncates hashes to eight bits.
     #[doc(hidden)]
     pub fn shorten(&mut self) {
         self.short = true;
+    }
+
+    /// Plants a bug that treats empty values as tombstones.
+    #[doc(hidden)]
+    pub fn confuse_empty_values(&mut self) {
+        self.empty_deletes = true;
     }
 
     fn hash(&self, key: &[u8]) -> KeyHash {
@@ -132,7 +140,8 @@ pub struct Survivors {
 
 impl Survivors {
     /// Whether the record survives.
-    fn keeps(&self, offset: Offset, key: Option<KeyHash>, is_tombstone: bool) -> bool {
+    fn keeps(&self, offset: Offset, key: Option<KeyHash>, value: Option<&[u8]>) -> bool {
+        let is_tombstone = value.is_none_or(|value| self.last.empty_deletes && value.is_empty());
         let is_last = |key| self.last.offsets.get(&key).is_none_or(|last| *last <= offset);
         let is_expired = is_tombstone && offset < self.tombstones_to;
         offset.0 >= self.to.0 - 1 || (!is_expired && key.is_some_and(is_last))
@@ -167,7 +176,7 @@ impl Survivors {
             all.push((view.offset_and_timestamp(&record)?, record.key.map(|key| self.last.hash(key)), record));
         }
         // A separate loop for the lookups overlaps their cache misses, as in `LastOffsets::scan`.
-        let kept = all.iter().map(|((offset, _), key, record)| self.keeps(*offset, *key, record.value.is_none()));
+        let kept = all.iter().map(|((offset, _), key, record)| self.keeps(*offset, *key, record.value));
         let kept: Vec<bool> = kept.collect();
         let (mut records, mut count, mut latest) = (Vec::new(), 0, i64::MIN);
         for ((_, timestamp), _, record) in all.iter().zip(&kept).filter_map(|(one, kept)| kept.then_some(one)) {

@@ -93,7 +93,8 @@ impl Group {
         let id = join.identity.member.clone();
         let member = &self.members[&id];
         // Test for a subset: a member loaded from the group table has only the selected protocol.
-        let same_protocols = member.protocols.iter().all(|known| join.protocols.contains(known));
+        let same_protocols = member.protocols.iter().all(|known| join.protocols.contains(known))
+            || self.config.mutants.planted(Mutant::NewSubscriptionIgnored);
         let mut is_leader = self.leader.as_ref() == Some(&id);
         if self.config.mutants.planted(Mutant::LeaderRejoinIgnored) {
             is_leader = false;
