@@ -39,6 +39,24 @@ pub struct Config {
     pub mutants: Mutants,
 }
 
+/// Broker settings in addition to those of [`Config`]. Start from [`Options::default`] and assign the fields to change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// How long a broker may be silent before the controller fences it and leaders remove it from the ISR (Kafka:
+    /// `broker.session.timeout.ms`).
+    pub broker_session_timeout: Duration,
+    /// How long a follower may take to catch up before its leader removes it from the ISR (Kafka:
+    /// `replica.lag.time.max.ms`).
+    pub replica_lag_time_max: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { broker_session_timeout: Duration::from_secs(9), replica_lag_time_max: Duration::from_secs(30) }
+    }
+}
+
 /// The values that change on every start of a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Boot {
@@ -200,6 +218,11 @@ impl Settings {
     /// Returns the maximum election timeout.
     pub(crate) fn election_timeout_max(&self) -> Duration {
         Duration(self.tick.0.saturating_mul(self.election_ticks_max.into()))
+    }
+
+    /// Returns the number of ticks in `duration`, rounded up.
+    pub(crate) fn ticks_in(&self, duration: Duration) -> u32 {
+        u32::try_from(duration.0.div_ceil(self.tick.0.max(1))).unwrap_or(u32::MAX)
     }
 
     /// Returns the effective segment size of a topic.

@@ -65,6 +65,13 @@ pub const LOG_START_MOVED: &str = "log-start-moved";
 /// Compaction replaced segments of a log.
 pub const COMPACTED: &str = "compacted";
 
+/// The controller fenced a broker.
+pub const BROKER_FENCED: &str = "broker-fenced";
+/// The controller unfenced a broker that had not restarted.
+pub const BROKER_UNFENCED: &str = "broker-unfenced";
+/// A broker started to transfer leadership because its disk was full.
+pub const FULL_DISK_TRANSFER: &str = "full-disk-transfer";
+
 /// All coverage names.
 pub const ALL: &[&str] = &[
     JOURNAL_CUT,
@@ -96,4 +103,7 @@ pub const ALL: &[&str] = &[
     REPLICA_DROPPED,
     LOG_START_MOVED,
     COMPACTED,
+    BROKER_FENCED,
+    BROKER_UNFENCED,
+    FULL_DISK_TRANSFER,
 ];

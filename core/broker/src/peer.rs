@@ -5,6 +5,8 @@
 //! Decoding never panics and never allocates more than the frame's size. It checks only the structure, so the receiver
 //! must still validate the contents.
 
+mod status;
+
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 
@@ -12,6 +14,8 @@ use crate::formation::Message;
 use crate::id::{ClusterId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
+
+pub use status::BrokerStatus;
 
 #[doc(hidden)]
 pub use self::{SnapshotBody as CopyBody, SnapshotMessage as CopyMessage};
@@ -42,6 +46,8 @@ pub struct Envelope {
     /// The quiescent Raft groups that the sender leads and the receiver has a replica of, in ascending order. The list
     /// serves as a heartbeat for each. Requires feature level 1.
     pub quiescent: Option<Vec<(RaftGroupId, Term)>>,
+    /// The sender's status, which accompanies `leading` and is sent periodically. Requires feature level 5.
+    pub status: Option<Box<BrokerStatus>>,
 }
 
 /// A message between two replicas of a Raft group about a snapshot, which is the set of files of a checkpoint.
@@ -257,6 +263,9 @@ mod wire {
         pub(super) lists: bool,
         #[prost(uint64, repeated, tag = "11")]
         pub(super) quiescent: Vec<u64>,
+        /// Since version 7.
+        #[prost(message, optional, tag = "12")]
+        pub(super) status: Option<super::status::Wire>,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -336,7 +345,8 @@ impl Envelope {
     /// Returns whether the envelope carries no messages.
     pub fn is_empty(&self) -> bool {
         let no_messages = self.messages.is_empty() && self.leading.is_empty() && self.commands.is_empty();
-        no_messages && self.copies.is_empty() && self.formation.is_none() && self.quiescent.is_none()
+        let no_lists = self.quiescent.is_none() && self.status.is_none();
+        no_messages && no_lists && self.copies.is_empty() && self.formation.is_none()
     }
 
     /// Splits the envelope and passes the parts to `send` in order. Each part has at most `bytes_max` payload bytes,
@@ -351,8 +361,8 @@ impl Envelope {
         }
         let Self { cluster, from, to, level, newest, .. } = self;
         let empty = || Self { cluster, from, to, level, newest, ..Self::default() };
-        let (leading, formation, quiescent) = (self.leading, self.formation, self.quiescent);
-        let mut parts = vec![Self { leading, formation, quiescent, ..empty() }];
+        let (leading, formation, quiescent, status) = (self.leading, self.formation, self.quiescent, self.status);
+        let mut parts = vec![Self { leading, formation, quiescent, status, ..empty() }];
         let mut bytes = 0;
         let mut reserve = |parts: &mut Vec<Self>, more: usize| {
             if bytes > 0 && bytes + more > bytes_max {
@@ -390,6 +400,7 @@ impl Envelope {
             formation: self.formation.as_ref().map(Message::to_wire),
             copies: self.copies.iter().map(encode_snapshot_message).collect(),
             newest: self.newest.0,
+            status: self.status.as_deref().map(BrokerStatus::to_wire),
         };
         let payloads: Vec<Bytes> = self
             .messages
@@ -463,7 +474,11 @@ impl Envelope {
                 Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("malformed formation message".into()))?)
             }
         };
+        if header.status.is_some() && level < FeatureLevel::BROKER_STATE {
+            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry a broker status")));
+        }
         Ok(Self {
+            status: header.status.map(|wire| Box::new(BrokerStatus::from_wire(wire))),
             cluster: ClusterId(cluster),
             from: NodeId(header.from),
             to: NodeId(header.to),
@@ -667,6 +682,11 @@ mod tests {
         let envelope = Envelope {
             messages: vec![message(40), message(0)],
             commands: vec![Bytes::from_static(b"do")],
+            status: Some(Box::new(BrokerStatus {
+                disk_full: true,
+                stopping: Some(3),
+                out_of_sync: vec![(RaftGroupId(4), NodeId(2)), (RaftGroupId(4), NodeId(3))],
+            })),
             copies: [
                 SnapshotBody::Offer(Offer {
                     term: Term(7),

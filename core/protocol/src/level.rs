@@ -63,10 +63,13 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
+    /// The first level with broker status messages, fencing, rack-aware placement and cluster-wide topic defaults.
+    #[doc(hidden)]
+    pub const BROKER_STATE: Self = Self(5);
 
     /// Returns the formats written at this level.
     ///
@@ -108,6 +111,7 @@ impl FeatureLevel {
                 groups: true,
                 retention: true,
             },
+            5 => Formats { envelope: 7, image: 4, command: 5, formation: 7, ..Self::RETENTION.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

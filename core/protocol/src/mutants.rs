@@ -401,6 +401,8 @@ pub enum Mutant {
     SubscribedOffsetsExpire,
     /// A member that rejoins with other topics causes no rebalance.
     NewSubscriptionIgnored,
+    /// A broker with a full disk keeps its leaderships.
+    FullDiskKeepsLeading,
 }
 
 /// Selects the planted bug, if any.

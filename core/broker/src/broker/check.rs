@@ -169,6 +169,7 @@ impl Broker {
                     tick.transferring,
                     &tick.waits,
                     self.now.mono,
+                    &self.cluster.peers,
                     &self.replicas,
                     &self.config,
                 );

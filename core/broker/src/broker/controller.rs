@@ -4,9 +4,10 @@ use super::Broker;
 use crate::cluster::commands::Purpose;
 use crate::controller::command::{Command, Origin, RegisterBroker, RenewReplicas};
 use crate::controller::image::{Applied, Image, Rejection};
+use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{Index, RaftGroupId};
+use crate::id::{Index, NodeId, RaftGroupId};
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::requests::{Outcome, Waiter};
 use crate::time::Instant;
@@ -92,6 +93,18 @@ impl Broker {
         })
     }
 
+    fn report_fencing(&self, node: NodeId, fenced: bool, out: &mut Effects) {
+        out.event(Event::Sometimes(if fenced { coverage::BROKER_FENCED } else { coverage::BROKER_UNFENCED }));
+        // A broker that is catching up applies commands from the past.
+        if !self.caught_up || self.stopping.is_some() {
+            return;
+        }
+        out.event(match fenced {
+            true => Event::Note(format!("the controller fenced broker {node}, because it stopped or is unreachable")),
+            false => Event::Progress(format!("the controller unfenced broker {node}")),
+        });
+    }
+
     /// Handles an applied controller command, whichever broker submitted it.
     pub(super) fn command_applied(
         &mut self,
@@ -101,15 +114,23 @@ impl Broker {
     ) {
         self.requests.changed = true;
         match &result {
-            Ok(
-                Applied::BrokerAdmitted { .. } | Applied::ReplicasRenewed { .. } | Applied::ControllerRenewed { .. },
-            ) => self.replicas.set_all_addresses(),
+            Ok(Applied::BrokerAdmitted { repeated, .. }) => {
+                self.replicas.set_all_addresses();
+                if self.caught_up && !repeated {
+                    self.warn_of_lost_partitions(out);
+                }
+            }
+            Ok(Applied::ReplicasRenewed { .. } | Applied::ControllerRenewed { .. }) => {
+                self.replicas.set_all_addresses()
+            }
+            Ok(Applied::BrokerFenced { node, fenced, repeated: false }) => self.report_fencing(*node, *fenced, out),
             Ok(Applied::BrokerRegistered { .. }) => self.submit_due(out),
             Ok(Applied::LevelRaised { level }) => out.event(Event::LevelRaised { level: *level }),
             Ok(
                 Applied::TopicCreated { .. }
                 | Applied::TopicAltered { .. }
                 | Applied::TopicDeleted { .. }
+                | Applied::BrokerFenced { .. }
                 | Applied::ProducerIds { .. },
             )
             | Err(_) => {}

@@ -50,6 +50,8 @@
 //! - `serve` passes requests to their handlers and executes the actions that they return.
 //! - `settle` implements stages 2 to 4 and receives messages from other brokers.
 //! - `controller` registers the broker and submits commands to the controller.
+//! - `gossip` exchanges leaders, ISRs and statuses with the other brokers.
+//! - `readiness` decides whether the broker is ready.
 //! - `storage` owns the journal and tracks disk operations.
 //! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
 //!   ([`Inspection`]).
@@ -58,6 +60,8 @@
 mod audit;
 mod check;
 mod controller;
+mod gossip;
+mod readiness;
 mod recovery;
 mod serve;
 mod settle;
@@ -67,7 +71,7 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use crate::config::{Boot, Config, GroupSettings, Settings};
+pub use crate::config::{Boot, Config, GroupSettings, Options, Settings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
@@ -123,6 +127,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Broker {
     config: Config,
+    options: Options,
     boot: Boot,
     now: Now,
     clock: WallClock,
@@ -161,8 +166,13 @@ const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 const SHUTDOWN_TRANSFER_MAX: Duration = Duration::from_secs(1);
 
 impl Broker {
-    /// Creates a broker for a new incarnation. Its first input must be [`Input::Wake`].
+    /// Creates a broker for a new incarnation, with the default [`Options`]. Its first input must be [`Input::Wake`].
     pub fn new(config: Config, boot: Boot) -> Self {
+        Self::with_options(config, Options::default(), boot)
+    }
+
+    /// Creates a broker for a new incarnation. Its first input must be [`Input::Wake`].
+    pub fn with_options(config: Config, options: Options, boot: Boot) -> Self {
         assert!(boot.counter > 0, "the boot counter starts at 1");
         let planted = config.mutants.planted(Mutant::BootSeedReused);
         let files = FileIds::new(if planted { 1 } else { boot.counter });
@@ -172,6 +182,7 @@ impl Broker {
             connections: Connections::new(config.mutants),
             clock: WallClock::new(config.settings.retention_look_every),
             config,
+            options,
             boot,
             now: Now::default(),
             phase: Phase::New,
@@ -209,6 +220,9 @@ impl Broker {
             );
             out.event(Event::Note(leap));
         }
+        if matches!(self.phase, Phase::Running) {
+            self.count_silence(gap);
+        }
         let gap = if self.config.mutants.planted(Mutant::PauseExpiresAll) { Duration(0) } else { gap };
         if gap >= PAUSE_THRESHOLD {
             // Add one tick, because deadlines that had passed at the last step would only have been checked on the next
@@ -237,7 +251,12 @@ impl Broker {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
             },
-            Input::Stop => self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX)),
+            Input::Stop => {
+                self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX));
+                if matches!(self.phase, Phase::Running) {
+                    self.announce_shutdown(out);
+                }
+            }
         }
         if matches!(self.phase, Phase::Halted) {
             return;
@@ -306,6 +325,17 @@ impl Broker {
         self.cluster.leaders.of(group, &self.replicas, self.config.node)
     }
 
+    /// Returns the state that request handlers may read.
+    fn view(&self) -> BrokerView<'_> {
+        BrokerView {
+            config: &self.config,
+            options: &self.options,
+            replicas: &self.replicas,
+            cluster: &self.cluster,
+            journal_full: self.storage.has_full_journal(),
+        }
+    }
+
     /// Returns a read-only view of the broker's internals.
     pub fn inspect(&self) -> Inspection<'_> {
         Inspection::of(self)
@@ -349,12 +379,7 @@ impl Broker {
             waiting_requests: self.connections.in_flight(),
             topics: self.replicas.image().map_or(0, |image| image.topics().len() as u64),
             copies_refused: self.replicas.rejected_messages(),
-            consumer_groups: self.requests.consumer_groups(&BrokerView {
-                config: &self.config,
-                replicas: &self.replicas,
-                cluster: &self.cluster,
-                journal_full: self.storage.has_full_journal(),
-            }),
+            consumer_groups: self.requests.consumer_groups(&self.view()),
         }
     }
 
@@ -376,46 +401,6 @@ impl Broker {
     #[deprecated(note = "use `accepts_clients`")]
     pub fn answers(&self) -> bool {
         self.accepts_clients()
-    }
-
-    fn waits_for(&self) -> String {
-        if !matches!(self.phase, Phase::Running) {
-            if self.storage.full.is_some() {
-                return format!("disk space: {} bytes are needed to start", self.storage.bytes_needed);
-            }
-            return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
-        }
-        if self.replicas.image().is_none() {
-            return "the controller".into();
-        }
-        if !self.registered() {
-            return "this broker's registration".into();
-        }
-        if self.replicas.suspended.awaits_renewal() {
-            return "new replica ids, because the journal was damaged".into();
-        }
-        let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node);
-        // Until this replica is a voter, the quorum still depends on the replica that it replaces.
-        let outside = self.replicas.iter().find(|(group, replica)| here(group) && !replica.raft.votes());
-        if let Some((group, _)) = outside {
-            return format!("promotion to voter of {}", self.replicas.name_of(group));
-        }
-        // Only Raft groups with a local replica matter. Clients can find the other leaders through other brokers.
-        let mut voting = self.replicas.iter().filter(|(group, _)| here(group));
-        if let Some((group, _)) = voting.find(|(group, _)| self.route(*group).is_none()) {
-            return format!("a leader of {}", self.replicas.name_of(group));
-        }
-        if self.caught_up {
-            return String::new();
-        }
-        // Catching up is required only once. A replica that starts later does not make the broker unready again.
-        let behind = self.replicas.iter().filter(|(group, replica)| here(group) && !replica.has_caught_up());
-        let mut behind = behind.map(|(group, _)| self.replicas.name_of(group));
-        match (behind.next(), behind.count()) {
-            (None, _) => String::new(),
-            (Some(group), 0) => format!("{group} to catch up with its leader"),
-            (Some(group), more) => format!("{group} and {more} more to catch up with their leaders"),
-        }
     }
 
     /// Asserts all of the broker's invariants, and panics on the first violation.

@@ -70,6 +70,7 @@ impl Broker {
     ) -> T {
         let view = BrokerView {
             config: &self.config,
+            options: &self.options,
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
@@ -78,6 +79,7 @@ impl Broker {
             now: self.now,
             clock: self.clock,
             config: &self.config,
+            options: &self.options,
             view: &view,
             connections: &mut self.connections,
             ids: &mut self.numbers,

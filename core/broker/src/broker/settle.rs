@@ -31,6 +31,7 @@ impl Broker {
         let mut cx = replica::Cx {
             now: self.now,
             config: &self.config,
+            options: &self.options,
             seed: self.boot.seed,
             journal: self.storage.journal.as_mut().expect("a running broker has a journal"),
             files: &mut self.storage.files,
@@ -78,13 +79,14 @@ impl Broker {
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, cx));
             self.replicas.reconfigure();
             let stopping = self.stopping.is_some();
-            self.cluster.preferred.transfer(now, stopping, &mut self.replicas, &self.config, out);
+            self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
             self.storage.seal_if_idle(now, &self.config);
             self.renew_replicas();
             self.submit_due(out);
             self.requests.changed = true;
             if !self.caught_up && self.waits_for().is_empty() {
                 self.caught_up = true;
+                self.warn_of_lost_partitions(out);
                 if !self.cluster.others(self.config.node, self.replicas.image()).is_empty() {
                     let partitions =
                         self.replicas.iter().filter(|(group, _)| *group != RaftGroupId::CONTROLLER).count();
@@ -99,8 +101,7 @@ impl Broker {
         }
         if now >= self.next_gossip {
             self.next_gossip = now + self.config.settings.gossip_every;
-            self.cluster.announce(None, &self.replicas, &self.config);
-            self.cluster.preferred.update(now, &self.replicas);
+            self.gossip(out);
         }
         if now >= self.next_register {
             self.next_register = now + super::REGISTER_EVERY;
@@ -167,7 +168,7 @@ impl Broker {
             }
         }
         if elected {
-            self.cluster.announce(Some(group), &self.replicas, &self.config);
+            self.announce_elected(group);
             self.requests.changed = true;
             if group == RaftGroupId::CONTROLLER {
                 self.register();
@@ -445,14 +446,7 @@ impl Broker {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        for (group, term) in envelope.leading {
-            if self.cluster.leaders.observe(group, from, term, self.replicas.image(), &self.config) {
-                self.requests.changed = true;
-                if group == RaftGroupId::CONTROLLER {
-                    self.register();
-                }
-            }
-        }
+        self.receive_gossip(from, &envelope.leading, envelope.status.as_deref());
         self.replicas.peer_active(from, self.config.mutants);
         if let Some(leads) = envelope.quiescent {
             self.replicas.receive_quiescent_list(from, leads);

@@ -1,7 +1,7 @@
 //! The read-only [`View`] of the broker that request handlers use.
 
-use crate::cluster::Cluster;
-use crate::config::Config;
+use crate::cluster::{Cluster, full_disk};
+use crate::config::{Config, Options};
 use crate::controller::image::Image;
 use crate::controller::responses::Leader;
 use crate::coordinator::groups::table::Groups;
@@ -13,15 +13,32 @@ use crate::partition::producers::Producers;
 use crate::partition::state_machine::ReplicatedState;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, PartitionView, View};
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 /// Borrows the broker components that hold metadata and replica state.
 pub(super) struct BrokerView<'a> {
     pub(super) config: &'a Config,
+    pub(super) options: &'a Options,
     pub(super) replicas: &'a Replicas,
     pub(super) cluster: &'a Cluster,
     /// Whether the journal has no space for more records.
     pub(super) journal_full: bool,
+}
+
+impl BrokerView<'_> {
+    /// Returns whether a broker is down: this broker is not in contact with it, and the controller has fenced it. A
+    /// controller without a leader cannot fence, so the session timeout alone decides then.
+    pub(super) fn is_down(&self, node: NodeId) -> bool {
+        let (peers, timeout) = (&self.cluster.peers, self.options.broker_session_timeout);
+        if node == self.config.node || peers.is_up(node, timeout) {
+            return false;
+        }
+        let Some(image) = self.replicas.image() else { return false };
+        let timed_out = || image.brokers().get(&node).is_some_and(|broker| peers.is_down(node, broker.boot, timeout));
+        let has_controller =
+            || self.cluster.leaders.of(RaftGroupId::CONTROLLER, self.replicas, self.config.node).is_some();
+        image.is_fenced(node) || (timed_out() && !has_controller())
+    }
 }
 
 impl View for BrokerView<'_> {
@@ -31,22 +48,56 @@ impl View for BrokerView<'_> {
 
     fn leader(&self, group: RaftGroupId) -> Option<Leader> {
         let route = self.cluster.leaders.of(group, self.replicas, self.config.node)?;
-        Some(Leader { node: route.node, epoch: i32::try_from(route.term.0).unwrap_or(-1) })
+        // A broker that lost power closes no connection, so its announcements stay in the cache.
+        (!self.is_down(route.node))
+            .then(|| Leader { node: route.node, epoch: i32::try_from(route.term.0).unwrap_or(-1) })
+    }
+
+    fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<NodeId> {
+        let Some((.., partition)) = self.replicas.image().and_then(|image| image.partition_of(group)) else {
+            return Vec::new();
+        };
+        let replicas = partition.replicas.iter().copied();
+        if let Some(leader) = self.replicas.get(group).filter(|replica| replica.raft.serving()) {
+            let in_sync = |replica: &(NodeId, ReplicaId)| {
+                replica.0 == self.config.node || leader.raft.in_sync_followers().any(|follower| follower == *replica)
+            };
+            return replicas.filter(in_sync).map(|(node, _)| node).collect();
+        }
+        let leader = self.leader(group).map(|leader| leader.node);
+        let removed = |node: NodeId| {
+            self.cluster.leaders.is_out_of_sync(group, node)
+                || self.is_down(node)
+                || partition.lost_replicas().any(|lost| lost == node)
+        };
+        replicas.map(|(node, _)| node).filter(|node| Some(*node) == leader || !removed(*node)).collect()
+    }
+
+    fn is_offline(&self, node: NodeId) -> bool {
+        self.is_down(node)
+    }
+
+    fn last_contact(&self, node: NodeId) -> Option<Instant> {
+        self.cluster.peers.last_contact(node)
     }
 
     fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode> {
         let replica = self.replicas.get(group).ok_or_else(|| self.replicas.suspended.missing_replica_error(group))?;
         let (raft, log) = (&replica.raft, &replica.machine.log);
+        let peers = &self.cluster.peers;
+        let majority_is_full = peers.with_full_disk().next().is_some()
+            && !full_disk::majority_has_space(raft.conf(), |node| peers.has_full_disk(node));
         Ok(PartitionView {
             config: replica.config,
             term: raft.term(),
             leading: raft.leading(),
             serving_term: raft.serves_in().ok_or_else(|| replica.not_serving_error()),
             voters: raft.voters(),
+            in_sync: 1 + raft.in_sync_followers().count(),
             log_start: log.log_start(),
             next_offset: log.next_offset(),
             last_stable: replica.machine.last_stable(),
-            full: self.journal_full || log.is_full(),
+            full: self.journal_full || log.is_full() || majority_is_full,
         })
     }
 

@@ -1,6 +1,7 @@
-//! Tracks the leader of each Raft group, from other brokers' announcements and from the Raft state of local replicas.
+//! Tracks the leader and the ISR of each Raft group, from other brokers' announcements and from the Raft state of local
+//! replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::Config;
 use crate::controller::image::Image;
@@ -21,7 +22,11 @@ pub(crate) struct Route {
 
 /// A cache of the leaders that other brokers have announced.
 #[derive(Default, Debug)]
-pub(crate) struct Leaders(BTreeMap<RaftGroupId, Route>);
+pub(crate) struct Leaders {
+    routes: BTreeMap<RaftGroupId, Route>,
+    /// The replicas that were outside the ISR in the last announcement of their Raft group.
+    out_of_sync: BTreeSet<(RaftGroupId, NodeId)>,
+}
 
 impl Leaders {
     /// Returns the leader of a Raft group, as far as this broker knows.
@@ -29,7 +34,7 @@ impl Leaders {
         let replica = replicas.get(group);
         // An announcement older than the local replica's term would send clients to a former leader.
         let term = replica.map_or(Term(0), |replica| replica.raft.term());
-        let announced = self.0.get(&group).copied().filter(|route| route.term >= term);
+        let announced = self.routes.get(&group).copied().filter(|route| route.term >= term);
         let own = replica.and_then(|replica| {
             let (node, term) = if replica.is_unrecoverable() {
                 // Route clients here, because only this broker can return the storage error.
@@ -58,33 +63,76 @@ impl Leaders {
     ) -> bool {
         let first = config.mutants.planted(Mutant::FirstLeaderForEver);
         let newest = |route: &Route| route.term > term || (route.term == term && !route.lost);
-        if i32::try_from(term.0).is_err() || self.0.get(&group).is_some_and(|route| newest(route) || first) {
+        if i32::try_from(term.0).is_err() || self.routes.get(&group).is_some_and(|route| newest(route) || first) {
             return false;
         }
         // Bound the cache by evicting partitions that the image does not know. Live leaders will announce themselves
         // again.
-        if self.0.len() >= image.map_or(0, Image::partitions) + STRANGE_ROUTES_MAX {
+        if self.routes.len() >= image.map_or(0, Image::partitions) + STRANGE_ROUTES_MAX {
             let led = |group: RaftGroupId| image.is_some_and(|image| image.partition_of(group).is_some());
-            self.0.retain(|group, _| *group == RaftGroupId::CONTROLLER || led(*group));
+            self.routes.retain(|group, _| *group == RaftGroupId::CONTROLLER || led(*group));
+            self.out_of_sync.retain(|(group, _)| led(*group));
         }
-        self.0.insert(group, Route { node, term, lost: false });
+        self.routes.insert(group, Route { node, term, lost: false });
         true
+    }
+
+    /// Records the ISR of each Raft group in an announcement from `node`, after [`Self::observe`] has recorded its
+    /// leaders. Only the replicas that the image knows are kept, which bounds the cache.
+    pub(crate) fn observe_isr(
+        &mut self,
+        node: NodeId,
+        leading: &[(RaftGroupId, Term)],
+        out_of_sync: &[(RaftGroupId, NodeId)],
+        image: &Image,
+    ) {
+        if self.out_of_sync.is_empty() && out_of_sync.is_empty() {
+            return;
+        }
+        let is_current = |(group, term): &&(RaftGroupId, Term)| {
+            self.routes.get(group).is_some_and(|route| (route.node, route.term) == (node, *term))
+        };
+        let current: BTreeSet<RaftGroupId> = leading.iter().filter(is_current).map(|(group, _)| *group).collect();
+        for group in &current {
+            self.take_out_of_sync(*group);
+        }
+        // The image may not have a new partition yet. Its leader repeats the announcement in every gossip round.
+        let known = |(group, node): &&(RaftGroupId, NodeId)| {
+            current.contains(group) && image.partition_of(*group).is_some() && image.brokers().contains_key(node)
+        };
+        self.out_of_sync.extend(out_of_sync.iter().filter(known));
+    }
+
+    /// Returns whether the last announcement of a Raft group had the replica on `node` outside the ISR.
+    pub(crate) fn is_out_of_sync(&self, group: RaftGroupId, node: NodeId) -> bool {
+        self.out_of_sync.contains(&(group, node))
+    }
+
+    /// Removes and returns the brokers that were outside the ISR in the last announcement of a Raft group.
+    pub(crate) fn take_out_of_sync(&mut self, group: RaftGroupId) -> Vec<NodeId> {
+        let of_group = self.out_of_sync.range((group, NodeId(0))..=(group, NodeId(u32::MAX)));
+        let nodes: Vec<NodeId> = of_group.map(|(_, node)| *node).collect();
+        for node in &nodes {
+            self.out_of_sync.remove(&(group, *node));
+        }
+        nodes
     }
 
     /// Forgets the cached leader because the local replica timed out and is campaigning. A leader that is still alive
     /// soon announces itself again. Returns whether an entry was removed.
     pub(crate) fn campaign(&mut self, group: RaftGroupId, term: Term) -> bool {
-        let known = self.0.get(&group).is_some_and(|route| route.term <= term);
-        known && self.0.remove(&group).is_some()
+        let known = self.routes.get(&group).is_some_and(|route| route.term <= term);
+        known && self.routes.remove(&group).is_some()
     }
 
     /// Marks every route to `node` as lost until that broker announces itself again.
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
-        self.0.values_mut().filter(|route| route.node == node).for_each(|route| route.lost = true);
+        self.routes.values_mut().filter(|route| route.node == node).for_each(|route| route.lost = true);
     }
 
     pub(crate) fn remove(&mut self, group: RaftGroupId) {
-        self.0.remove(&group);
+        self.routes.remove(&group);
+        self.take_out_of_sync(group);
     }
 }
 
@@ -110,7 +158,11 @@ impl Leaders {
         for (group, replica) in replicas.iter().filter(|(_, replica)| !replica.is_state_lost()) {
             let (raft, routed) = (&replica.raft, self.of(group, replicas, here).map(|it| (it.node, it.term)));
             let own = raft.leader().map(|(node, _)| (node, raft.term())).filter(|it| it.0 != here || raft.serving());
-            match self.0.get(&group).filter(|it| it.term > raft.term() || (it.term == raft.term() && own.is_none())) {
+            match self
+                .routes
+                .get(&group)
+                .filter(|it| it.term > raft.term() || (it.term == raft.term() && own.is_none()))
+            {
                 Some(announced) => {
                     assert_eq!(
                         routed,
@@ -125,7 +177,7 @@ impl Leaders {
 
     /// Returns the cache: each Raft group's leader, its term, and whether it is lost.
     pub(crate) fn check_routes(&self) -> BTreeMap<RaftGroupId, (NodeId, Term, bool)> {
-        self.0.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
+        self.routes.iter().map(|(group, route)| (*group, (route.node, route.term, route.lost))).collect()
     }
 }
 

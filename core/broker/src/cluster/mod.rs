@@ -1,10 +1,13 @@
 //! A broker's knowledge of the cluster beyond its own replicas: the cluster's identity, the leader of each Raft group,
-//! pending controller commands, and outgoing messages to other brokers.
+//! the state of the other brokers, pending controller commands, and outgoing messages to other brokers.
 //!
 //! This module is independent of client requests. The caller that submits a command handles its outcome.
 
 pub(crate) mod commands;
+pub(crate) mod fencing;
+pub(crate) mod full_disk;
 pub(crate) mod leaders;
+pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +20,13 @@ use crate::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, RaftGroupId, Re
 use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
 use crate::mutants::Mutant;
-use crate::peer::Envelope;
-use crate::replica::Replicas;
+use crate::peer::{BrokerStatus, Envelope};
+use crate::replica::{Replica, Replicas};
 use crate::time::Instant;
 use commands::Commands;
+use fencing::Fencing;
 use leaders::Leaders;
+use peers::Peers;
 use preferred_leaders::PreferredLeaders;
 
 /// The cluster-level state of one broker.
@@ -31,6 +36,8 @@ pub(crate) struct Cluster {
     /// The cluster's bootstrap record and this broker's role. Set once they are durable.
     bootstrap: Option<(BootstrapRecord, Role)>,
     pub(crate) leaders: Leaders,
+    pub(crate) peers: Peers,
+    pub(crate) fencing: Fencing,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
     outbox: Vec<Envelope>,
@@ -178,6 +185,7 @@ impl Cluster {
     /// Handles the hint that another broker is down.
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
         self.leaders.broker_lost(node);
+        self.peers.lost(node);
         // It may restart with a different version.
         self.newest.remove(&node);
     }
@@ -253,21 +261,43 @@ impl Cluster {
     }
 
     /// Announces to all other brokers that this one leads `group`, or, for `None`, every Raft group that it leads.
-    pub(crate) fn announce(&mut self, group: Option<RaftGroupId>, replicas: &Replicas, config: &Config) {
+    /// From feature level 5 on, it also sends `status` with the ISR of those Raft groups.
+    pub(crate) fn announce(
+        &mut self,
+        group: Option<RaftGroupId>,
+        status: &BrokerStatus,
+        replicas: &Replicas,
+        config: &Config,
+    ) {
         let others = self.others(config.node, replicas.image());
-        if others.is_empty() || (group.is_none() && config.mutants.planted(Mutant::LeadsToldOnce)) {
+        if others.is_empty() {
             return;
         }
-        let announcement = |(group, replica)| Some((group, leaders::announced_term(replica, config)?));
-        let leading: Vec<_> = match group {
-            Some(group) => replicas.get(group).and_then(|replica| announcement((group, replica))).into_iter().collect(),
-            None => replicas.iter().filter_map(announcement).collect(),
+        let (mut leading, mut out_of_sync) = (Vec::new(), Vec::new());
+        let mut add = |(group, replica): (RaftGroupId, &Replica)| {
+            if let Some(term) = leaders::announced_term(replica, config) {
+                leading.push((group, term));
+                out_of_sync.extend(replica.raft.out_of_sync_brokers().map(|node| (group, node)));
+            }
         };
-        if leading.is_empty() {
+        match group {
+            Some(group) => replicas.get(group).into_iter().for_each(|replica| add((group, replica))),
+            None if config.mutants.planted(Mutant::LeadsToldOnce) => {}
+            None => replicas.iter().for_each(add),
+        }
+        let sends_status = self.level() >= FeatureLevel::BROKER_STATE;
+        if leading.is_empty() && !sends_status {
             return;
         }
         for other in others {
-            self.envelope(config, other).leading.extend(&leading);
+            let envelope = self.envelope(config, other);
+            envelope.leading.extend(&leading);
+            // The envelope may have been started earlier in this step, before the level was raised.
+            if envelope.level >= FeatureLevel::BROKER_STATE {
+                let sent = envelope.status.get_or_insert_default();
+                (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
+                sent.out_of_sync.extend(&out_of_sync);
+            }
         }
     }
 }

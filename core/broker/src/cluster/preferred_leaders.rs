@@ -3,16 +3,17 @@
 //!
 //! A leader transfers leadership only to a replica that has been alive and caught up for `PREFER_ELECTIONS` election
 //! timeouts. A broker transfers one Raft group at a time, and none while it is stopping. The delay restarts if the
-//! transfer fails or the replica stops responding. The controller has no preferred leader, because only brokers contact
+//! transfer fails, the replica stops responding, or its disk is full. The controller has no preferred leader, because only brokers contact
 //! it. The transfer itself is implemented in [`crate::raft`].
 
 use std::collections::BTreeMap;
 
+use super::peers::Peers;
 use crate::config::Config;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{RaftGroupId, ReplicaId};
+use crate::id::{NodeId, RaftGroupId, ReplicaId};
 use crate::limits::PREFER_ELECTIONS;
 use crate::mutants::Mutant;
 use crate::replica::{Replica, Replicas};
@@ -21,6 +22,7 @@ use crate::time::{Duration, Instant};
 /// A replica that should lead instead of the local one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct PreferredLeader {
+    node: NodeId,
     replica: ReplicaId,
     /// Since when it has been continuously eligible to lead.
     since: Option<Instant>,
@@ -44,11 +46,12 @@ impl PreferredLeaders {
         let Some(image) = replicas.image().filter(|image| image.brokers().len() > 1) else { return };
         for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
             let Some((.., partition)) = image.partition_of(group) else { continue };
-            let Some((_, first)) = partition.replicas.first().filter(|first| first.1 != replica.raft.replica()) else {
+            let Some((node, first)) = partition.replicas.first().filter(|first| first.1 != replica.raft.replica())
+            else {
                 continue;
             };
             let known = before.remove(&group).filter(|known| known.replica == *first);
-            let known = known.unwrap_or(PreferredLeader { replica: *first, since: None, seen: now });
+            let known = known.unwrap_or(PreferredLeader { node: *node, replica: *first, since: None, seen: now });
             self.preferred.insert(group, known);
         }
     }
@@ -59,6 +62,7 @@ impl PreferredLeaders {
         &mut self,
         now: Instant,
         stopping: bool,
+        peers: &Peers,
         replicas: &mut Replicas,
         config: &Config,
         out: &mut Effects,
@@ -69,7 +73,8 @@ impl PreferredLeaders {
         let planted = config.mutants.planted(Mutant::NeverHome);
         for (group, preferred) in &mut self.preferred {
             let healthy = |replica: &Replica| !replica.damaged_members(now, damage_ttl).contains(&preferred.replica);
-            let replica = replicas.get(*group).filter(|replica| healthy(replica));
+            let replica =
+                replicas.get(*group).filter(|replica| healthy(replica) && !peers.has_full_disk(preferred.node));
             let eligible = replica.is_some_and(|replica| replica.raft.could_lead(preferred.replica));
             if eligible && !planted {
                 preferred.since = preferred.since.or(Some(now));
@@ -135,6 +140,7 @@ impl PreferredLeaders {
         transferring: Option<RaftGroupId>,
         waits: &[(RaftGroupId, ReplicaId, Instant)],
         now: Instant,
+        peers: &Peers,
         replicas: &Replicas,
         config: &Config,
     ) {
@@ -151,7 +157,7 @@ impl PreferredLeaders {
         for (group, it) in &self.preferred {
             let Some(replica) = replicas.get(*group) else { continue };
             let healthy = !replica.damaged_members(now, config.settings.damage_report_ttl()).contains(&it.replica);
-            let eligible = replica.raft.check_transferee(it.replica) && healthy;
+            let eligible = replica.raft.check_transferee(it.replica) && healthy && !peers.has_full_disk(it.node);
             assert!(!eligible || it.seen == now, "an eligible preferred leader is recorded");
             let before = waits.iter().find(|wait| (wait.0, wait.1) == (*group, it.replica)).map(|wait| wait.2);
             if now.since(it.seen) > election_timeout

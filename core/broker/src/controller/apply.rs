@@ -8,8 +8,8 @@
 //! differ between broker versions.
 
 use super::command::{
-    AdmitBroker, AllocateProducerIds, AlterConfigs, Command, CreatePartitions, CreateTopic, DeleteTopic, Origin,
-    RaiseLevel, RegisterBroker, RenewController, RenewReplicas, TopicKind, TopicRef,
+    AdmitBroker, AllocateProducerIds, AlterConfigs, Command, CreatePartitions, CreateTopic, DeleteTopic, FenceBroker,
+    Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas, TopicKind, TopicRef,
 };
 use super::configs::Overrides;
 use super::digest::Digest;
@@ -64,6 +64,7 @@ impl Image {
             Command::RaiseLevel(raise) => self.raise_level(&raise),
             Command::AlterConfigs(alter) => self.alter_configs(&alter),
             Command::CreatePartitions(create) => self.create_partitions(index, &create),
+            Command::FenceBroker(fence) => self.fence_broker(&fence),
         };
         self.digest = self.digest_of(digest, &result).value();
         result
@@ -115,6 +116,9 @@ impl Image {
                 digest.u64(8).u64(u64::from(node.0)).u64(replica).u64(u64::from(*repeated))
             }
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
+            Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
+                digest.u64(11).u64(u64::from(node.0)).u64(u64::from(*fenced)).u64(u64::from(*repeated))
+            }
             Ok(Applied::TopicAltered { id }) => {
                 digest.u64(10).bytes(&snapshot::encode_topic(&self.topics[id], self.level))
             }
@@ -178,10 +182,45 @@ impl Image {
                 (former.retired, OriginWindow::default())
             }
         };
-        let info = BrokerInfo { host, port, rack, directory, boot, retired, window };
+        // A new incarnation starts unfenced. A duplicate registration does not prove that the broker is up.
+        let same_incarnation = |former: &BrokerInfo| (former.directory, former.boot) == (directory, boot);
+        let fenced = self.brokers.get(&node).is_some_and(|former| former.fenced && same_incarnation(former));
+        let info = BrokerInfo { host, port, rack, directory, boot, retired, window, fenced };
         let changed = self.brokers.get(&node) != Some(&info);
         self.brokers.insert(node, info);
         Ok(Applied::BrokerRegistered { node, changed })
+    }
+
+    fn fence_broker(&mut self, fence: &FenceBroker) -> Result<Applied, Rejection> {
+        let FenceBroker { node, fenced } = *fence;
+        if self.level < FeatureLevel::BROKER_STATE {
+            let message = self.level.too_low_for("Fenced brokers", FeatureLevel::BROKER_STATE);
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+        }
+        let Some(broker) = self.brokers.get_mut(&node) else {
+            return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, format!("Broker {node} is not registered.")));
+        };
+        let repeated = std::mem::replace(&mut broker.fenced, fenced) == fenced;
+        Ok(Applied::BrokerFenced { node, fenced, repeated })
+    }
+
+    /// Returns the brokers of each new partition. `index` is the log index of the command that creates them.
+    fn place(&self, layout: Layout, index: Index) -> Vec<Vec<NodeId>> {
+        match layout {
+            Layout::Manual(layout) => layout,
+            Layout::Automatic { partitions, replication_factor } if self.level < FeatureLevel::BROKER_STATE => {
+                let brokers: Vec<NodeId> = self.brokers.keys().copied().collect();
+                placement::place(&brokers, partitions, replication_factor, index.0)
+            }
+            Layout::Automatic { partitions, replication_factor } => {
+                let brokers = self.brokers.iter().map(|(node, broker)| placement::Candidate {
+                    node: *node,
+                    rack: broker.rack.as_deref(),
+                    fenced: broker.fenced,
+                });
+                placement::place_across_racks(&brokers.collect::<Vec<_>>(), partitions, replication_factor, index.0)
+            }
+        }
     }
 
     /// Binds a broker to a new data directory and gives it a new replica id in each of its Raft groups.
@@ -314,13 +353,7 @@ impl Image {
     fn create_partitions(&mut self, index: Index, create: &CreatePartitions) -> Result<Applied, Rejection> {
         self.admit(create.origin)?;
         let (id, layout) = self.added_partitions(create)?;
-        let layout = match layout {
-            Layout::Automatic { partitions, replication_factor } => {
-                let brokers: Vec<NodeId> = self.brokers.keys().copied().collect();
-                placement::place(&brokers, partitions, replication_factor, index.0)
-            }
-            Layout::Manual(layout) => layout,
-        };
+        let layout = self.place(layout, index);
         let added = (0..).zip(layout).map(|(nth, nodes)| PartitionInfo::new(Self::group_id(index, nth), nodes));
         self.add_partitions(id, added.collect());
         Ok(Applied::TopicAltered { id })
@@ -403,6 +436,10 @@ impl Image {
                 "The manual partition assignment includes a partition with {replicas} replica(s), but this is not \
                  consistent with previous partitions, which have {first} replica(s)."
             )),
+            _ if brokers.iter().all(|broker| self.is_fenced(NodeId(broker.unsigned_abs()))) => invalid(format!(
+                "The manual partition assignment includes a partition whose brokers {brokers:?} are all fenced. Start \
+                 one of them, or choose other brokers."
+            )),
             _ => Ok(brokers.iter().map(|broker| NodeId(broker.unsigned_abs())).collect()),
         }
     }
@@ -437,13 +474,7 @@ impl Image {
             return Ok(Applied::TopicCreated { id: topic.id, repeated: true });
         }
         self.admit(create.origin)?;
-        let layout = match self.layout(&create)? {
-            Layout::Automatic { partitions, replication_factor } => {
-                let brokers: Vec<NodeId> = self.brokers.keys().copied().collect();
-                placement::place(&brokers, partitions, replication_factor, index.0)
-            }
-            Layout::Manual(layout) => layout,
-        };
+        let layout = self.place(self.layout(&create)?, index);
         let partitions =
             (0..).zip(layout).map(|(partition, nodes)| PartitionInfo::new(Self::group_id(index, partition), nodes));
         let partitions = partitions.collect();

@@ -64,6 +64,8 @@ pub enum Command {
     AlterConfigs(AlterConfigs),
     /// Add partitions to a topic.
     CreatePartitions(CreatePartitions),
+    /// Fence or unfence a broker.
+    FenceBroker(FenceBroker),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -283,6 +285,24 @@ pub struct CreatePartitions {
     pub assignment: Vec<Vec<i32>>,
 }
 
+/// Fences a broker that is down, or unfences it. Only the controller leader proposes it, and never on behalf of another
+/// broker, so it cannot arrive late.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct FenceBroker {
+    /// The broker id.
+    pub node: NodeId,
+    /// Whether the broker is fenced from now on.
+    pub fenced: bool,
+}
+
+impl FenceBroker {
+    /// Creates the command.
+    pub fn new(node: NodeId, fenced: bool) -> Self {
+        Self { node, fenced }
+    }
+}
+
 /// An error from decoding a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
@@ -312,7 +332,7 @@ impl Command {
     /// Returns the command's origin, or `None` for idempotent commands, which need no deduplication.
     pub fn origin(&self) -> Option<Origin> {
         match self {
-            Self::RegisterBroker(_) | Self::RenewController(_) => None,
+            Self::RegisterBroker(_) | Self::RenewController(_) | Self::FenceBroker(_) => None,
             Self::CreateTopic(create) => Some(create.origin),
             Self::DeleteTopic(delete) => Some(delete.origin),
             Self::AllocateProducerIds(allocate) => Some(allocate.origin),
@@ -327,6 +347,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::FenceBroker(_) => 5,
             Self::AlterConfigs(_) | Self::CreatePartitions(_) => 4,
             Self::RaiseLevel(_) => 3,
             Self::CreateTopic(create) if create.kind.is_some() => 3,
@@ -406,6 +427,9 @@ impl Command {
             }
             Self::AlterConfigs(alter) => wire::Kind::AlterConfigs(alter.into()),
             Self::CreatePartitions(create) => wire::Kind::CreatePartitions(create.into()),
+            Self::FenceBroker(fence) => {
+                wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
+            }
         };
         wire::Command { version: self.version(), kind: Some(kind) }.encode_to_vec().into()
     }
@@ -496,6 +520,7 @@ impl Command {
             }
             wire::Kind::AlterConfigs(alter) => Self::AlterConfigs(alter.try_into()?),
             wire::Kind::CreatePartitions(create) => Self::CreatePartitions(create.try_into()?),
+            wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
     }
 }

@@ -36,6 +36,8 @@ pub struct BrokerInfo {
     pub(super) retired: Vec<DirectoryId>,
     /// The most recently applied commands of this incarnation.
     pub(super) window: OriginWindow,
+    /// Whether the controller considers the broker down.
+    pub(super) fenced: bool,
 }
 
 impl BrokerInfo {
@@ -169,6 +171,13 @@ impl PartitionInfo {
         Self { group, founding: replicas.clone(), replicas, next_replica }
     }
 
+    /// Returns the brokers whose replica was lost with their disk while the partition had too few replicas to rebuild
+    /// it. Such a partition can never elect a leader again.
+    pub(crate) fn lost_replicas(&self) -> impl Iterator<Item = NodeId> {
+        let lost = |replica: &&(NodeId, ReplicaId)| self.replicas.len() <= 2 && !self.founding.contains(replica);
+        self.replicas.iter().filter(lost).map(|(node, _)| *node)
+    }
+
     /// Gives the replica on `node`, if there is one, a new id.
     pub(super) fn renew(&mut self, node: NodeId) {
         for replica in self.replicas.iter_mut().filter(|replica| replica.0 == node) {
@@ -267,6 +276,15 @@ pub enum Applied {
         /// The new level.
         level: FeatureLevel,
     },
+    /// The broker was fenced or unfenced.
+    BrokerFenced {
+        /// The broker id.
+        node: NodeId,
+        /// Whether the broker is fenced now.
+        fenced: bool,
+        /// Whether the broker was in that state already.
+        repeated: bool,
+    },
     /// A block of producer ids was allocated to the proposing broker.
     ProducerIds {
         /// The first id of the block.
@@ -288,7 +306,7 @@ impl Applied {
             | Self::TopicAltered { .. }
             // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
-            Self::BrokerRegistered { .. } | Self::ProducerIds { .. } => false,
+            Self::BrokerRegistered { .. } | Self::BrokerFenced { .. } | Self::ProducerIds { .. } => false,
         }
     }
 }
@@ -441,6 +459,11 @@ impl Image {
     /// The registered brokers.
     pub fn brokers(&self) -> &BTreeMap<NodeId, BrokerInfo> {
         &self.brokers
+    }
+
+    /// Returns whether the controller has fenced a broker because it stopped or has been silent for its session timeout.
+    pub fn is_fenced(&self, node: NodeId) -> bool {
+        self.brokers.get(&node).is_some_and(|broker| broker.fenced)
     }
 
     /// The topics.

@@ -1,7 +1,10 @@
 //! Assigns the replicas of new partitions to brokers.
 //!
 //! Preferred leaders and replicas are spread evenly over the brokers, and the partitions led by one broker have their
-//! followers on different brokers. Placement ignores racks, disk usage and existing partitions.
+//! followers on different brokers. Placement ignores disk usage and existing partitions.
+//!
+//! Every broker computes the placement when it applies a command, so the algorithm of a feature level must never
+//! change. [`place`] serves the levels below 5, and ignores racks and fencing.
 
 use crate::id::NodeId;
 use crate::rng::mix;
@@ -30,6 +33,59 @@ pub fn place(brokers: &[NodeId], partitions: u32, replication_factor: usize, see
                 .collect()
         })
         .collect()
+}
+
+/// A broker that may receive replicas.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate<'a> {
+    pub(super) node: NodeId,
+    /// Brokers without a rack count as one rack.
+    pub(super) rack: Option<&'a str>,
+    pub(super) fenced: bool,
+}
+
+/// Returns the brokers of each partition, preferred leader first. The arguments are those of [`place`].
+///
+/// Preferred leaders go round-robin over the unfenced brokers. Followers are chosen by these criteria, in order: an
+/// unfenced broker, a rack with the fewest replicas of the partition, and a broker with the fewest of the new replicas.
+pub(super) fn place_across_racks(
+    brokers: &[Candidate<'_>],
+    partitions: u32,
+    replication_factor: usize,
+    seed: u64,
+) -> Vec<Vec<NodeId>> {
+    assert!((1..=brokers.len()).contains(&replication_factor), "each replica needs a broker of its own");
+    let count = brokers.len();
+    let all_fenced = brokers.iter().all(|broker| broker.fenced);
+    let leaders: Vec<usize> = (0..count).filter(|at| all_fenced || !brokers[*at].fenced).collect();
+    let start = (mix(seed) % leaders.len() as u64) as usize;
+    let leader_of = |partition: usize| leaders[(start + partition) % leaders.len()];
+    // A rack is identified by the position of its first broker.
+    let rack_of = |broker: &Candidate<'_>| brokers.iter().take_while(|other| other.rack != broker.rack).count();
+    let racks: Vec<usize> = brokers.iter().map(rack_of).collect();
+    let mut load = vec![0_u32; count];
+    (0..partitions as usize).for_each(|partition| load[leader_of(partition)] += 1);
+    let place_partition = |partition: usize| {
+        let leader = leader_of(partition);
+        // Break ties by the distance from the leader, shifted in each round, so that a leader's followers vary.
+        let first = leader + 1 + (partition / leaders.len()) % (count - 1).max(1);
+        let (mut taken, mut in_rack) = (vec![false; count], vec![0_u32; count]);
+        let mut replicas = Vec::with_capacity(replication_factor);
+        let mut next = leader;
+        loop {
+            taken[next] = true;
+            in_rack[racks[next]] += 1;
+            replicas.push(brokers[next].node);
+            if replicas.len() == replication_factor {
+                return replicas;
+            }
+            let free = (first..first + count).map(|at| at % count).filter(|at| !taken[*at]);
+            next =
+                free.min_by_key(|at| (brokers[*at].fenced, in_rack[racks[*at]], load[*at])).expect("a broker is free");
+            load[next] += 1;
+        }
+    };
+    (0..partitions as usize).map(place_partition).collect()
 }
 
 #[cfg(test)]
@@ -64,6 +120,51 @@ mod tests {
             prop_assert!(at_most(&leads, partitions.div_ceil(count)));
             // A full round puts each replica position on every broker once, so only the last round can be uneven.
             prop_assert!(at_most(&holds, (partitions.div_ceil(count)) * factor as u32));
+        }
+    }
+
+    /// Returns one candidate for each rack number and fenced flag. Rack 0 means no rack.
+    fn candidates(brokers: &[(usize, bool)]) -> Vec<Candidate<'static>> {
+        let racks = [None, Some("a"), Some("b"), Some("c")];
+        let candidate = |(node, (rack, fenced)): (u32, &(usize, bool))| Candidate {
+            node: NodeId(node),
+            rack: racks[*rack],
+            fenced: *fenced,
+        };
+        (1..).zip(brokers).map(candidate).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn replicas_prefer_unfenced_brokers_and_then_distinct_racks(
+            brokers in prop::collection::vec((0usize..4, prop::bool::weighted(0.3)), 1..10),
+            partitions in 1u32..40,
+            factor in 1usize..6,
+            seed: u64,
+        ) {
+            let (brokers, factor) = (candidates(&brokers), factor.min(brokers.len()));
+            let unfenced: Vec<_> = brokers.iter().filter(|broker| !broker.fenced).collect();
+            let racks: BTreeSet<_> = unfenced.iter().map(|broker| broker.rack).collect();
+            for replicas in place_across_racks(&brokers, partitions, factor, seed) {
+                prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor);
+                let chosen: Vec<_> = replicas.iter().map(|node| brokers[node.0 as usize - 1]).collect();
+                let live: Vec<_> = chosen.iter().take_while(|broker| !broker.fenced).collect();
+                prop_assert_eq!(live.len(), factor.min(unfenced.len()));
+                let used: BTreeSet<_> = live.iter().map(|broker| broker.rack).collect();
+                prop_assert_eq!(used.len(), factor.min(racks.len()));
+            }
+        }
+
+        #[test]
+        fn equal_racks_get_an_even_share(racks in 1usize..4, size in 1usize..4, rounds in 1u32..9, factor in 1usize..4, seed: u64) {
+            let brokers = candidates(&(0..racks * size).map(|at| (at / size, false)).collect::<Vec<_>>());
+            let factor = factor.min(brokers.len());
+            let placed = place_across_racks(&brokers, rounds * brokers.len() as u32, factor, seed);
+            for broker in &brokers {
+                prop_assert_eq!(placed.iter().filter(|replicas| replicas[0] == broker.node).count(), rounds as usize);
+                let held = placed.iter().filter(|replicas| replicas.contains(&broker.node)).count();
+                prop_assert!(held.abs_diff(rounds as usize * factor) <= 2, "{} holds {}", broker.node, held);
+            }
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::apply::unknown_topic_name;
-use super::image::{Image, TopicInfo};
+use super::image::{BrokerInfo, Image, PartitionInfo, TopicInfo};
 use super::names;
 use crate::id::{NodeId, RaftGroupId, TopicId};
 use crate::kafka::errors::ErrorCode;
@@ -25,10 +25,22 @@ pub struct Leader {
     pub epoch: i32,
 }
 
-/// A broker's view of partition leaders. Implemented for every `Fn(RaftGroupId) -> Option<Leader>`.
+/// A broker's view of partition leaders, in-sync replicas and live brokers.
+///
+/// It is implemented for every `Fn(RaftGroupId) -> Option<Leader>`, which reports all replicas as in sync.
 pub trait Routes {
     /// Returns the leader of a Raft group, if known.
     fn leader(&self, group: RaftGroupId) -> Option<Leader>;
+
+    /// Returns the brokers whose replica of a partition is in sync, in the order of its replicas.
+    fn in_sync_replicas(&self, partition: &PartitionInfo) -> Vec<NodeId> {
+        partition.replicas.iter().map(|(node, _)| *node).collect()
+    }
+
+    /// Returns whether a broker is known to be down.
+    fn is_offline(&self, _node: NodeId) -> bool {
+        false
+    }
 }
 
 impl<F: Fn(RaftGroupId) -> Option<Leader>> Routes for F {
@@ -62,7 +74,7 @@ pub fn is_internal(name: &str) -> bool {
 
 /// Handles a Metadata request.
 ///
-/// The response names `controller` as the controller if that broker is registered. Otherwise it names another broker,
+/// The response names `controller` as the controller if it lists that broker. Otherwise it names another broker,
 /// which works because every broker forwards requests to the controller.
 pub fn metadata(
     image: &Image,
@@ -97,18 +109,16 @@ pub fn metadata(
     }
     let response = MetadataResponse {
         throttle_time_ms: 0,
-        brokers: image
-            .brokers()
-            .iter()
+        brokers: listed_brokers(image, routes)
             .map(|(node, info)| MetadataResponseBroker {
-                node_id: wire(*node),
+                node_id: wire(node),
                 host: info.host.clone(),
                 port: i32::from(info.port),
                 rack: info.rack.clone(),
             })
             .collect(),
         cluster_id: Some(image.cluster().to_string()),
-        controller_id: controller_id(image, controller),
+        controller_id: controller_id(image, routes, controller),
         topics,
         cluster_authorized_operations: operations(request.include_cluster_authorized_operations),
         error_code: ErrorCode::None.code(),
@@ -165,16 +175,19 @@ fn describe_topic(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> Met
     let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
         // Clients have no address for an unregistered broker, so report the partition as leaderless.
         let leader = routes.leader(partition.group).filter(|leader| image.brokers().contains_key(&leader.node));
-        let replicas: Vec<i32> = partition.replicas.iter().map(|(node, _)| wire(*node)).collect();
+        let replicas = partition.replicas.iter().map(|(node, _)| *node);
+        let in_sync = routes.in_sync_replicas(partition);
+        let is_down = |node: NodeId| routes.is_offline(node) || partition.lost_replicas().any(|lost| lost == node);
+        let offline = replicas.clone().filter(|node| !in_sync.contains(node) && is_down(*node));
         let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
         MetadataResponsePartition {
             error_code: error.code(),
             partition_index: number,
             leader_id: leader.map_or(-1, |leader| wire(leader.node)),
             leader_epoch: leader.map_or(-1, |leader| leader.epoch),
-            isr_nodes: replicas.clone(),
-            replica_nodes: replicas,
-            offline_replicas: Vec::new(),
+            offline_replicas: offline.map(wire).collect(),
+            isr_nodes: in_sync.iter().copied().map(wire).collect(),
+            replica_nodes: replicas.map(wire).collect(),
         }
     });
     MetadataResponseTopic {
@@ -191,9 +204,18 @@ fn operations(requested: bool) -> i32 {
     if requested { CLUSTER_OPERATIONS } else { OPERATIONS_OMITTED }
 }
 
-fn controller_id(image: &Image, controller: Option<NodeId>) -> i32 {
-    let listed = controller.filter(|node| image.brokers().contains_key(node));
-    listed.or_else(|| image.brokers().keys().next().copied()).map_or(-1, wire)
+/// Returns the brokers that clients should use.
+///
+/// Only a fenced broker is omitted. Otherwise a broker that is cut off from its peers would list only itself, and its
+/// clients could never leave it.
+fn listed_brokers<'a>(image: &'a Image, routes: &impl Routes) -> impl Iterator<Item = (NodeId, &'a BrokerInfo)> {
+    let brokers = image.brokers().iter().map(|(node, info)| (*node, info));
+    brokers.filter(|(node, info)| !(info.fenced && routes.is_offline(*node)))
+}
+
+fn controller_id(image: &Image, routes: &impl Routes, controller: Option<NodeId>) -> i32 {
+    let online = |node: &NodeId| image.brokers().contains_key(node) && !routes.is_offline(*node);
+    controller.filter(online).or_else(|| image.brokers().keys().copied().find(online)).map_or(-1, wire)
 }
 
 /// Converts a broker id to its type in the Kafka protocol.
@@ -201,9 +223,19 @@ pub(super) fn wire(node: NodeId) -> i32 {
     i32::try_from(node.0).expect("node ids fit in an i32")
 }
 
-/// Handles a DescribeCluster request. `controller` has the same meaning as in [`metadata`].
+/// Handles a DescribeCluster request as if all brokers were up. `controller` has the same meaning as in [`metadata`].
 pub fn describe_cluster(
     image: &Image,
+    controller: Option<NodeId>,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    describe_live_cluster(image, &|_| None, controller, request)
+}
+
+/// Handles a DescribeCluster request. It lists the same brokers as [`metadata`].
+pub(crate) fn describe_live_cluster(
+    image: &Image,
+    routes: &impl Routes,
     controller: Option<NodeId>,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
@@ -232,12 +264,10 @@ pub fn describe_cluster(
         error_message: None,
         endpoint_type: BROKERS,
         cluster_id: image.cluster().to_string(),
-        controller_id: controller_id(image, controller),
-        brokers: image
-            .brokers()
-            .iter()
+        controller_id: controller_id(image, routes, controller),
+        brokers: listed_brokers(image, routes)
             .map(|(node, info)| DescribeClusterBroker {
-                broker_id: wire(*node),
+                broker_id: wire(node),
                 host: info.host.clone(),
                 port: i32::from(info.port),
                 rack: info.rack.clone(),

@@ -2,7 +2,7 @@
 //!
 //! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
-//! feature level and topic kinds.
+//! feature level and topic kinds. Version 4 added fencing.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -133,6 +133,9 @@ impl Image {
         for broker in snapshot.brokers {
             let (node, info) = broker.into_info()?;
             ascending(image.brokers.last_key_value().map(|(last, _)| *last), node, "broker")?;
+            if info.fenced && image.level < FeatureLevel::BROKER_STATE {
+                return Err(SnapshotError::Field("broker"));
+            }
             image.brokers.insert(node, info);
         }
         for topic in snapshot.topics {
@@ -185,6 +188,7 @@ impl Broker {
             boot: info.boot,
             retired: info.retired.iter().map(|directory| Bytes::copy_from_slice(&directory.0)).collect(),
             sequences: info.window.applied.iter().copied().collect(),
+            fenced: info.fenced,
         }
     }
 
@@ -208,6 +212,7 @@ impl Broker {
             boot: self.boot,
             retired,
             window,
+            fenced: self.fenced,
         };
         Ok((command::node_id(self.node)?, info))
     }
@@ -418,6 +423,9 @@ struct Broker {
     retired: Vec<Bytes>,
     #[prost(uint64, repeated, tag = "8")]
     sequences: Vec<u64>,
+    /// Since version 4.
+    #[prost(bool, tag = "9")]
+    fenced: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -552,6 +560,7 @@ mod tests {
         assert_rejected("controller", |it| it.controllers[1].replica = 1);
         assert_rejected("controller", |it| it.controllers[1].replica = 3);
         assert_rejected("broker", |it| it.brokers.reverse());
+        assert_rejected("broker", |it| it.brokers[0].fenced = true);
         assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, ORIGIN_WINDOW + 1]);
         assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, 1]);
         assert_rejected("port", |it| it.brokers[0].port = 1 << 16);

@@ -1,10 +1,12 @@
 //! One replica of a Raft group: startup, ticks, role changes, and the raft-rs `Ready` loop in [`RaftGroup::pump`].
 //!
-//! The submodules add proposals and reads, persistence, membership, message handling, snapshots and catch-up tracking.
+//! The submodules add proposals and reads, persistence, membership, message handling, snapshots, catch-up tracking
+//! and the ISR.
 
 mod catch_up;
 mod check;
 mod disk;
+mod in_sync;
 mod members;
 mod messages;
 mod proposals;
@@ -17,6 +19,7 @@ use raft::{Progress, RawNode, StateRole};
 
 use self::catch_up::CatchUp;
 use self::disk::{Write, entry_from_journal, entry_to_journal};
+use self::in_sync::Follower;
 use super::adapter;
 use super::conf::Conf;
 use super::types::{Committed, Output, Recovered, Role, Setup, Token};
@@ -46,6 +49,8 @@ pub struct RaftGroup {
     /// Whether a leader has sent `TimeoutNow` to transfer leadership to this replica.
     is_transferee: bool,
     catch_up: CatchUp,
+    /// The other members, while this replica is the leader.
+    followers: Vec<Follower>,
     role: Role,
     role_term: Term,
     writes: VecDeque<Write>,
@@ -174,6 +179,7 @@ impl RaftGroup {
             campaign_disabled: false,
             leaderless: 0,
             catch_up: CatchUp::default(),
+            followers: Vec::new(),
         };
         // Replay the configuration changes that the state machine applied during recovery. raft-rs will not deliver
         // them again.
@@ -588,6 +594,7 @@ impl RaftGroup {
             }
             events.event(Event::Elected { group: self.setup.group, term });
         }
+        self.reset_followers();
     }
 
     /// Shuts the replica down. Returns its pending proposals as lost, and its pending reads as unreadable.

@@ -25,7 +25,7 @@ use compaction::Horizon;
 use repair::Repair;
 use transfer::Transfer;
 
-use crate::config::Config;
+use crate::config::{Config, Options};
 use crate::controller::configs::TopicConfig;
 use crate::coverage;
 use crate::effect::Effects;
@@ -50,6 +50,7 @@ pub(crate) use transfer::Installed;
 pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a Config,
+    pub(crate) options: &'a Options,
     /// This incarnation's random seed.
     pub(crate) seed: u64,
     pub(crate) journal: &'a mut Journal,

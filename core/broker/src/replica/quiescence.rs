@@ -97,7 +97,7 @@ impl Replicas {
                 replica.idle_ticks = 0;
             } else if replica.idle_ticks < threshold {
                 replica.idle_ticks += 1;
-            } else if replica.raft.all_members_active() {
+            } else if replica.raft.all_members_active() && replica.raft.all_followers_in_sync() {
                 self.quiescence.led.insert(group);
                 self.quiescence.lists.clear();
                 self.ticking.remove(&group);

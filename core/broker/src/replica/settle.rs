@@ -76,9 +76,12 @@ impl Replicas {
         for group in self.next_idle() {
             self.disk_pending.insert(group);
         }
+        let silence_max = cx.config.settings.ticks_in(cx.options.broker_session_timeout);
+        let lag_max = cx.config.settings.ticks_in(cx.options.replica_lag_time_max);
         for group in self.ticking.iter().copied().collect::<Vec<_>>() {
             let Some(replica) = self.running.get_mut(&group) else { continue };
             replica.raft.tick();
+            replica.raft.tick_followers(silence_max, lag_max);
             if replica.raft.campaigning() {
                 campaigning.push((group, replica.raft.term()));
             }
@@ -110,8 +113,25 @@ impl Replicas {
     pub(crate) fn broker_lost(&mut self, node: NodeId) {
         self.peer_timed_out(node);
         for (group, replica) in &mut self.running {
+            replica.raft.remove_from_isr(node);
             if replica.raft.lost(node) {
                 self.dirty.insert(*group);
+            }
+        }
+    }
+
+    /// Removes a broker from the ISR of a Raft group whose leader has just started serving.
+    pub(crate) fn remove_from_isr(&mut self, group: RaftGroupId, node: NodeId) {
+        if let Some(replica) = self.running.get_mut(&group) {
+            replica.raft.remove_from_isr(node);
+        }
+    }
+
+    /// Removes a broker from the ISR of the Raft groups in which it lags, without waiting for the lag limit.
+    pub(crate) fn remove_from_isr_if_lagging(&mut self, node: NodeId) {
+        for group in &self.ticking {
+            if let Some(replica) = self.running.get_mut(group).filter(|replica| replica.raft.is_lagging(node)) {
+                replica.raft.remove_from_isr(node);
             }
         }
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::handler::Handler;
 use super::pending::{Key, Wait};
+use super::view::ViewRoutes;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, features};
 use crate::controller::command::{Command, CreateTopic, TopicKind};
 use crate::controller::describe::{self, BrokerSettings};
@@ -27,7 +28,7 @@ impl AutoCreates {
         };
         let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
         let version = caller.header.api_version;
-        let result = responses::metadata(image, &|group| cx.view.leader(group), controller, version, request);
+        let result = responses::metadata(image, &ViewRoutes(cx.view), controller, version, request);
         let mut response = result.response;
         if cx.planted(Mutant::PreferredUntold) {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -102,7 +103,7 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    cx.respond(caller, responses::describe_cluster(image, controller, request));
+    cx.respond(caller, responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, request));
 }
 
 pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeConfigsRequest) {

@@ -40,7 +40,7 @@ pub(crate) mod view;
 use bytes::Bytes;
 
 use crate::compute::{Job, Output};
-use crate::config::Config;
+use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin};
 use crate::controller::image::{Applied, Rejection};
 use crate::coordinator::ConsumerGroups;
@@ -213,6 +213,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) now: Now,
     pub(crate) clock: WallClock,
     pub(crate) config: &'a Config,
+    pub(crate) options: &'a Options,
     pub(crate) view: &'a dyn View,
     pub(crate) connections: &'a mut Connections,
     pub(crate) ids: &'a mut IdAllocator,

@@ -49,6 +49,11 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
         last_fetch_timestamp: -1,
         last_caught_up_timestamp: -1,
     };
+    let last_contact = |node: NodeId| {
+        let at = if node == cx.config.node { Some(cx.now.mono) } else { cx.view.last_contact(node) };
+        let age_ms = |at: Instant| i64::try_from(cx.now.mono.since(at).0 / 1_000).unwrap_or(i64::MAX);
+        at.map_or(-1, |at| cx.now.wall.0.saturating_sub(age_ms(at)).max(0))
+    };
     let members = |voter: bool| {
         let members = image.controllers().iter().filter(move |(_, member)| member.voter == voter);
         members.map(|(node, member): (&NodeId, &Controller)| {
@@ -57,7 +62,13 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
             let unknown = if member.voter { -1 } else { 0 };
             let committed = cx.planted(Mutant::MembersNeverBehind).then_some(controller.commit);
             let end = cx.view.matched(member.replica).map_or(unknown, |index| committed.unwrap_or(index).0 as i64);
-            replica(*node, member.directory, end)
+            let last_fetch_timestamp = last_contact(*node);
+            let last_caught_up_timestamp = if end >= controller.commit.0 as i64 { last_fetch_timestamp } else { -1 };
+            DescribeQuorumReplica {
+                last_fetch_timestamp,
+                last_caught_up_timestamp,
+                ..replica(*node, member.directory, end)
+            }
         })
     };
     // A broker awaiting admission announces itself to every broker that it knows.

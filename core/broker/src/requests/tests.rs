@@ -64,6 +64,18 @@ impl View for FakeView {
         self.partitions.get(&group).map(|_| Leader { node: HERE, epoch: 4 })
     }
 
+    fn in_sync_replicas(&self, _: RaftGroupId) -> Vec<NodeId> {
+        vec![HERE]
+    }
+
+    fn is_offline(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn last_contact(&self, _: NodeId) -> Option<Instant> {
+        None
+    }
+
     fn partition(&self, group: RaftGroupId) -> Result<PartitionView, ErrorCode> {
         self.partitions.get(&group).copied().ok_or(ErrorCode::NotLeaderOrFollower)
     }
@@ -149,6 +161,7 @@ impl Harness {
             leading: true,
             serving_term: Ok(Term(4)),
             voters: 3,
+            in_sync: 3,
             log_start: Offset(10),
             next_offset: Offset(100),
             last_stable: Offset(90),
@@ -201,6 +214,7 @@ impl Harness {
             now: self.now,
             clock: WallClock::new(Duration::ZERO),
             config: &self.config,
+            options: &crate::config::Options::default(),
             view: &self.view,
             connections: &mut self.connections,
             ids: &mut self.ids,

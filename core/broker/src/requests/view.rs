@@ -1,8 +1,8 @@
 //! The read-only interface through which handlers see the broker. Tests substitute a fake.
 
 use crate::controller::configs::TopicConfig;
-use crate::controller::image::Image;
-use crate::controller::responses::Leader;
+use crate::controller::image::{Image, PartitionInfo};
+use crate::controller::responses::{Leader, Routes};
 use crate::coordinator::groups::table::Groups;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
@@ -10,7 +10,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 const READ_COMMITTED: i8 = 1;
 
@@ -26,13 +26,15 @@ pub(crate) struct PartitionView {
     pub(crate) serving_term: Result<Term, ErrorCode>,
     /// The number of voting replicas.
     pub(crate) voters: usize,
+    /// The size of the ISR, including this replica. Meaningful only on the leader.
+    pub(crate) in_sync: usize,
     /// The log start offset.
     pub(crate) log_start: Offset,
     /// The high watermark.
     pub(crate) next_offset: Offset,
     /// The last stable offset. No transaction is open below it.
     pub(crate) last_stable: Offset,
-    /// Whether the disk has no space for more records.
+    /// Whether this broker, or too many of the others to leave a majority, has no disk space for more records.
     pub(crate) full: bool,
 }
 
@@ -72,6 +74,15 @@ pub(crate) trait View {
 
     /// The last known leader of a Raft group.
     fn leader(&self, group: RaftGroupId) -> Option<Leader>;
+
+    /// The brokers whose replica of a partition is in sync, in the order of its replicas.
+    fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<NodeId>;
+
+    /// Whether a broker is known to be down.
+    fn is_offline(&self, node: NodeId) -> bool;
+
+    /// When another broker's last message arrived, or `None` if none has since this broker started.
+    fn last_contact(&self, node: NodeId) -> Option<Instant>;
 
     /// The local replica of a partition.
     ///
@@ -115,6 +126,23 @@ pub(crate) trait View {
 
     /// The brokers with an empty disk that have requested admission from this broker.
     fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)>;
+}
+
+/// Presents a [`View`] to the code that builds Metadata responses.
+pub(super) struct ViewRoutes<'a>(pub(super) &'a dyn View);
+
+impl Routes for ViewRoutes<'_> {
+    fn leader(&self, group: RaftGroupId) -> Option<Leader> {
+        self.0.leader(group)
+    }
+
+    fn in_sync_replicas(&self, partition: &PartitionInfo) -> Vec<NodeId> {
+        self.0.in_sync_replicas(partition.group)
+    }
+
+    fn is_offline(&self, node: NodeId) -> bool {
+        self.0.is_offline(node)
+    }
 }
 
 impl dyn View + '_ {

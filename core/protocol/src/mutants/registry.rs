@@ -145,6 +145,7 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "a deposed leader drops the reads that wait for a heartbeat round",
     ),
     (Mutant::StopKeepsLeading, "stop-keeps-leading", "a graceful shutdown does not transfer leadership"),
+    (Mutant::FullDiskKeepsLeading, "full-disk-keeps-leading", "a broker with a full disk keeps its leaderships"),
     (Mutant::StopLingers, "stop-lingers", "a graceful shutdown waits for its timeout even with no leadership left"),
     (Mutant::NeverHome, "never-home", "leadership never returns to the preferred leader"),
     (Mutant::LevelLate, "level-late", "a broker that has caught up is slow to report that it is ready"),

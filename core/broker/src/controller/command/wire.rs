@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -34,6 +34,16 @@ pub(in crate::controller) enum Kind {
     AlterConfigs(AlterConfigs),
     #[prost(message, tag = "11")]
     CreatePartitions(CreatePartitions),
+    #[prost(message, tag = "12")]
+    FenceBroker(Fence),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct Fence {
+    #[prost(uint32, tag = "1")]
+    pub(in crate::controller) node: u32,
+    #[prost(bool, tag = "2")]
+    pub(in crate::controller) fenced: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

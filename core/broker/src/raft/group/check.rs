@@ -145,7 +145,7 @@ impl RaftGroup {
     }
 
     /// For a stable, serving leader whose members are all fully caught up, returns whether all of them are recently
-    /// active. Otherwise returns `None`.
+    /// active and in sync. Otherwise returns `None`.
     pub(crate) fn check_is_followed(&self) -> Option<bool> {
         let raft = &self.raw.raft;
         let mut others = raft.prs().iter().filter(|(id, _)| **id != raft.id).map(|(_, member)| member);
@@ -154,7 +154,7 @@ impl RaftGroup {
         let active = others.try_fold(true, |active, it| {
             ((it.matched, it.committed_index) == (last, last)).then_some(active && it.recent_active)
         });
-        active.filter(|_| stable)
+        active.filter(|_| stable).map(|active| active && self.all_followers_in_sync())
     }
 
     /// Returns [`RaftGroup::could_lead`] for `member`, after checking that result against the member's progress.

@@ -170,6 +170,7 @@ impl RaftGroup {
             self.raw.mut_store().set_conf(state);
         }
         self.conf_index = Index(entry.index);
+        self.update_followers();
         let own = self.setup.replica;
         let votes = self.conf.voters.contains(&own) || self.conf.outgoing.contains(&own);
         if self.raw.raft.state == StateRole::Leader && !votes {

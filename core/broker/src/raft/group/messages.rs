@@ -37,6 +37,10 @@ impl RaftGroup {
         if late {
             message.term = self.raw.raft.term;
         }
+        let is_response = matches!(kind, MessageKind::AppendResponse | MessageKind::HeartbeatResponse);
+        if is_response && leading.is_some_and(|term| term.0 == message.term) {
+            self.follower_responded(from);
+        }
         // Ignore a rejection at or below the match index. It is a delayed response to an earlier probe, and would make
         // raft-rs search entries that have been released.
         let matched = self.raw.raft.prs().get(from.0).map_or(0, |progress| progress.matched);
@@ -87,8 +91,11 @@ impl RaftGroup {
         to: ReplicaId,
     ) -> Result<(), Refused> {
         // A replica that is not a member yet accepts unknown senders, because its configuration may be out of date.
-        let new = !self.conf.contains(self.setup.replica);
-        let member = self.addresses.get(&from).map_or(new, |address| *address == node);
+        let joining = || !self.conf.contains(self.setup.replica);
+        // Partitions learn of new replicas from the metadata image. The controller's replica cannot: if it missed an
+        // admission, the admitted broker may be the leader that has to send it. Replica ids only grow.
+        let admitted = || group == RaftGroupId::CONTROLLER && self.conf.nodes.iter().all(|(_, member)| *member < from);
+        let member = self.addresses.get(&from).map_or_else(|| joining() || admitted(), |address| *address == node);
         let ours = group == self.setup.group && to == self.setup.replica && from != to;
         if ours && member { Ok(()) } else { Err(Refused::Stranger) }
     }

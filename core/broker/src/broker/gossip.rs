@@ -1,0 +1,105 @@
+//! The periodic exchange of leaders, ISRs and broker statuses, and the broker's reactions to it: fencing brokers that
+//! are down, and moving leadership away from a full disk.
+
+use super::{Broker, PAUSE_THRESHOLD};
+use crate::cluster::full_disk;
+use crate::controller::command::Command;
+use crate::coverage;
+use crate::effect::{Effect, Effects};
+use crate::event::Event;
+use crate::id::{NodeId, RaftGroupId, Term};
+use crate::level::FeatureLevel;
+use crate::mutants::Mutant;
+use crate::peer::{BrokerStatus, Envelope};
+use crate::time::Duration;
+
+impl Broker {
+    fn own_status(&self) -> BrokerStatus {
+        BrokerStatus {
+            disk_full: self.storage.full.is_some() || self.storage.has_full_journal(),
+            stopping: self.stopping.map(|_| self.boot.counter),
+            out_of_sync: Vec::new(),
+        }
+    }
+
+    /// Counts the time since the previous step towards the silence of the other brokers. A pause of this process does
+    /// not count, because their messages may be waiting unread.
+    pub(super) fn count_silence(&mut self, gap: Duration) {
+        if gap < PAUSE_THRESHOLD && self.cluster.level() >= FeatureLevel::BROKER_STATE {
+            self.cluster.peers.advance(gap);
+        }
+    }
+
+    /// Runs one gossip round.
+    pub(super) fn gossip(&mut self, out: &mut Effects) {
+        let (now, status) = (self.now.mono, self.own_status());
+        // A follower without disk space cannot catch up, so writes that need it should fail without delay.
+        for node in self.cluster.peers.with_full_disk() {
+            self.replicas.remove_from_isr_if_lagging(node);
+        }
+        self.cluster.announce(None, &status, &self.replicas, &self.config);
+        self.cluster.preferred.update(now, &self.replicas);
+        let settings = (&self.config, &self.options);
+        for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {
+            self.send_command(Command::FenceBroker(fence).encode());
+        }
+        if self.config.mutants.planted(Mutant::FullDiskKeepsLeading) {
+            return;
+        }
+        // Below this level a broker cannot know which of the others has space.
+        if status.disk_full
+            && self.cluster.level() >= FeatureLevel::BROKER_STATE
+            && full_disk::transfer_leaderships(now, &self.cluster.peers, &mut self.replicas, &self.config) > 0
+        {
+            out.event(Event::Sometimes(coverage::FULL_DISK_TRANSFER));
+        }
+    }
+
+    /// Announces a replica that has started serving as leader. Its ISR starts without the brokers that are down and
+    /// those that the previous leader had removed.
+    pub(super) fn announce_elected(&mut self, group: RaftGroupId) {
+        let mut removed = self.cluster.leaders.take_out_of_sync(group);
+        if let Some(replica) = self.replicas.get(group) {
+            let (view, followers) = (self.view(), replica.raft.in_sync_followers().map(|(node, _)| node));
+            removed.extend(followers.filter(|node| self.cluster.peers.is_lost(*node) || view.is_down(*node)));
+        }
+        for node in removed {
+            self.replicas.remove_from_isr(group, node);
+        }
+        self.cluster.announce(Some(group), &self.own_status(), &self.replicas, &self.config);
+    }
+
+    /// Notifies the other brokers that this one is shutting down, so that the controller fences it without waiting for
+    /// the session timeout. It bypasses the outbox, which is not sent if the broker halts in this step.
+    pub(super) fn announce_shutdown(&self, out: &mut Effects) {
+        if self.cluster.level() < FeatureLevel::BROKER_STATE {
+            return;
+        }
+        for to in self.cluster.others(self.config.node, self.replicas.image()) {
+            let (cluster, status) = (self.cluster.id(), Some(Box::new(self.own_status())));
+            let envelope = Envelope { cluster, status, ..self.cluster.empty_envelope(&self.config, to) };
+            out.push(Effect::Send { to, envelope });
+        }
+    }
+
+    /// Records the leaders and the status in an envelope from `from`.
+    pub(super) fn receive_gossip(
+        &mut self,
+        from: NodeId,
+        leading: &[(RaftGroupId, Term)],
+        status: Option<&BrokerStatus>,
+    ) {
+        self.cluster.peers.received(from, status, self.now.mono);
+        for (group, term) in leading {
+            if self.cluster.leaders.observe(*group, from, *term, self.replicas.image(), &self.config) {
+                self.requests.changed = true;
+                if *group == RaftGroupId::CONTROLLER {
+                    self.register();
+                }
+            }
+        }
+        if let Some((status, image)) = status.zip(self.replicas.image()) {
+            self.cluster.leaders.observe_isr(from, leading, &status.out_of_sync, image);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Decides whether the broker is ready, and reports the partitions that will never be.
+
+use super::{Broker, Phase};
+use crate::effect::Effects;
+use crate::event::Event;
+use crate::id::RaftGroupId;
+
+/// The number of partitions that a warning names.
+const NAMED_PARTITIONS_MAX: usize = 10;
+
+impl Broker {
+    /// Returns why the broker is not ready, as a phrase that follows "waiting for", or an empty string if it is.
+    pub(super) fn waits_for(&self) -> String {
+        if !matches!(self.phase, Phase::Running) {
+            if self.storage.full.is_some() {
+                return format!("disk space: {} bytes are needed to start", self.storage.bytes_needed);
+            }
+            return self.cluster.waits_for().unwrap_or_else(|| "recovery from the disk".into());
+        }
+        if self.replicas.image().is_none() {
+            return "the controller".into();
+        }
+        if !self.registered() {
+            return "this broker's registration".into();
+        }
+        if self.replicas.suspended.awaits_renewal() {
+            return "new replica ids, because the journal was damaged".into();
+        }
+        let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node) && !self.is_lost(*group);
+        // Until this replica is a voter, the quorum still depends on the replica that it replaces.
+        let outside = self.replicas.iter().find(|(group, replica)| !replica.raft.votes() && here(group));
+        if let Some((group, _)) = outside {
+            return format!("promotion to voter of {}", self.replicas.name_of(group));
+        }
+        // Only Raft groups with a local replica matter. Clients can find the other leaders through other brokers.
+        if let Some((group, _)) = self.replicas.iter().find(|(group, _)| self.route(*group).is_none() && here(group)) {
+            return format!("a leader of {}", self.replicas.name_of(group));
+        }
+        if self.caught_up {
+            return String::new();
+        }
+        // Catching up is required only once. A replica that starts later does not make the broker unready again.
+        let behind = self.replicas.iter().filter(|(group, replica)| !replica.has_caught_up() && here(group));
+        let mut behind = behind.map(|(group, _)| self.replicas.name_of(group));
+        match (behind.next(), behind.count()) {
+            (None, _) => String::new(),
+            (Some(group), 0) => format!("{group} to catch up with its leader"),
+            (Some(group), more) => format!("{group} and {more} more to catch up with their leaders"),
+        }
+    }
+
+    /// Returns whether a partition with a local replica can never elect a leader, because a majority of its voters was
+    /// lost with their disks. Readiness ignores such a partition, or the broker would stay unready forever.
+    fn is_lost(&self, group: RaftGroupId) -> bool {
+        let partition = self.replicas.image().and_then(|image| image.partition_of(group));
+        let Some(((.., partition), replica)) = partition.zip(self.replicas.get(group)) else { return false };
+        if partition.lost_replicas().next().is_some() {
+            return true;
+        }
+        let voters = &replica.raft.conf().voters;
+        let remaining = voters.iter().filter(|voter| partition.replicas.iter().any(|(_, id)| id == *voter)).count();
+        // The local configuration may be older than the replacements. It is trusted only if there is no leader although
+        // every broker of the partition is up, and they have had time to announce one.
+        let (peers, timeout) = (&self.cluster.peers, self.options.broker_session_timeout);
+        remaining * 2 <= voters.len()
+            && self.route(group).is_none()
+            && peers.has_listened_for(timeout)
+            && partition.replicas.iter().all(|(node, _)| *node == self.config.node || peers.is_up(*node, timeout))
+    }
+
+    /// Logs the local partitions that can never elect a leader, if there are any.
+    pub(super) fn warn_of_lost_partitions(&self, out: &mut Effects) {
+        let mut lost = self.replicas.iter().map(|(group, _)| group).filter(|group| self.is_lost(*group));
+        let named: Vec<String> =
+            lost.by_ref().take(NAMED_PARTITIONS_MAX).map(|group| self.replicas.name_of(group)).collect();
+        if named.is_empty() {
+            return;
+        }
+        let more = match lost.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        out.event(Event::Note(format!(
+            "these partitions are offline, because too many of their replicas were lost with a replaced disk: {}{more}; \
+             delete and recreate their topics",
+            named.join(", ")
+        )));
+    }
+}

@@ -1,0 +1,91 @@
+//! What this broker has observed of the other brokers: when each last sent a message, and its last status.
+//!
+//! From feature level 5 on, every broker sends its status to all others in each gossip round, so silence means that a
+//! broker is down or unreachable.
+
+use std::collections::BTreeMap;
+
+use crate::id::NodeId;
+use crate::peer::BrokerStatus;
+use crate::time::{Duration, Instant};
+
+#[derive(Default, Debug)]
+struct Peer {
+    last_contact: Option<Instant>,
+    /// The value of [`Peers::listening`] at its last message.
+    heard_at: Duration,
+    /// Whether its connection has closed since its last message.
+    lost: bool,
+    disk_full: bool,
+    /// The boot counter of an incarnation that announced its shutdown.
+    stopping: Option<u64>,
+}
+
+/// The observed state of the other brokers.
+#[derive(Default, Debug)]
+pub(crate) struct Peers {
+    peers: BTreeMap<NodeId, Peer>,
+    /// How long this broker has been listening for statuses, not counting pauses. Silence is measured on this clock.
+    listening: Duration,
+}
+
+impl Peers {
+    /// Records an envelope from `node`.
+    pub(crate) fn received(&mut self, node: NodeId, status: Option<&BrokerStatus>, now: Instant) {
+        let peer = self.peers.entry(node).or_default();
+        (peer.last_contact, peer.heard_at, peer.lost) = (Some(now), self.listening, false);
+        if let Some(status) = status {
+            (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
+        }
+    }
+
+    /// Records that the connection from `node` closed.
+    pub(crate) fn lost(&mut self, node: NodeId) {
+        let peer = self.peers.entry(node).or_default();
+        (peer.lost, peer.disk_full) = (true, false);
+    }
+
+    /// Adds `elapsed` to the silence of every broker. The caller does this only while statuses are expected.
+    pub(crate) fn advance(&mut self, elapsed: Duration) {
+        self.listening = Duration(self.listening.0.saturating_add(elapsed.0));
+    }
+
+    fn silence(&self, peer: &Peer) -> Duration {
+        Duration(self.listening.0 - peer.heard_at.0)
+    }
+
+    /// Returns whether this broker has been listening for statuses for at least `duration`.
+    pub(crate) fn has_listened_for(&self, duration: Duration) -> bool {
+        self.listening >= duration
+    }
+
+    pub(crate) fn last_contact(&self, node: NodeId) -> Option<Instant> {
+        self.peers.get(&node)?.last_contact
+    }
+
+    pub(crate) fn is_lost(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.lost)
+    }
+
+    /// Returns whether a broker has been silent for `timeout`, or its registered incarnation `boot` has shut down.
+    pub(crate) fn is_down(&self, node: NodeId, boot: u64, timeout: Duration) -> bool {
+        match self.peers.get(&node) {
+            Some(peer) => self.silence(peer) >= timeout || peer.stopping == Some(boot),
+            None => self.listening >= timeout,
+        }
+    }
+
+    /// Returns whether a broker is connected, has sent a message within `timeout`, and is not shutting down.
+    pub(crate) fn is_up(&self, node: NodeId, timeout: Duration) -> bool {
+        self.peers.get(&node).is_some_and(|peer| !peer.lost && self.silence(peer) < timeout && peer.stopping.is_none())
+    }
+
+    /// Returns the brokers that last reported a full disk.
+    pub(crate) fn with_full_disk(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.disk_full).map(|(node, _)| *node)
+    }
+
+    pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.disk_full)
+    }
+}
