@@ -19,6 +19,7 @@ macro_rules! sharded_test {
     };
 }
 
+mod broker_state;
 mod command;
 mod compaction;
 mod determinism;

@@ -685,6 +685,7 @@ mod tests {
             status: Some(Box::new(BrokerStatus {
                 disk_full: true,
                 stopping: Some(3),
+                lists_all_leaders: true,
                 out_of_sync: vec![(RaftGroupId(4), NodeId(2)), (RaftGroupId(4), NodeId(3))],
             })),
             copies: [

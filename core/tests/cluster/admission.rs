@@ -243,7 +243,11 @@ fn what_is_asked_about_another_quorum_is_refused() {
         assert_eq!(told.error_code, ErrorCode::UnknownTopicOrPartition.code());
     }
     let voter = partition(&mut house, one, conn).current_voters.remove(0);
-    assert_eq!((voter.last_fetch_timestamp, voter.last_caught_up_timestamp), (-1, -1), "nobody counts them");
+    assert_eq!(
+        (voter.last_fetch_timestamp, voter.last_caught_up_timestamp),
+        (house.now.wall.0, house.now.wall.0),
+        "the only voter is in contact with itself"
+    );
     let request = AddRaftVoterRequest { cluster_id: Some("other".into()), voter_id: 2, ..Default::default() };
     let ResponseBody::AddRaftVoter(told) = house.ask(one, conn, 0, request) else { panic!("another answer") };
     assert_eq!(told.error_code, ErrorCode::InconsistentClusterId.code());

@@ -1,6 +1,7 @@
 //! Cluster formation, membership and leadership.
 
 mod admission;
+mod broker_state;
 mod controlled_shutdown;
 mod disconnected_brokers;
 mod feature_levels;

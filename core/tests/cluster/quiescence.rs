@@ -85,13 +85,15 @@ fn a_leader_that_speaks_but_lists_nothing_is_missed() {
 }
 
 #[test]
-fn brokers_without_a_common_quiescent_group_are_silent() {
+fn brokers_without_a_common_quiescent_group_exchange_only_their_status() {
     let mut house = TestCluster::new(3);
     house.ready();
     house.pass(Duration::from_secs(5));
     let leader = leaders(&house)[&RaftGroupId::CONTROLLER];
     house.watch = Some(|_, node, seen| match seen {
-        test_cluster::Seen::Effect(Effect::Send { to, .. }) => Some(format!("{node} {to}")),
+        test_cluster::Seen::Effect(Effect::Send { to, envelope }) if envelope.status.is_none() => {
+            Some(format!("{node} {to}"))
+        }
         _ => None,
     });
     house.pass(Duration::from_secs(2));

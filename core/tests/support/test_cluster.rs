@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::broker::{Boot, Broker, Config, Settings};
+use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
@@ -82,6 +82,9 @@ pub(crate) struct TestCluster {
     pub(crate) spoils: fn(&mut Envelope),
     /// The settings of brokers that start from now on.
     pub(crate) settings: Settings,
+    /// The options of brokers that start from now on.
+    pub(crate) options: Options,
+    pub(crate) racks: BTreeMap<NodeId, &'static str>,
     /// The highest supported feature level of each broker that simulates an older version.
     pub(crate) newest: BTreeMap<NodeId, FeatureLevel>,
     /// Checks after each step that the broker did all the work that was due. This doubles the run time.
@@ -130,6 +133,8 @@ impl TestCluster {
             spoils: |_| {},
             // Most tests write records with timestamps in 1970.
             settings: Settings { topics: [("retention.ms".into(), "-1".into())].into(), ..Settings::simulation() },
+            options: Options::default(),
+            racks: BTreeMap::new(),
             newest: BTreeMap::new(),
             strict: false,
             copies: Vec::new(),
@@ -160,7 +165,7 @@ impl TestCluster {
             voters: self.lists.get(&node).cloned().unwrap_or_else(|| (1..=self.nodes).map(NodeId).collect()),
             host: format!("host{}", node.0),
             port: 9092,
-            rack: None,
+            rack: self.racks.get(&node).map(|rack| (*rack).to_owned()),
             log_dir: String::new(),
             auto_create: self.nodes == 1,
             settings: self.settings.clone(),
@@ -171,7 +176,7 @@ impl TestCluster {
 
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
         let boot = Boot { counter: boots, seed: u64::from(node.0) * 1_000 + boots };
-        let broker = Broker::new(self.config(node), boot);
+        let broker = Broker::with_options(self.config(node), self.options.clone(), boot);
         let home = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
         self.homes.insert(node, home);
         self.inputs.push_back((node, Input::Wake));

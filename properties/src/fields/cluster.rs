@@ -21,8 +21,8 @@ pub(super) struct ClusterInfo {
     id: Option<String>,
     /// The first reported address of each broker. Addresses do not change during a run.
     addresses: BTreeMap<i32, (String, i32)>,
-    /// The last reported broker count on each connection. Brokers are never unregistered.
-    brokers: BTreeMap<Connection, usize>,
+    /// The connections on which the broker has listed itself.
+    listed_itself: BTreeSet<Connection>,
     /// The last reported leader epoch and high watermark of the controller quorum on each connection.
     quorum: BTreeMap<Connection, (i32, i64)>,
 }
@@ -30,7 +30,7 @@ pub(super) struct ClusterInfo {
 impl ClusterInfo {
     /// Drops the state of closed connections.
     pub(super) fn forget(&mut self, gone: impl Fn(&Connection) -> bool) {
-        self.brokers.retain(|connection, _| !gone(connection));
+        self.listed_itself.retain(|connection| !gone(connection));
         self.quorum.retain(|connection, _| !gone(connection));
     }
 
@@ -45,10 +45,14 @@ impl ClusterInfo {
             self.check_address(*node, host, *port)?;
             self.addresses.entry(*node).or_insert_with(|| ((*host).to_owned(), *port));
         }
-        let before = self.brokers.insert(connection, listed.len()).unwrap_or(0);
-        match listed.len() < before {
-            true => Err(format!("the number of brokers dropped from {before} to {}", listed.len())),
-            false => Ok(brokers),
+        // A broker may omit fenced brokers, but never itself once it has registered.
+        let own = connection.0.0.cast_signed();
+        match !brokers.contains(&own) && self.listed_itself.contains(&connection) {
+            true => Err(format!("broker {own} no longer lists itself")),
+            false => {
+                self.listed_itself.extend(brokers.contains(&own).then_some(connection));
+                Ok(brokers)
+            }
         }
     }
 
@@ -169,6 +173,9 @@ impl Fields {
         if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
             return Err(format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"));
         }
+        if let Some(node) = partition.isr_nodes.iter().find(|node| partition.offline_replicas.contains(node)) {
+            return Err(format!("broker {node} is both in the ISR and offline"));
+        }
         let (leader, epoch, error) = (partition.leader_id, partition.leader_epoch, partition.error_code);
         if (leader == -1) != (error == ErrorCode::LeaderNotAvailable.code()) || (leader >= 0 && error != 0) {
             return Err(format!("leader {leader} is inconsistent with error code {error}"));
@@ -187,6 +194,9 @@ impl Fields {
             return Err(format!(
                 "leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below 1"
             ));
+        }
+        if !partition.isr_nodes.contains(&leader) {
+            return Err(format!("leader {leader} is not in the ISR {:?}", partition.isr_nodes));
         }
         let Some(group) = group else { return Ok(()) };
         self.check_leader(group, leader, epoch)?;

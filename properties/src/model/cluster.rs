@@ -118,8 +118,9 @@ impl Cluster {
                 } else {
                     unknown
                 },
-                last_fetch_timestamp: -1,
-                last_caught_up_timestamp: -1,
+                // The model does not know when the brokers last exchanged messages.
+                last_fetch_timestamp: same.map_or(-1, |it| it.last_fetch_timestamp),
+                last_caught_up_timestamp: same.map_or(-1, |it| it.last_caught_up_timestamp),
             }
         };
         // A data directory that applied to join may still be listed after it is gone.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidelog_core::broker::{Boot, Broker, Config, Settings};
+use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
 use tidelog_core::effect::{Effects, Input};
 use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
@@ -24,6 +24,7 @@ pub(crate) struct Host {
     /// The broker index, from 0. The broker's `node.id` is `index + 1`.
     pub(crate) index: u32,
     pub(crate) config: Config,
+    options: Options,
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
@@ -140,6 +141,19 @@ pub(crate) fn segment_bytes(scenario: &Scenario, index: u32) -> u64 {
     if index % 2 == 1 { bytes - bytes / 8 } else { bytes }
 }
 
+/// Returns the longest election timeout, in microseconds.
+pub(crate) fn longest_election(scenario: &Scenario) -> u64 {
+    scenario.sizes.tick * u64::from(Settings::simulation().election_ticks_max)
+}
+
+/// Returns the brokers' options. The timeouts are short, so that ordinary faults make the controller fence brokers.
+pub(crate) fn options(scenario: &Scenario) -> Options {
+    let mut options = Options::default();
+    options.broker_session_timeout = Duration(4 * longest_election(scenario));
+    options.replica_lag_time_max = Duration(8 * longest_election(scenario));
+    options
+}
+
 impl Host {
     /// Creates the host with the given broker index. Its process is not started.
     pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
@@ -162,6 +176,7 @@ impl Host {
                 newest_level: scenario.versions().0,
                 mutants,
             },
+            options: options(scenario),
             disk: Disk::default(),
             supported_level: FeatureLevel::FIRST,
             incarnation: 0,
@@ -212,7 +227,7 @@ impl Host {
         };
         let mut clock_rng = Rng::stream(self.seed, &[streams::CLOCK, at, self.incarnation]);
         self.process.insert(Process {
-            broker: Broker::new(self.config.clone(), boot),
+            broker: Broker::with_options(self.config.clone(), self.options.clone(), boot),
             booted_at: now,
             wrote_formation: false,
             clock: Clock::draw(now, self.wall_offset_ms, &mut clock_rng),

@@ -59,6 +59,9 @@ pub(crate) trait Oracle {
     /// An envelope reached a broker that had not started yet when the envelope was sent.
     fn on_stale_envelope(&mut self, cx: &mut Context<'_>) {}
 
+    /// A broker received an envelope seconds after it was sent.
+    fn on_late_envelope(&mut self, cx: &mut Context<'_>) {}
+
     /// A broker issued a durable write to its journal.
     fn on_journal_write(&mut self, cx: &mut Context<'_>, op: OpId) {}
 
@@ -166,6 +169,9 @@ pub(crate) struct Responded<'a> {
     pub(crate) excused_until: u64,
     /// The broker must know of every leader that was elected before this time.
     pub(crate) leaders_known_until: u64,
+    pub(crate) hosts: &'a [Host],
+    /// When the last network fault between brokers ends.
+    pub(crate) network_faults_until: u64,
 }
 
 /// The audit of a broker that has had time to clean up.

@@ -13,6 +13,7 @@
 //! If no hook provides the input that you need, add a method to [`Oracle`] and call it with [`Oracles::notify`].
 
 pub(crate) mod ablation;
+mod cluster_state;
 mod consensus;
 mod deadlines;
 pub(crate) mod disk_usage;
@@ -21,6 +22,7 @@ mod dispatch;
 mod durability;
 mod fields;
 mod findings;
+mod full_disks;
 mod groups;
 mod hooks;
 mod producers;
@@ -44,6 +46,8 @@ dispatch::register! {
     timestamps: timestamps::TimestampsOracle,
     readiness: readiness::Readiness,
     disks: disks::DisksOracle,
+    isr: cluster_state::ClusterStateOracle,
+    space: full_disks::FullDisksOracle,
 }
 
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the

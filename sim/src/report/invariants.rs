@@ -164,6 +164,11 @@ const EXPLANATIONS: &[(&[&str], &str)] = &[
         "A broker reported ready while it lacked acknowledged records, so a rolling restart may make \
              partitions unavailable.",
     ),
+    (
+        &["wrong-cluster-state"],
+        "A broker reported a wrong ISR or broker list, so alerts stay silent and clients contact a dead broker.",
+    ),
+    (&["refused-despite-space"], "One full disk made a replicated partition unavailable for writes."),
     (&["never-answered"], "A client never received a response to a request, although its connection stayed open."),
 ];
 

@@ -64,6 +64,10 @@ pub(crate) fn routine(digest: &mut Digest, envelope: &Envelope) {
     for (group, term) in envelope.leading.iter().chain(envelope.quiescent.iter().flatten()) {
         hash(&[group.0, term.0]);
     }
+    if let Some(status) = &envelope.status {
+        hash(&[status.disk_full.into(), status.lists_all_leaders.into(), status.stopping.unwrap_or(0)]);
+        status.out_of_sync.iter().for_each(|(group, node)| hash(&[group.0, node.0.into()]));
+    }
     for GroupMessage { group, raft, .. } in &envelope.messages {
         hash(&[group.0, raft.kind as u64, raft.term.0, raft.index.0, raft.commit.0, raft.entries.len() as u64]);
     }

@@ -99,7 +99,10 @@ fn draw_timed(seed: u64, brokers: u32) -> Vec<LivenessCheck> {
     }
     if rng.per_mille(350) {
         let power = Rng::stream(seed, &[streams::LIVENESS_CHECKS, 1]).per_mille(500);
-        checks.push(LivenessCheck::Kill { target: leader(&mut rng), down: rng.between(SECOND, 3 * SECOND), power });
+        // Some brokers stay down until every other broker must report that.
+        let extra = if Rng::stream(seed, &[streams::LIVENESS_CHECKS, 5]).per_mille(600) { 5 * SECOND } else { 0 };
+        let (target, down) = (leader(&mut rng), rng.between(SECOND, 3 * SECOND) + extra);
+        checks.push(LivenessCheck::Kill { target, down, power });
     }
     if rng.per_mille(350) {
         checks.push(LivenessCheck::Manage);

@@ -68,6 +68,8 @@ impl World {
             raft_groups: &raft_groups(broker, topics),
             excused_until: host.excused_until,
             leaders_known_until: if settled { self.now.saturating_sub(LEADER_KNOWN_WITHIN) } else { 0 },
+            hosts: &self.hosts,
+            network_faults_until: self.network_faults_until,
         };
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_response(cx, &sent));
         self.record.incarnations().on_response(broker_index, broker, conn, id, &response.body);

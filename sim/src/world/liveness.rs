@@ -121,8 +121,7 @@ struct IdleSnapshot {
 
 impl World {
     fn longest_election(&self) -> u64 {
-        let settings = self.scenario.settings();
-        settings.tick.0 * u64::from(settings.election_ticks_max)
+        crate::machine::host::longest_election(&self.scenario)
     }
 
     fn shortest_election(&self) -> u64 {
@@ -522,7 +521,25 @@ impl World {
     }
 
     fn why_not_idle(&self) -> Option<String> {
-        self.stuck_brokers().or_else(|| self.lagging_voter()).or_else(|| self.misplaced_leader())
+        self.stuck_brokers()
+            .or_else(|| self.lagging_voter())
+            .or_else(|| self.misplaced_leader())
+            .or_else(|| self.short_isr())
+    }
+
+    /// Describes a partition that a broker reports as under-replicated, unless a broker has halted for good.
+    fn short_isr(&self) -> Option<String> {
+        let complete = self.hosts.iter().all(|host| !host.lost);
+        self.hosts.iter().filter(|_| complete).find_map(|host| {
+            host.process.as_ref()?.broker.inspect().metadata()?.topics.into_iter().find_map(|topic| {
+                let short = topic.partitions.iter().find(|it| it.isr_nodes.len() < it.replica_nodes.len())?;
+                let (node, name) = (host.config.node, topic.name.unwrap_or_default());
+                Some(format!(
+                    "broker {node} reports the ISR of {name}-{} as {:?}",
+                    short.partition_index, short.isr_nodes
+                ))
+            })
+        })
     }
 
     /// Describes a voter that lacks committed entries. Until it catches up, losing another broker would block commits.

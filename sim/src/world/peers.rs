@@ -75,6 +75,9 @@ impl World {
         if how != Delivery::Normal && envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty()) {
             self.stale_quiescence_until = self.now + self.election_timeouts(3);
         }
+        if how == Delivery::Late {
+            self.oracles.notify(self.now, NodeId(to + 1), |oracle, cx| oracle.on_late_envelope(cx));
+        }
         if how != Delivery::Normal {
             self.tally.stray_messages += 1;
             self.tally.fault(if how == Delivery::Late { "late_message" } else { "duplicate_message" });

@@ -10,11 +10,14 @@ use bytes::Bytes;
 
 use super::Broker;
 use crate::controller::image::{Image, Tombstone};
+use crate::controller::responses;
 use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::journal::Journal;
+use crate::kafka::messages::{MetadataRequest, MetadataResponse};
 use crate::limits::LEASE_ELECTIONS;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::replica::Replica;
+use crate::requests::view::{View, ViewRoutes};
 use crate::rng::mix;
 
 /// A broker's replicas and files at one moment.
@@ -110,6 +113,13 @@ impl<'a> Inspection<'a> {
     /// Returns the metadata image, or `None` until the controller's state is available on this broker.
     pub fn image(self) -> Option<&'a Image> {
         self.broker.replicas.image()
+    }
+
+    /// Returns the broker's response to a Metadata request for all topics.
+    pub fn metadata(self) -> Option<MetadataResponse> {
+        let (view, request) = (self.broker.view(), MetadataRequest { topics: None, ..MetadataRequest::default() });
+        let controller = view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
+        Some(responses::metadata(self.image()?, &ViewRoutes(&view), controller, i16::MAX, &request).response)
     }
 
     /// Returns the id of the named topic and the Raft groups of its partitions.

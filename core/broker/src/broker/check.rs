@@ -254,7 +254,7 @@ impl Broker {
         envelope.cluster == self.cluster.id() && self.cluster.strays == before.strays
     }
 
-    /// Asserts that the leader cache changes only when a leader announces itself, a broker is lost, or a local replica
+    /// Asserts that the leader cache changes only when a broker announces what it leads, a broker is lost, or a local replica
     /// campaigns.
     fn check_routes(&self, before: &BeforeStep) {
         let mut routes = before.routes.clone();
@@ -267,6 +267,13 @@ impl Broker {
                 for (group, term) in envelope.leading.iter().filter(|(_, term)| i32::try_from(term.0).is_ok()) {
                     if routes.get(group).is_none_or(|(_, known, lost)| (known, !lost) < (term, true)) {
                         routes.insert(*group, (*from, *term, false));
+                    }
+                }
+                let mut usable: Vec<_> = routes.iter_mut().filter(|(_, route)| route.0 == *from && !route.2).collect();
+                let complete = envelope.status.as_ref().is_some_and(|status| status.lists_all_leaders);
+                if complete && usable.len() > envelope.leading.len() {
+                    for (group, route) in &mut usable {
+                        route.2 = envelope.leading.iter().all(|(announced, _)| announced != *group);
                     }
                 }
             }

@@ -18,7 +18,7 @@ impl Broker {
         BrokerStatus {
             disk_full: self.storage.full.is_some() || self.storage.has_full_journal(),
             stopping: self.stopping.map(|_| self.boot.counter),
-            out_of_sync: Vec::new(),
+            ..BrokerStatus::default()
         }
     }
 
@@ -97,6 +97,9 @@ impl Broker {
                     self.register();
                 }
             }
+        }
+        if status.is_some_and(|status| status.lists_all_leaders) {
+            self.cluster.leaders.retain_announced(from, leading);
         }
         if let Some((status, image)) = status.zip(self.replicas.image()) {
             self.cluster.leaders.observe_isr(from, leading, &status.out_of_sync, image);

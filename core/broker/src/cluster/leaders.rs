@@ -15,7 +15,7 @@ use crate::replica::{Replica, Replicas};
 pub(crate) struct Route {
     pub(crate) node: NodeId,
     pub(crate) term: Term,
-    /// Whether that broker has been lost since. The route is then unusable until the broker announces itself again, and
+    /// Whether that broker has been lost or has stepped down since. The route is then unusable until the broker announces itself again, and
     /// it still supersedes leaders of earlier terms.
     lost: bool,
 }
@@ -75,6 +75,19 @@ impl Leaders {
         }
         self.routes.insert(group, Route { node, term, lost: false });
         true
+    }
+
+    /// Marks the routes to `node` as lost, except those in `leading`, which lists all that it leads. A broker without a
+    /// replica has no other way to learn that a leader stepped down and has no successor.
+    pub(crate) fn retain_announced(&mut self, node: NodeId, leading: &[(RaftGroupId, Term)]) {
+        let is_usable = |route: &Route| route.node == node && !route.lost;
+        if self.routes.values().filter(|route| is_usable(route)).count() <= leading.len() {
+            return;
+        }
+        let announced: BTreeSet<RaftGroupId> = leading.iter().map(|(group, _)| *group).collect();
+        for (group, route) in self.routes.iter_mut().filter(|(_, route)| is_usable(route)) {
+            route.lost = !announced.contains(group);
+        }
     }
 
     /// Records the ISR of each Raft group in an announcement from `node`, after [`Self::observe`] has recorded its

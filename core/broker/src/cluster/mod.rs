@@ -296,6 +296,7 @@ impl Cluster {
             if envelope.level >= FeatureLevel::BROKER_STATE {
                 let sent = envelope.status.get_or_insert_default();
                 (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
+                sent.lists_all_leaders |= group.is_none() && !config.mutants.planted(Mutant::LeadsToldOnce);
                 sent.out_of_sync.extend(&out_of_sync);
             }
         }

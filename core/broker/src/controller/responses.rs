@@ -215,7 +215,8 @@ fn listed_brokers<'a>(image: &'a Image, routes: &impl Routes) -> impl Iterator<I
 
 fn controller_id(image: &Image, routes: &impl Routes, controller: Option<NodeId>) -> i32 {
     let online = |node: &NodeId| image.brokers().contains_key(node) && !routes.is_offline(*node);
-    controller.filter(online).or_else(|| image.brokers().keys().copied().find(online)).map_or(-1, wire)
+    let listed = || listed_brokers(image, routes).map(|(node, _)| node);
+    controller.filter(online).or_else(|| listed().find(online)).or_else(|| listed().next()).map_or(-1, wire)
 }
 
 /// Converts a broker id to its type in the Kafka protocol.

@@ -10,6 +10,8 @@ pub struct BrokerStatus {
     pub disk_full: bool,
     /// The broker's boot counter, if it is shutting down.
     pub stopping: Option<u64>,
+    /// Whether the same envelope lists every Raft group that the broker leads in `leading`.
+    pub lists_all_leaders: bool,
     /// The replicas that are not in the ISR, for the Raft groups that the same envelope lists in `leading`.
     pub out_of_sync: Vec<(RaftGroupId, NodeId)>,
 }
@@ -22,6 +24,8 @@ pub(super) struct Wire {
     stopping: Option<u64>,
     #[prost(message, repeated, tag = "3")]
     out_of_sync: Vec<WireReplica>,
+    #[prost(bool, tag = "4")]
+    lists_all_leaders: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -35,11 +39,13 @@ struct WireReplica {
 impl BrokerStatus {
     pub(super) fn to_wire(&self) -> Wire {
         let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
-        Wire { disk_full: self.disk_full, stopping: self.stopping, out_of_sync: out_of_sync.collect() }
+        let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
+        Wire { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect() }
     }
 
     pub(super) fn from_wire(wire: Wire) -> Self {
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
-        Self { disk_full: wire.disk_full, stopping: wire.stopping, out_of_sync: out_of_sync.collect() }
+        let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
+        Self { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect() }
     }
 }

@@ -129,7 +129,7 @@ pub(crate) trait View {
 }
 
 /// Presents a [`View`] to the code that builds Metadata responses.
-pub(super) struct ViewRoutes<'a>(pub(super) &'a dyn View);
+pub(crate) struct ViewRoutes<'a>(pub(crate) &'a dyn View);
 
 impl Routes for ViewRoutes<'_> {
     fn leader(&self, group: RaftGroupId) -> Option<Leader> {

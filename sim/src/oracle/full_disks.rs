@@ -1,0 +1,82 @@
+//! Checks that a partition accepts writes if a majority of its replicas has disk space.
+//!
+//! A partition may refuse writes briefly, until its leader has noticed the full disk and transferred its leadership.
+//! The oracle reports a partition that keeps refusing them while no other fault is active.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::id::{RaftGroupId, TopicId};
+use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::level::FeatureLevel;
+
+use super::hooks::{Context, Oracle, Responded};
+use crate::machine::host;
+use crate::report::invariants;
+use crate::scenario::{SECOND, Scenario};
+
+/// Election timeouts allowed for the transfer. A first attempt may fail because a message is lost.
+const ELECTIONS: u64 = 8;
+/// Time until all brokers know that a disk has space again, in microseconds.
+const SPACE_KNOWN_WITHIN: u64 = 2 * SECOND;
+
+pub(super) struct FullDisksOracle {
+    /// How long a partition may refuse writes, in microseconds.
+    limit: u64,
+    /// When each partition first refused a write without an excuse. It has accepted none since.
+    refusing_since: BTreeMap<RaftGroupId, u64>,
+}
+
+impl Oracle for FullDisksOracle {
+    fn rules() -> &'static str {
+        "refused-despite-space"
+    }
+
+    fn new(scenario: &Scenario) -> Self {
+        Self { limit: ELECTIONS * host::longest_election(scenario) + SECOND, refusing_since: BTreeMap::new() }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        let ResponseBody::Produce(produce) = &sent.response.body else { return };
+        for (topic, partition) in
+            produce.responses.iter().flat_map(|it| it.partition_responses.iter().map(move |one| (it, one)))
+        {
+            let refused = partition.error_code == ErrorCode::KafkaStorageError.code();
+            let accepted = partition.error_code == ErrorCode::None.code();
+            if !refused && (!accepted || self.refusing_since.is_empty()) {
+                continue;
+            }
+            let Some(image) = sent.broker.inspect().image().filter(|it| it.level() >= FeatureLevel::BROKER_STATE)
+            else {
+                return;
+            };
+            let known = if topic.topic_id == TopicId::ZERO {
+                image.topic_named(&topic.name)
+            } else {
+                image.topic(topic.topic_id)
+            };
+            let Some(info) = known.and_then(|known| known.partitions.get(usize::try_from(partition.index).ok()?))
+            else {
+                continue;
+            };
+            if accepted {
+                self.refusing_since.remove(&info.group);
+                continue;
+            }
+            let since = self.refusing_since.entry(info.group).or_insert(cx.now);
+            let hosts = || info.replicas.iter().map(|(node, _)| &sent.hosts[node.0 as usize - 1]);
+            let healthy = hosts().all(|host| host.is_healthy_since(*since) && host.wiped == 0);
+            let with_space = hosts().filter(|host| host.full_until + SPACE_KNOWN_WITHIN <= *since).count();
+            if !healthy || sent.network_faults_until > *since || with_space * 2 <= info.replicas.len() {
+                *since = cx.now;
+            } else if cx.now - *since > self.limit {
+                let problem = format!(
+                    "{} still refuses writes with KAFKA_STORAGE_ERROR, although {with_space} of its {} replicas have \
+                     disk space",
+                    invariants::group_name(info.group),
+                    info.replicas.len()
+                );
+                cx.findings.late("refused-despite-space", &problem, self.limit, &[cx.node]);
+            }
+        }
+    }
+}
