@@ -157,6 +157,8 @@ fn a_leader_that_is_heard_of_before_its_topic_is_remembered() {
     house.cut_off.insert(at);
     let groups = ["t", "u"].map(|name| (topic(&mut house, name, 3), Term(9)));
     claims(&mut house, at, from, groups.into());
+    // The claimed leaderships are made up, so a status from that broker would withdraw them.
+    house.spoils = |envelope| envelope.status = None;
     house.cut_off.clear();
     house.pass(Duration::from_millis(200));
     assert_eq!(told(&mut house, at), Some((from, 9)));
