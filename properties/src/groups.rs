@@ -290,6 +290,7 @@ impl ConsumerGroups {
     }
 
     fn joined(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
+        self.restart_if_dropped(requested_at, name, response);
         let (now, number) = (self.seq, response.generation_id);
         let group = self.groups.entry(name.to_owned()).or_default();
         let is_older = group.first_seen.last_key_value().is_some_and(|(last, _)| *last > number);
@@ -362,6 +363,19 @@ impl ConsumerGroups {
         };
         if active {
             self.groups.entry(group.clone()).or_default().mark_active(now);
+        }
+    }
+
+    /// Forgets the generations of a group without offsets if a new member starts them again. The coordinator drops such
+    /// a group as soon as it is empty, whatever the retention.
+    fn restart_if_dropped(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
+        let Some(group) = self.groups.get_mut(name) else { return };
+        let mut live = group.commits.iter().filter(|(target, _)| !self.deleting.contains(target));
+        let has_offsets = live.any(|(_, writes)| writes.iter().any(|write| write.ended.is_some()));
+        let is_new = !group.members.contains_key(&response.member_id) && requested_at > group.newest_requested_at;
+        let repeats = group.first_seen.last_key_value().is_some_and(|(last, _)| *last >= response.generation_id);
+        if !has_offsets && is_new && repeats {
+            (group.generations, group.first_seen) = (BTreeMap::new(), BTreeMap::new());
         }
     }
 

@@ -193,6 +193,7 @@ impl Model {
         let Exchange { node, ref request, told: ref actual, took_ms } = *exchange;
         let (api, version) = (request.header.api_key, request.header.api_version);
         let mut cx = Context { node, version, took_ms, after: &after, may_be_stale: false, failure: None };
+        self.follow_dropped_groups(&request.body, actual);
         let expected = self.expected_response(&mut cx, request, actual);
         cx.require(took_ms <= RESPONSE_MS_MAX, "a response is sent without waiting for the request timeout");
         let there = after.topics.iter().filter(|(name, _)| *name != OFFSETS_TOPIC);

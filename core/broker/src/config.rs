@@ -188,7 +188,7 @@ impl Default for GroupSettings {
             initial_delay: None,
             session_min: Duration::from_secs(6),
             session_max: Duration::from_secs(30 * 60),
-            size_max: 2_000,
+            size_max: i32::MAX as u32,
             offsets_partitions: 50,
             offsets_replicas: 0,
             offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),

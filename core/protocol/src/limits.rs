@@ -98,7 +98,12 @@ pub const RELEASE_SHARE: u64 = 8;
 
 /// The maximum size of a consumer group's member metadata, and likewise of its assignments. Both are stored in one
 /// record.
-pub const CONSUMER_GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const CONSUMER_GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The maximum size of the records that one OffsetCommit request writes.
+pub const OFFSET_COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The maximum number of member ids that a consumer group has issued but that are not used yet. A smaller
+/// `group.max.size` lowers it.
+pub const PENDING_MEMBER_IDS_MAX: usize = 50_000;
 /// The maximum size of the consumer group changes in one Raft entry. A larger change gets an entry of its own.
 pub const GROUPS_ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum length of a consumer group id, in bytes. Every record of the group contains it.

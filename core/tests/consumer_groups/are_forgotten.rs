@@ -121,24 +121,34 @@ fn members_keep_the_positions_that_they_may_read_and_the_retention_begins_when_t
 }
 
 #[test]
-fn a_group_without_members_lasts_for_the_retention_and_as_long_as_it_has_a_position() {
+fn group_without_members_is_dropped_at_the_next_check_unless_it_has_an_offset() {
     let mut desk = GroupFixture::new(1, looks_often);
-    for commits in [false, true] {
-        let member = desk.member(join("g"));
-        desk.ask(2, leave("g", &member));
-        if commits {
-            desk.pass(RETENTION / 2);
-            desk.ask(8, commit("g", &[("t", 0, 1)]));
-        }
-        lasts(&mut desk, "g", RETENTION);
-    }
+    let member = desk.member(join("g"));
+    desk.ask(2, leave("g", &member));
+    lasts(&mut desk, "g", TICK);
+    let member = desk.member(join("g"));
+    desk.ask(8, commit_as("g", &member, &[("t", 0, 1)]));
+    desk.ask(2, leave("g", &member));
+    desk.pass(RETENTION / 2);
+    desk.ask(8, commit("g", &[("t", 0, 1)]));
+    lasts(&mut desk, "g", RETENTION);
     assert_eq!(desk.counted().expired, 1);
+}
+
+#[test]
+fn offsets_of_a_deleted_topic_are_removed_without_waiting_for_the_next_check() {
+    let mut desk = GroupFixture::new(1, |house| house.settings.groups.offsets_look_every = Duration::from_secs(600));
+    desk.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2), ("u", 1, 3)]));
+    desk.ask(5, DeleteTopicsRequest { topic_names: vec!["u".into()], timeout_ms: 5_000, ..Default::default() });
+    desk.pass(TICK);
+    assert_eq!(desk.counted().expired, 2);
 }
 
 #[test]
 fn after_a_leap_of_the_clock_nothing_is_old_but_positions_still_go_with_their_topic() {
     let mut desk = GroupFixture::new(1, looks_often);
     let member = desk.member(join("empty"));
+    desk.ask(8, commit_as("empty", &member, &[("t", 0, 1)]));
     desk.ask(2, leave("empty", &member));
     desk.ask(8, commit("g", &[("t", 0, 1), ("u", 0, 2)]));
     desk.house.now.wall.0 += 24 * 60 * 60 * 1_000;

@@ -3,7 +3,7 @@
 use tidelog_core::id::{ConnId, NodeId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::{CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
+use tidelog_core::limits::{OFFSET_COMMIT_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
 use tidelog_core::time::Duration;
 
 use crate::support::test_cluster::TestCluster;
@@ -58,7 +58,7 @@ fn what_does_not_fit_into_a_commit_is_refused_and_the_rest_counts() {
     assert_eq!(commit(&mut house, "g", [-1, 2], 0), [ErrorCode::UnknownTopicOrPartition; 2]);
     assert_eq!(commit(&mut house, &"g".repeat(GROUP_NAME_BYTES_MAX + 1), [0], 0), [ErrorCode::InvalidGroupId]);
     assert_eq!(positions(&mut house, "g"), 0);
-    let errors = commit(&mut house, "g", std::iter::repeat_n(0, CONSUMER_GROUP_BYTES_MAX / most).chain([1]), most);
+    let errors = commit(&mut house, "g", std::iter::repeat_n(0, OFFSET_COMMIT_BYTES_MAX / most).chain([1]), most);
     assert_eq!((errors[0], errors[errors.len() - 1]), (ErrorCode::None, ErrorCode::InvalidCommitOffsetSize));
     assert_eq!(positions(&mut house, "g"), 1);
 }

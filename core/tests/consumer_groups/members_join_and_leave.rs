@@ -178,7 +178,8 @@ fn a_commit_to_a_generation_of_no_group_is_told_so_from_version_9_on() {
         (9, 1, ErrorCode::GroupIdNotFound),
         (9, -1, ErrorCode::None),
         // Now there is the group.
-        (9, 1, ErrorCode::IllegalGeneration),
+        (9, 1, ErrorCode::UnknownMemberId),
+        (5, 1, ErrorCode::UnknownMemberId),
     ] {
         let request = OffsetCommitRequest { generation_id, ..commit("g", &[("t", 0, 1)]) };
         assert_eq!(desk.told(version, request), expected, "version {version}, generation {generation_id}");
@@ -192,5 +193,35 @@ fn a_stranger_cannot_commit_for_a_group_whose_first_generation_is_yet_to_be_writ
     for (member, generation_id) in [("stranger", -1), ("stranger", 1), ("", 0)] {
         let request = OffsetCommitRequest { generation_id, ..commit_as("g", member, &[("t", 0, 1)]) };
         assert_eq!(desk.told(9, request), ErrorCode::UnknownMemberId, "{member} in {generation_id}");
+    }
+}
+
+#[test]
+fn unknown_partition_takes_precedence_over_the_group_error_and_that_over_the_metadata_size() {
+    let mut desk = GroupFixture::alone();
+    let member = desk.member(join("g"));
+    for (member, generation_id, expected) in
+        [("stranger", 1, ErrorCode::UnknownMemberId), (&*member, 7, ErrorCode::IllegalGeneration)]
+    {
+        for count in [2, 3] {
+            let offsets = &[("t", 9, 1), ("t", 0, 1), ("t", 1, 1)][..count];
+            let mut request = OffsetCommitRequest { generation_id, ..commit_as("g", member, offsets) };
+            request.topics[1].partitions[0].committed_metadata = Some("m".repeat(5_000));
+            let topics = the!(OffsetCommit, desk.ask(8, request)).topics;
+            let codes: Vec<i16> = topics.iter().map(|topic| topic.partitions[0].error_code).collect();
+            assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition, expected, expected].map(ErrorCode::code)[..count]);
+        }
+    }
+}
+
+#[test]
+fn each_limit_is_logged_once_a_minute_however_many_groups_reach_it() {
+    let mut desk = GroupFixture::new(1, |house| house.settings.groups.size_max = 1);
+    let warnings = |desk: &GroupFixture| desk.house.notes.iter().filter(|it| it.1.contains("group.max.size")).count();
+    for (group, pause, expected) in [("a", 0, 1), ("b", 0, 1), ("c", 60_000, 2)] {
+        desk.pass(pause);
+        desk.member(join(group));
+        assert_eq!(desk.told(3, join(group)), ErrorCode::GroupMaxSizeReached);
+        assert_eq!(warnings(&desk), expected, "{:?}", desk.house.notes);
     }
 }

@@ -4,6 +4,8 @@ mod are_described;
 mod are_forgotten;
 mod commit_size_limits;
 mod find_their_coordinator;
+mod full_disks;
+mod many_groups;
 mod members_join_and_leave;
 mod requests_wait;
 mod support;

@@ -58,13 +58,15 @@ fn requests_wait_for_a_coordinator_that_begins_and_are_served_from_what_the_last
 }
 
 #[test]
-fn after_two_seconds_without_a_coordinator_that_serves_a_member_is_told_to_ask_again() {
+fn after_two_seconds_without_a_coordinator_that_serves_a_heartbeat_succeeds_and_other_requests_fail() {
     let mut desk = cluster();
     let member = desk.member(JoinGroupRequest { session_timeout_ms: 1_000, ..join("g") });
     begin_another(&mut desk);
     let conn = desk.send(3, heartbeat("g", &member));
     let (answer, waited) = desk.awaits(conn);
-    assert_eq!((error(&answer), waited), (ErrorCode::CoordinatorLoadInProgress, 2_000));
+    assert_eq!((error(&answer), waited), (ErrorCode::None, 2_000));
+    let conns = [desk.send(7, fetch("g")), desk.send(5, describe("g")), desk.send(4, ListGroupsRequest::default())];
+    assert_eq!(conns.map(|conn| error(&desk.awaits(conn).0)), [ErrorCode::CoordinatorLoadInProgress; 3]);
     // Its session begins anew when the coordinator serves, and ends although nobody asks.
     desk.house.loses = |_, _, _| false;
     desk.pass(900);
@@ -151,24 +153,6 @@ fn a_fetch_is_answered_as_soon_as_the_commit_before_it_on_its_connection_is_dura
     desk.house.release_disk_commands();
     assert_eq!(desk.heard(conn).as_ref().map(error), Some(ErrorCode::None));
     assert_eq!(desk.heard(conn).map(positions), Some(vec!["t/0@2".into()]));
-}
-
-#[test]
-fn on_a_full_disk_a_commit_is_given_up_in_time_and_a_join_goes_on_when_there_is_room() {
-    let mut desk = GroupFixture::alone();
-    desk.house.homes.get_mut(&desk.node).expect("it lives").disk.full = true;
-    let mut request = commit("g", &[("t", 0, 1)]);
-    request.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000));
-    let refused = (0..100).find_map(|_| {
-        let conn = desk.send(8, request.clone());
-        let (answer, waited) = desk.awaits(conn);
-        Some((error(&answer), waited)).filter(|(error, _)| *error != ErrorCode::None)
-    });
-    assert_eq!(refused, Some((ErrorCode::CoordinatorNotAvailable, desk.house.settings.request_timeout.as_millis())));
-    let conn = desk.send(3, join("h"));
-    desk.pass(100);
-    desk.house.homes.get_mut(&desk.node).expect("it lives").disk.full = false;
-    assert_eq!(error(&desk.awaits(conn).0), ErrorCode::None);
 }
 
 #[test]

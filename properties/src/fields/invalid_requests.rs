@@ -54,8 +54,13 @@ pub fn all() -> impl ExactSizeIterator<Item = &'static RequestBody> {
 /// Checks that an invalid request is rejected with the expected error. Other requests always pass.
 pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<(), String> {
     let Some((_, error)) = ALL.iter().find(|(invalid, _)| invalid == request) else { return Ok(()) };
-    let allowed =
-        |code: &i16| *code == error.code() || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code);
+    // A coordinator that is still loading accepts every heartbeat.
+    let may_succeed = matches!(request, RequestBody::Heartbeat(_));
+    let allowed = |code: &i16| {
+        *code == error.code()
+            || (*code == 0 && may_succeed)
+            || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code)
+    };
     match errors(response).iter().find(|code| !allowed(code)) {
         Some(code) => Err(format!("the invalid request {request:?} must fail with {error}, but got error code {code}")),
         None => Ok(()),

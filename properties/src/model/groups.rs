@@ -1,9 +1,10 @@
-//! Models consumer groups with at most one member, whose session never expires.
+//! Models consumer groups with at most one member, whose session never expires. The coordinator may drop
+//! an empty group at any time, so the model follows the responses in that.
 
 use std::collections::BTreeMap;
 
-use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{
     ANY_TEXT, Cluster, Context, Model, OFFSETS_TOPIC, PORT, PREFIX, code, fail_if, host, message_for, operations,
@@ -81,6 +82,13 @@ impl Group {
         let (instance, new) = (request.group_instance_id.clone(), request.member_id.is_empty());
         let id = if new { new_id.to_owned() } else { request.member_id.clone() };
         let (mut leader, mut assignment, mut same_generation) = (id.clone(), None, false);
+        let shares_protocol = |member: &Member| {
+            let is_known = |name: &String| member.protocols.iter().any(|known| known.name == *name);
+            request.protocol_type == self.protocol_type && request.protocols.iter().any(|it| is_known(&it.name))
+        };
+        let has_protocols = !request.protocol_type.is_empty() && (1..=100).contains(&request.protocols.len());
+        let is_compatible = has_protocols && self.member.as_ref().is_none_or(shares_protocol);
+        fail_if(!is_compatible, ErrorCode::InconsistentGroupProtocol)?;
         match &self.member {
             None if new && instance.is_none() && version >= 4 => {
                 self.pending.push(id);
@@ -88,9 +96,6 @@ impl Group {
             }
             None => fail_if(!new && !self.take_pending(&id), ErrorCode::UnknownMemberId)?,
             Some(other) if other.id != id && (instance.is_none() || other.instance != instance) => {
-                let common =
-                    request.protocols.iter().any(|it| other.protocols.iter().any(|known| known.name == it.name));
-                fail_if(!common || request.protocol_type != self.protocol_type, ErrorCode::InconsistentGroupProtocol)?;
                 return Err(ErrorCode::UnknownMemberId);
             }
             // A static member rejoins. To keep it from computing an assignment, the coordinator sets `skip_assignment`
@@ -179,6 +184,44 @@ impl Model {
         self.groups.get(name)
     }
 
+    /// Forgets the generation of each group without members that `actual` shows to have been dropped. The coordinator
+    /// periodically drops the groups that have neither members nor offsets.
+    pub(super) fn follow_dropped_groups(&mut self, request: &RequestBody, actual: &ResponseBody) {
+        let not_found = ErrorCode::GroupIdNotFound.code();
+        let dropped: Vec<&String> = match (request, actual) {
+            (RequestBody::JoinGroup(join), ResponseBody::JoinGroup(actual)) if actual.generation_id == 1 => {
+                vec![&join.group_id]
+            }
+            (RequestBody::OffsetDelete(delete), ResponseBody::OffsetDelete(actual)) if actual.error_code == not_found => {
+                vec![&delete.group_id]
+            }
+            (RequestBody::OffsetCommit(commit), ResponseBody::OffsetCommit(actual)) => {
+                let mut codes = actual.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+                let is_missing = codes.any(|code| code == not_found || code == ErrorCode::IllegalGeneration.code());
+                is_missing.then_some(&commit.group_id).into_iter().collect()
+            }
+            (_, ResponseBody::DescribeGroups(actual)) => {
+                let typeless = actual.groups.iter().filter(|it| !it.group_state.is_empty() && it.protocol_type.is_empty());
+                typeless.map(|it| &it.group_id).collect()
+            }
+            (_, ResponseBody::ListGroups(actual)) => {
+                actual.groups.iter().filter(|it| it.protocol_type.is_empty()).map(|it| &it.group_id).collect()
+            }
+            (_, ResponseBody::DeleteGroups(actual)) => {
+                // A request may name a group twice. Only the first result shows the state before the request.
+                let first = |name: &String| actual.results.iter().find(|it| it.group_id == *name);
+                let names = actual.results.iter().map(|it| &it.group_id);
+                names.filter(|name| first(name).is_some_and(|it| it.error_code == not_found)).collect()
+            }
+            _ => Vec::new(),
+        };
+        for name in dropped {
+            if let Some(group) = self.groups.get_mut(name).filter(|group| group.member.is_none()) {
+                (group.generation, group.protocol_type) = (0, String::new());
+            }
+        }
+    }
+
     /// Returns the group if the broker that received the request is its coordinator.
     pub(super) fn coordinated(&mut self, cx: &Context<'_>, name: &str) -> Result<&mut Group, ErrorCode> {
         fail_if(self.cluster.coordinator(name) != Some(cx.node), ErrorCode::NotCoordinator)?;
@@ -192,10 +235,8 @@ impl Model {
     }
 
     pub(super) fn join(&mut self, cx: &Context<'_>, request: &JoinGroupRequest, new_id: &str) -> JoinGroupResponse {
-        let has_protocols = !request.protocol_type.is_empty() && (1..=100).contains(&request.protocols.len());
         let joined = fail_if(request.group_id.is_empty(), ErrorCode::InvalidGroupId)
             .and(fail_if(!(1_000..=1_800_000).contains(&request.session_timeout_ms), ErrorCode::InvalidSessionTimeout))
-            .and(fail_if(!has_protocols, ErrorCode::InconsistentGroupProtocol))
             .and_then(|()| self.joinable(cx, &request.group_id)?.join(cx.version, request, new_id));
         joined.unwrap_or_else(|error| JoinGroupResponse {
             error_code: error.code(),
@@ -283,7 +324,8 @@ impl Model {
             if it.group_id.starts_with(PREFIX) { own.remove(&it.group_id) } else { Some(it.clone()) }
         };
         let groups = actual.groups.iter().filter_map(expected).collect();
-        cx.require(own.is_empty(), "every group is listed");
+        let may_be_dropped = |name: &&String| self.groups[*name].member.is_none() && self.groups[*name].offsets.is_empty();
+        cx.require(own.keys().all(may_be_dropped), "every group is listed");
         ListGroupsResponse { groups, ..Default::default() }
     }
 

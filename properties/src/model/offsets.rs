@@ -11,27 +11,20 @@ use super::{Context, Group, Model, code, fail_if};
 const METADATA_BYTES_MAX: usize = 4_096;
 
 impl Group {
-    /// Validates a commit against the group's state. The outer error takes precedence over per-partition errors, and
-    /// the inner one does not. (Kafka checks for unknown partitions first, then the group, then the metadata.)
-    fn validate_commit(
-        &mut self,
-        version: i16,
-        request: &OffsetCommitRequest,
-    ) -> Result<Result<(), ErrorCode>, ErrorCode> {
+    /// Validates a commit against the group's state.
+    fn validate_commit(&mut self, version: i16, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let (id, instance, generation) = (&request.member_id, &request.group_instance_id, request.generation_id);
         fail_if(request.group_id.len() > NAME_BYTES_MAX, ErrorCode::InvalidGroupId)?;
         if self.member.is_none() {
-            let unknown = !self.exists() && self.pending.is_empty();
-            fail_if(unknown && generation >= 0 && version >= 9, ErrorCode::GroupIdNotFound)?;
-            // For a group that only has offsets, Kafka returns `UNKNOWN_MEMBER_ID`.
-            let error = if self.generation == 0 { ErrorCode::IllegalGeneration } else { ErrorCode::UnknownMemberId };
-            return Ok(fail_if(generation >= 0, error));
+            let error = match (self.exists() || !self.pending.is_empty(), version) {
+                (true, _) => ErrorCode::UnknownMemberId,
+                (false, 9..) => ErrorCode::GroupIdNotFound,
+                (false, _) => ErrorCode::IllegalGeneration,
+            };
+            return fail_if(generation >= 0, error);
         }
-        if generation >= 0 || !id.is_empty() || instance.is_some() {
-            self.validate_member(id, instance, self.generation)?;
-        }
-        let member = self.validate_member(id, instance, generation);
-        Ok(member.and_then(|member| fail_if(member.assignment.is_none(), ErrorCode::RebalanceInProgress)))
+        let member = self.validate_member(id, instance, generation)?;
+        fail_if(member.assignment.is_none(), ErrorCode::RebalanceInProgress)
     }
 
     /// Whether the member may be consuming `topic`: its subscription contains the name or is empty.
@@ -47,11 +40,12 @@ impl Model {
         let validated =
             self.coordinated(cx, &request.group_id).and_then(|group| group.validate_commit(cx.version, request));
         let mut commit = |topic: &OffsetCommitRequestTopic, committed: &OffsetCommitRequestPartition| {
-            let (validated, name) = (validated?, self.cluster.named(&topic.name, topic.topic_id)?);
-            let metadata = committed.committed_metadata.as_ref().map_or(0, String::len);
-            fail_if(metadata > METADATA_BYTES_MAX, ErrorCode::OffsetMetadataTooLarge)?;
+            // Kafka checks the partition first, then the group, and then the metadata.
+            let name = self.cluster.named(&topic.name, topic.topic_id)?;
             self.cluster.placed(&name, committed.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let group = validated.and(self.coordinated(cx, &request.group_id))?;
+            let metadata = committed.committed_metadata.as_ref().map_or(0, String::len);
+            fail_if(metadata > METADATA_BYTES_MAX, ErrorCode::OffsetMetadataTooLarge)?;
             group.offsets.insert((name, committed.partition_index), committed.clone());
             Ok(())
         };

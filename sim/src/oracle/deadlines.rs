@@ -2,7 +2,7 @@
 //! API.
 //!
 //! No response is expected on a connection that has closed. A late response is excused if the broker was paused or had
-//! a slow disk at any time since it received the request.
+//! a slow disk at any time since it received the request. A full disk is no excuse.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,7 +26,6 @@ struct Pending {
     id: RequestId,
     received: u64,
     deadline: u64,
-    needs_disk_space: bool,
 }
 
 /// The pending requests of one connection.
@@ -41,7 +40,6 @@ struct Connection {
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     connections: BTreeMap<(NodeId, ConnId), Connection>,
-    full_until: BTreeMap<NodeId, u64>,
 }
 
 /// A response that was late or is overdue. `allowed` and `took` are microseconds since the request arrived.
@@ -77,8 +75,9 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
             millis(join.rebalance_timeout_ms).max(REBALANCE) + request_timeout + COORDINATOR_WAIT
         }
         RequestBody::SyncGroup(_) => REBALANCE + request_timeout + COORDINATOR_WAIT,
+        // A heartbeat never waits for a write.
+        RequestBody::Heartbeat(_) => COORDINATOR_WAIT,
         RequestBody::FindCoordinator(_)
-        | RequestBody::Heartbeat(_)
         | RequestBody::LeaveGroup(_)
         | RequestBody::OffsetCommit(_)
         | RequestBody::OffsetFetch(_)
@@ -101,13 +100,6 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
     }
 }
 
-/// Whether the request can wait for a write of its consumer group's state, which blocks while the disk is full (seed
-/// 0x8970f3).
-pub(super) fn needs_disk_space(request: &Request) -> bool {
-    use RequestBody::{Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
-    matches!(&request.body, JoinGroup(_) | SyncGroup(_) | Heartbeat(_) | LeaveGroup(_))
-}
-
 pub(super) fn expects_response(request: &Request) -> bool {
     !matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0)
 }
@@ -115,35 +107,9 @@ pub(super) fn expects_response(request: &Request) -> bool {
 impl Deadlines {
     /// Records a request that may take `allowed` microseconds. Responses are sent in order, so later requests on the
     /// connection may also take until this deadline.
-    pub(super) fn received(
-        &mut self,
-        now: u64,
-        key: (NodeId, ConnId),
-        id: RequestId,
-        allowed: u64,
-        needs_disk_space: bool,
-    ) {
-        let full_until = self.full_until.get(&key.0).filter(|_| needs_disk_space);
-        let deadline = self.reserve(now, key, allowed + full_until.map_or(0, |until| until.saturating_sub(now)));
-        self.connections.entry(key).or_default().pending.push_back(Pending {
-            id,
-            received: now,
-            deadline,
-            needs_disk_space,
-        });
-    }
-
-    /// Records that the disk of `node` is full until `until`. Extends the deadline of each request that [needs disk
-    /// space](needs_disk_space), and of the requests queued behind it.
-    pub(super) fn disk_full(&mut self, now: u64, node: NodeId, until: u64) {
-        let before = self.full_until.insert(node, until).unwrap_or(0);
-        let more = until.saturating_sub(before.max(now));
-        for (_, connection) in self.connections.iter_mut().filter(|((of, _), _)| *of == node) {
-            for pending in connection.pending.iter_mut().skip_while(|pending| !pending.needs_disk_space) {
-                pending.deadline = pending.deadline.saturating_add(more);
-                connection.done = connection.done.max(pending.deadline);
-            }
-        }
+    pub(super) fn received(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, allowed: u64) {
+        let deadline = self.reserve(now, key, allowed);
+        self.connections.entry(key).or_default().pending.push_back(Pending { id, received: now, deadline });
     }
 
     /// Reserves `allowed` microseconds on a connection without expecting a response, and returns the deadline.
@@ -185,7 +151,7 @@ impl Deadlines {
 }
 
 fn late(now: u64, (node, conn): (NodeId, ConnId), pending: Pending, excused: u64) -> Option<Late> {
-    let Pending { id, received, deadline, .. } = pending;
+    let Pending { id, received, deadline } = pending;
     let late = Late { node, conn, id, allowed: deadline - received, took: now - received };
     (now > deadline && excused < received).then_some(late)
 }
@@ -199,8 +165,8 @@ mod tests {
     #[test]
     fn late_response_is_reported_unless_excused() {
         let mut deadlines = Deadlines::default();
-        deadlines.received(1_000, KEY, RequestId(1), 0, false);
-        deadlines.received(1_000, KEY, RequestId(2), 2_000_000, false);
+        deadlines.received(1_000, KEY, RequestId(1), 0);
+        deadlines.received(1_000, KEY, RequestId(2), 2_000_000);
         assert!(deadlines.overdue(GRACE, |_| 0).is_none());
         let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first response is overdue");
         assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
@@ -217,34 +183,17 @@ mod tests {
     }
 
     #[test]
-    fn full_disk_extends_only_deadlines_of_requests_that_need_its_space() {
-        const FULL: u64 = 9_000_000;
-        for (node, waits, filled_first) in
-            [(1, true, true), (1, true, false), (1, false, true), (1, false, false), (2, true, false)]
-        {
-            let mut deadlines = Deadlines::default();
-            if filled_first {
-                deadlines.disk_full(0, NodeId(node), FULL);
-            }
-            deadlines.received(1, KEY, RequestId(1), 0, waits);
-            deadlines.disk_full(1, NodeId(node), FULL);
-            assert_eq!(deadlines.overdue(FULL + GRACE, |_| 0).is_none(), waits && node == 1);
-            assert!(deadlines.overdue(FULL + 2 * GRACE, |_| 0).is_some());
-        }
-    }
-
-    #[test]
     fn deadlines_queue_per_connection_and_end_when_it_closes() {
         let mut deadlines = Deadlines::default();
-        deadlines.received(0, KEY, RequestId(1), 20_000_000, false);
-        deadlines.received(0, KEY, RequestId(2), 0, false);
+        deadlines.received(0, KEY, RequestId(1), 20_000_000);
+        deadlines.received(0, KEY, RequestId(2), 0);
         assert!(deadlines.responded(20_000_000, KEY, RequestId(1), 0).is_none());
         assert!(
             deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(),
             "it inherits the deadline of the first request"
         );
         deadlines.reserve(20_000_000, KEY, 9_000_000);
-        deadlines.received(20_000_000, KEY, RequestId(3), 0, false);
+        deadlines.received(20_000_000, KEY, RequestId(3), 0);
         assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "it is queued behind a request without a response");
         assert!(deadlines.overdue(40_000_000, |_| 0).is_some());
         deadlines.closed(KEY.0, KEY.1);

@@ -50,7 +50,7 @@ impl Oracle for ResponsesOracle {
         self.checker.request(cx.node, conn, id, expects_response);
         let allowed = deadlines::allowed(request, self.request_timeout);
         if expects_response {
-            self.deadlines.received(cx.now, (cx.node, conn), id, allowed, deadlines::needs_disk_space(request));
+            self.deadlines.received(cx.now, (cx.node, conn), id, allowed);
         } else {
             self.deadlines.reserve(cx.now, (cx.node, conn), allowed);
         }
@@ -66,10 +66,6 @@ impl Oracle for ResponsesOracle {
     fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         self.checker.closed(cx.node, conn);
         self.deadlines.closed(cx.node, conn);
-    }
-
-    fn on_disk_full(&mut self, cx: &mut Context<'_>, until: u64) {
-        self.deadlines.disk_full(cx.now, cx.node, until);
     }
 
     fn on_progress_check(&mut self, run: &Run<'_>, findings: &mut Findings) {

@@ -1,4 +1,5 @@
 //! DeleteRecords (KIP-107): the leader proposes the new log start offset, and responds once that entry is applied.
+//! A request for many partitions proposes their entries in several rounds.
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
@@ -19,8 +20,13 @@ const TIMEOUT_MS_MIN: i32 = 1_000;
 /// The special offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
+/// The most entries of one request that are in flight. They tend to be applied in the same step.
+const PROPOSALS_MAX: usize = 500;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
+    /// Not proposed yet. Holds the requested offset.
+    Queued(i64),
     /// Proposed but not yet applied.
     Proposed(RaftGroupId),
     /// The new log start offset, or an error.
@@ -40,13 +46,17 @@ struct Deletion {
     caller: Caller,
     /// In request order.
     parts: Vec<Part>,
+    /// The number of parts, from the first on, that are no longer queued.
+    started: usize,
+    /// The number of parts that are proposed.
+    proposed: usize,
 }
 
 impl Deletion {
     fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.state {
             State::Proposed(group) => Some(Wait::Group(Waiter::new(Kind::DeleteRecords, key, slot), group)),
-            State::Done(_) => None,
+            State::Queued(_) | State::Done(_) => None,
         };
         self.parts.iter().enumerate().filter_map(wait).collect()
     }
@@ -57,7 +67,7 @@ impl Deletion {
             let (low_watermark, error) = match state {
                 State::Done(Ok(offset)) => (offset.0, ErrorCode::None),
                 State::Done(Err(error)) => (-1, error),
-                State::Proposed(_) => (-1, ErrorCode::RequestTimedOut),
+                State::Queued(_) | State::Proposed(_) => (-1, ErrorCode::RequestTimedOut),
             };
             let result =
                 DeleteRecordsPartitionResult { partition_index: partition, low_watermark, error_code: error.code() };
@@ -78,27 +88,37 @@ pub(super) struct Deletions {
 
 impl Deletions {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: DeleteRecordsRequest) {
-        let mut parts: Vec<Part> = Vec::new();
-        for topic in request.topics {
-            for partition in topic.partitions {
-                let waiter = Waiter::new(Kind::DeleteRecords, key, parts.len());
-                let state = match validate(cx.view, (&topic.name, partition.partition_index), partition.offset) {
-                    Ok((group, offset)) => {
-                        cx.actions.push(Action::StartLogAt { group, waiter, offset });
-                        State::Proposed(group)
-                    }
-                    Err(error) => State::Done(Err(error)),
-                };
-                parts.push(Part { topic: topic.name.clone(), partition: partition.partition_index, state });
-            }
-        }
+        let parts = request.topics.into_iter().flat_map(|topic| {
+            topic.partitions.into_iter().map(move |partition| Part {
+                topic: topic.name.clone(),
+                partition: partition.partition_index,
+                state: State::Queued(partition.offset),
+            })
+        });
         let deadline = cx.deadline(request.timeout_ms.max(TIMEOUT_MS_MIN));
-        self.requests.insert(key, Deletion { caller, parts }, deadline);
-        self.finish_if_complete(cx, key);
+        self.requests.insert(key, Deletion { caller, parts: parts.collect(), started: 0, proposed: 0 }, deadline);
+        self.proceed(cx, key);
     }
 
-    fn finish_if_complete(&mut self, cx: &mut Cx<'_>, key: Key) {
-        if self.requests.get(key).is_some_and(|deletion| deletion.waits(key).is_empty()) {
+    /// Proposes queued parts while few are in flight, and responds once all are done.
+    fn proceed(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(deletion) = self.requests.get_mut(key) else { return };
+        while deletion.proposed < PROPOSALS_MAX
+            && let Some(Part { topic, partition, state }) = deletion.parts.get_mut(deletion.started)
+            && let State::Queued(offset) = *state
+        {
+            let waiter = Waiter::new(Kind::DeleteRecords, key, deletion.started);
+            *state = match validate(cx.view, (topic, *partition), offset) {
+                Ok((group, offset)) => {
+                    cx.actions.push(Action::StartLogAt { group, waiter, offset });
+                    deletion.proposed += 1;
+                    State::Proposed(group)
+                }
+                Err(error) => State::Done(Err(error)),
+            };
+            deletion.started += 1;
+        }
+        if deletion.proposed == 0 {
             self.expire(cx, key);
         }
     }
@@ -114,8 +134,9 @@ impl Handler for Deletions {
         let Some(deletion) = self.requests.get_mut(waiter.key) else { return };
         if let Some(part) = deletion.parts.get_mut(waiter.index()) {
             part.state = State::Done(result);
+            deletion.proposed -= 1;
         }
-        self.finish_if_complete(cx, waiter.key);
+        self.proceed(cx, waiter.key);
     }
 
     #[inline]

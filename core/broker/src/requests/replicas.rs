@@ -1,9 +1,9 @@
 //! DescribeLogDirs and DescribeProducers: reports on this broker's replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Caller, Cx};
-use crate::id::ProducerId;
+use crate::id::{ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
@@ -18,12 +18,14 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
+    let requested: Option<BTreeSet<RaftGroupId>> = request.topics.as_ref().map(|topics| {
+        let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.topic, *index)));
+        partitions.filter_map(|(topic, index)| cx.view.group_of(topic, index)).collect()
+    });
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (group, _) in image.replicas_on(cx.config.node) {
         let Some((topic, partition, _)) = image.partition_of(group) else { continue };
-        let requested = request.topics.as_ref().is_none_or(|topics| {
-            topics.iter().any(|requested| requested.topic == topic.name && requested.partitions.contains(&partition))
-        });
+        let requested = requested.as_ref().is_none_or(|requested| requested.contains(&group));
         if let (true, Some(bytes), Some((compacted_to, compacted_bytes))) =
             (requested, cx.view.bytes(group), cx.view.compacted(group))
         {

@@ -4,10 +4,12 @@
 //! - [`mod@write`]: the guarded writes that change that state.
 //! - [`records`]: the Kafka record formats in which the state is exported.
 //! - [`classic`]: the rebalance protocol of one group, which runs on its coordinator.
+//! - [`limit`]: the warnings for groups that reach a limit.
 //!
 //! None of these modules depends on connections, Raft or disks.
 
 pub(crate) mod classic;
+pub(crate) mod limit;
 pub(crate) mod records;
 pub(crate) mod subscription;
 pub(crate) mod table;

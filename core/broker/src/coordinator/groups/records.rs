@@ -4,11 +4,12 @@
 //! Decoding accepts every version of these formats. Encoding picks a version that can hold the record's fields, so
 //! records round-trip. Malformed bytes produce an error, never a panic.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::encode_length_delimiter;
 
 use crate::id::TopicId;
 use crate::kafka::Flaw;
-use crate::kafka::wire::{Reader, Writer};
+use crate::kafka::wire::Reader;
 use crate::time::Timestamp;
 
 /// A key's version also determines the record type.
@@ -21,6 +22,8 @@ const EXPIRY_TAG: u32 = 10_000;
 /// The offset value version that has an expiry time but no topic id.
 const OFFSET_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE: i16 = 3;
+/// Most keys and values fit in this many bytes.
+const RECORD_CAPACITY: usize = 96;
 
 /// An offset that a consumer group committed for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,6 +67,7 @@ pub(crate) struct GroupMetadata {
     pub(crate) leader: Option<String>,
     /// When the group entered this state.
     pub(crate) since: Timestamp,
+    /// The coordinator stores the members in the order of their ids.
     pub(crate) members: Vec<GroupMember>,
 }
 
@@ -84,29 +88,21 @@ impl Record {
     }
 
     pub(crate) fn key(&self) -> Bytes {
+        let mut key = BytesMut::with_capacity(RECORD_CAPACITY);
         match self {
-            Self::Offset { group, topic, partition, .. } => {
-                let mut w = Writer::new(0, false);
-                w.put(&OFFSET_KEYS[1]);
-                w.put(group);
-                w.put(topic);
-                w.put(partition);
-                w.into_bytes()
-            }
-            Self::Group { group, .. } => {
-                let mut w = Writer::new(0, false);
-                w.put(&GROUP_KEY);
-                w.put(group);
-                w.into_bytes()
-            }
+            Self::Offset { group, topic, partition, .. } => put_offset_key(&mut key, group, topic, *partition),
+            Self::Group { group, .. } => put_group_key(&mut key, group),
         }
+        key.freeze()
     }
 
     pub(crate) fn value(&self) -> Option<Bytes> {
+        let mut bytes = BytesMut::with_capacity(RECORD_CAPACITY);
         match self {
-            Self::Offset { value, .. } => value.as_ref().map(CommittedOffset::write),
-            Self::Group { value, .. } => value.as_ref().map(GroupMetadata::write),
+            Self::Offset { value, .. } => value.as_ref()?.put(&mut bytes),
+            Self::Group { value, .. } => value.as_ref()?.put(&mut bytes),
         }
+        Some(bytes.freeze())
     }
 
     /// Decodes a record from its key and value.
@@ -135,34 +131,70 @@ impl Record {
     }
 }
 
+// A checkpoint encodes every record of a table in one step. These functions therefore append to the caller's buffer,
+// which a `wire::Writer` cannot do.
+
+pub(super) fn put_offset_key(out: &mut BytesMut, group: &str, topic: &str, partition: i32) {
+    out.put_i16(OFFSET_KEYS[1]);
+    put_string(out, Some(group));
+    put_string(out, Some(topic));
+    out.put_i32(partition);
+}
+
+pub(super) fn put_group_key(out: &mut BytesMut, group: &str) {
+    out.put_i16(GROUP_KEY);
+    put_string(out, Some(group));
+}
+
+/// Appends a nullable string with a 16-bit length. A longer string is truncated.
+fn put_string(out: &mut BytesMut, string: Option<&str>) {
+    let Some(string) = string else { return out.put_i16(-1) };
+    let fitting = (0..=string.len().min(i16::MAX as usize)).rfind(|end| string.is_char_boundary(*end)).unwrap_or(0);
+    out.put_i16(fitting as i16);
+    out.put_slice(&string.as_bytes()[..fitting]);
+}
+
+fn put_count(out: &mut BytesMut, count: usize) {
+    out.put_i32(i32::try_from(count).expect("a record is smaller than 2 GiB"));
+}
+
+/// Appends an unsigned varint, which Kafka encodes as protobuf does.
+fn put_varint(out: &mut BytesMut, value: usize) {
+    encode_length_delimiter(value, out).expect("the buffer grows");
+}
+
 impl CommittedOffset {
-    fn write(&self) -> Bytes {
+    pub(super) fn put(&self, out: &mut BytesMut) {
         let version = match (self.expires_at, self.topic) {
             (Some(_), TopicId::ZERO) => OFFSET_WITH_EXPIRY,
             (None, TopicId::ZERO) => OFFSET_WITH_TOPIC_ID - 1,
             (_, _) => OFFSET_WITH_TOPIC_ID,
         };
-        let mut w = Writer::new(version, false);
-        w.put(&version);
-        w.set_flexible(version >= OFFSET_WITH_TOPIC_ID);
-        w.put(&self.offset);
+        out.put_i16(version);
+        out.put_i64(self.offset);
         if version >= 3 {
-            w.put(&self.leader_epoch);
+            out.put_i32(self.leader_epoch);
         }
-        w.put(&self.metadata);
-        w.put(&self.committed_at.0);
-        if let Some(at) = self.expires_at.filter(|_| version == OFFSET_WITH_EXPIRY) {
-            w.put(&at.0);
+        if version == OFFSET_WITH_TOPIC_ID {
+            put_varint(out, self.metadata.len() + 1);
+            out.put_slice(self.metadata.as_bytes());
+        } else {
+            put_string(out, Some(&self.metadata));
         }
-        w.tags(|tags| {
-            if self.topic != TopicId::ZERO {
-                tags.put(0, &self.topic);
+        out.put_i64(self.committed_at.0);
+        if version == OFFSET_WITH_TOPIC_ID {
+            // The tagged fields: their count, and then the tag, size and value of each.
+            put_varint(out, 1 + usize::from(self.expires_at.is_some()));
+            out.put_slice(&[0, size_of::<TopicId>() as u8]);
+            out.put_slice(&self.topic.0);
+            if self.expires_at.is_some() {
+                put_varint(out, EXPIRY_TAG as usize);
+                put_varint(out, size_of::<i64>());
             }
-            if let Some(at) = self.expires_at {
-                tags.put(EXPIRY_TAG, &at.0);
-            }
-        });
-        w.into_bytes()
+        }
+        if let Some(at) = self.expires_at {
+            out.put_i64(at.0);
+        }
     }
 
     fn read(value: Bytes) -> Result<Self, Flaw> {
@@ -198,26 +230,26 @@ impl CommittedOffset {
 }
 
 impl GroupMetadata {
-    fn write(&self) -> Bytes {
-        let mut w = Writer::new(GROUP_VALUE, false);
-        w.put(&GROUP_VALUE);
-        w.put(&self.protocol_type);
-        w.put(&self.generation);
-        w.put(&self.protocol);
-        w.put(&self.leader);
-        w.put(&self.since.0);
-        w.put(&i32::try_from(self.members.len()).expect("the member count fits in an i32"));
+    pub(super) fn put(&self, out: &mut BytesMut) {
+        out.put_i16(GROUP_VALUE);
+        put_string(out, Some(&self.protocol_type));
+        out.put_i32(self.generation);
+        put_string(out, self.protocol.as_deref());
+        put_string(out, self.leader.as_deref());
+        out.put_i64(self.since.0);
+        put_count(out, self.members.len());
         for member in &self.members {
-            w.put(&member.id);
-            w.put(&member.instance);
-            w.put(&member.client_id);
-            w.put(&member.client_host);
-            w.put(&member.rebalance_timeout_ms);
-            w.put(&member.session_timeout_ms);
-            w.put(&member.subscription);
-            w.put(&member.assignment);
+            put_string(out, Some(&member.id));
+            put_string(out, member.instance.as_deref());
+            put_string(out, Some(&member.client_id));
+            put_string(out, Some(&member.client_host));
+            out.put_i32(member.rebalance_timeout_ms);
+            out.put_i32(member.session_timeout_ms);
+            for bytes in [&member.subscription, &member.assignment] {
+                put_count(out, bytes.len());
+                out.put_slice(bytes);
+            }
         }
-        w.into_bytes()
     }
 
     fn read(value: Bytes) -> Result<Self, Flaw> {
@@ -238,8 +270,9 @@ impl GroupMetadata {
                 client_host: r.get()?,
                 rebalance_timeout_ms: r.get_if(version >= 1, -1)?,
                 session_timeout_ms: r.get()?,
-                subscription: r.get()?,
-                assignment: r.get()?,
+                // Copy the bytes: a slice would keep the whole Raft entry or checkpoint alive.
+                subscription: Bytes::copy_from_slice(&r.get::<Bytes>()?),
+                assignment: Bytes::copy_from_slice(&r.get::<Bytes>()?),
             });
         }
         r.finish()?;

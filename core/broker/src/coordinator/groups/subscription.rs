@@ -9,17 +9,21 @@ use super::records::GroupMetadata;
 use crate::kafka::wire::Reader;
 
 /// The protocol type whose member metadata is a subscription.
-const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 /// The topics that the members of a group subscribe to.
 #[derive(Default, Debug)]
 pub(crate) struct Subscribed {
     topics: BTreeSet<String>,
-    /// A subscription could not be parsed, so every topic counts as subscribed.
+    /// A subscription is unknown, so every topic counts as subscribed.
     any: bool,
 }
 
 impl Subscribed {
+    pub(crate) fn everything() -> Self {
+        Self { topics: BTreeSet::new(), any: true }
+    }
+
     pub(crate) fn covers(&self, topic: &str) -> bool {
         self.any || self.topics.contains(topic)
     }

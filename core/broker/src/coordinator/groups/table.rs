@@ -7,11 +7,12 @@
 //! - The table never reads a clock. All timestamps come from records.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 
-use super::records::{CommittedOffset, GroupMetadata, Record};
+use super::records::{CommittedOffset, GroupMember, GroupMetadata, Record, put_group_key, put_offset_key};
 use super::write::{GroupWrite, Guard, Identity, WriteId};
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::Index;
@@ -21,6 +22,8 @@ use crate::mutants::{Mutant, Mutants};
 
 /// The format version of [`Groups::encode`].
 pub(crate) const VERSION: u32 = 1;
+/// Most offset records fit in this many bytes.
+const SCRATCH_BYTES: usize = 512;
 
 /// A group's latest generation, and the write that stored it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,11 +44,25 @@ pub(crate) struct OffsetEntry {
 /// A group's committed offsets, by topic and partition.
 type Offsets = BTreeMap<(String, i32), OffsetEntry>;
 
+/// The stored state of one group. It has a generation or at least one offset.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+struct StoredGroup {
+    generation: Option<Box<Generation>>,
+    offsets: Offsets,
+}
+
+impl StoredGroup {
+    /// The group's share of [`Groups::size`].
+    fn size(&self) -> usize {
+        self.offsets.len() + self.generation.as_ref().map_or(0, |generation| 1 + generation.metadata.members.len())
+    }
+}
+
 /// The consumer groups of one partition of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Groups {
-    generations: BTreeMap<String, Generation>,
-    offsets: BTreeMap<String, Offsets>,
+    groups: BTreeMap<String, StoredGroup>,
+    size: usize,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -72,38 +89,47 @@ struct WireRecord {
 impl Groups {
     /// The latest generation of a group, if it has one.
     pub(crate) fn generation(&self, group: &str) -> Option<&Generation> {
-        self.generations.get(group)
+        self.groups.get(group)?.generation.as_deref()
     }
 
-    /// The latest generation of every group, sorted by group name.
-    pub(crate) fn generations(&self) -> impl Iterator<Item = (&String, &Generation)> {
-        self.generations.iter()
+    /// The number of groups.
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
     }
 
-    /// The names of all groups, including those that have only committed offsets.
+    /// The number of generations, members and offsets, which determines how long [`Groups::encode`] takes.
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// The names of all groups in order, including those that have only committed offsets.
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
-        let simple = self.offsets.keys().filter(|group| !self.generations.contains_key(*group));
-        self.generations.keys().chain(simple)
+        self.groups.keys()
+    }
+
+    /// The names that follow `after` in order, or all names if it is `None`.
+    pub(crate) fn names_after<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = &'a String> + use<'a> {
+        self.groups.range::<str, _>(keys_after(after)).map(|(name, _)| name)
     }
 
     /// Whether the group has a generation or any committed offset.
     pub(crate) fn contains(&self, group: &str) -> bool {
-        self.generations.contains_key(group) || self.offsets.contains_key(group)
+        self.groups.contains_key(group)
     }
 
     /// The group's committed offset for a partition.
     pub(crate) fn offset_entry(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetEntry> {
-        self.offsets.get(group)?.get(&(topic.to_owned(), partition))
+        self.groups.get(group)?.offsets.get(&(topic.to_owned(), partition))
     }
 
     /// The number of partitions for which the group has a committed offset.
     pub(crate) fn count(&self, group: &str) -> usize {
-        self.offsets.get(group).map_or(0, BTreeMap::len)
+        self.groups.get(group).map_or(0, |group| group.offsets.len())
     }
 
     /// All committed offsets of a group, sorted by topic and partition.
     pub(crate) fn offsets(&self, group: &str) -> impl Iterator<Item = (&str, i32, &OffsetEntry)> {
-        let offsets = self.offsets.get(group).into_iter().flatten();
+        let offsets = self.groups.get(group).into_iter().flat_map(|group| &group.offsets);
         offsets.map(|((topic, partition), entry)| (topic.as_str(), *partition, entry))
     }
 
@@ -131,7 +157,7 @@ impl Groups {
     }
 
     fn check_guard(&self, write: &GroupWrite, records: &[Record], mutants: Mutants) -> Result<(), ErrorCode> {
-        let generation = self.generations.get(&write.group);
+        let generation = self.generation(&write.group);
         let last_write = generation.map(|generation| generation.write_id);
         let holds = match &write.guard {
             Guard::Commit { .. } if mutants.planted(Mutant::JudgedWhenProposed) => true,
@@ -159,45 +185,57 @@ impl Groups {
     }
 
     fn apply_record(&mut self, record: Record, write_id: WriteId, awaits_sync: bool) {
-        match record {
-            Record::Group { group, value: Some(metadata) } => {
-                self.generations.insert(group, Generation { metadata, write_id, awaits_sync });
+        if !self.groups.contains_key(record.group()) {
+            self.groups.insert(record.group().to_owned(), StoredGroup::default());
+        }
+        let stored = self.groups.get_mut(record.group()).expect("the group was just inserted");
+        self.size -= stored.size();
+        let name = match record {
+            Record::Group { group, value } => {
+                stored.generation = value.map(|metadata| Box::new(Generation { metadata, write_id, awaits_sync }));
+                group
             }
-            Record::Group { group, value: None } => drop(self.generations.remove(&group)),
-            Record::Offset { group, topic, partition, value: Some(offset) } => {
-                self.offsets.entry(group).or_default().insert((topic, partition), OffsetEntry { offset, write_id });
+            Record::Offset { group, topic, partition, value } => {
+                match value {
+                    Some(offset) => stored.offsets.insert((topic, partition), OffsetEntry { offset, write_id }),
+                    None => stored.offsets.remove(&(topic, partition)),
+                };
+                group
             }
-            Record::Offset { group, topic, partition, value: None } => {
-                if let Some(offsets) = self.offsets.get_mut(&group) {
-                    offsets.remove(&(topic, partition));
-                    if offsets.is_empty() {
-                        self.offsets.remove(&group);
-                    }
-                }
-            }
+        };
+        self.size += stored.size();
+        if stored.size() == 0 {
+            self.groups.remove(&name);
         }
     }
 
     /// Encodes the whole table for a checkpoint.
     pub(crate) fn encode(&self) -> Bytes {
-        let wire = |record: Record, write_id: WriteId, awaits_sync| WireRecord {
-            key: record.key(),
-            value: record.value().unwrap_or_default(),
-            index: write_id.index.0,
-            ordinal: write_id.ordinal,
-            awaits_sync,
+        let (mut encoded, mut scratch, mut wire) = (Vec::new(), BytesMut::new(), WireGroups::default());
+        // Concatenated protobuf messages merge their repeated fields, so the records can be encoded one at a time.
+        let mut append = |key, value, WriteId { index, ordinal }, awaits_sync| {
+            wire.records.push(WireRecord { key, value, index: index.0, ordinal, awaits_sync });
+            wire.encode(&mut encoded).expect("the buffer grows");
+            wire.records.clear();
         };
-        let generations = self.generations.iter().map(|(group, Generation { metadata, write_id, awaits_sync })| {
-            wire(Record::Group { group: group.clone(), value: Some(metadata.clone()) }, *write_id, *awaits_sync)
-        });
-        let offsets = self.offsets.iter().flat_map(|(group, offsets)| {
-            offsets.iter().map(move |((topic, partition), OffsetEntry { offset, write_id })| {
-                let value = Some(offset.clone());
-                let (group, topic) = (group.clone(), topic.clone());
-                wire(Record::Offset { group, topic, partition: *partition, value }, *write_id, false)
-            })
-        });
-        WireGroups { records: generations.chain(offsets).collect() }.encode_to_vec().into()
+        for (name, stored) in &self.groups {
+            if let Some(Generation { metadata, write_id, awaits_sync }) = stored.generation.as_deref() {
+                put_group_key(&mut scratch, name);
+                let key = scratch.split().freeze();
+                metadata.put(&mut scratch);
+                append(key, scratch.split().freeze(), *write_id, *awaits_sync);
+            }
+        }
+        for (name, stored) in &self.groups {
+            for ((topic, partition), OffsetEntry { offset, write_id }) in &stored.offsets {
+                scratch.reserve(SCRATCH_BYTES);
+                put_offset_key(&mut scratch, name, topic, *partition);
+                let key = scratch.split().freeze();
+                offset.put(&mut scratch);
+                append(key, scratch.split().freeze(), *write_id, false);
+            }
+        }
+        encoded.into()
     }
 
     /// The inverse of [`Groups::encode`].
@@ -218,6 +256,11 @@ impl Groups {
     }
 }
 
+/// The range of the names that follow `after`, or of all names if it is `None`.
+pub(crate) fn keys_after(after: Option<&str>) -> (Bound<&str>, Bound<&str>) {
+    (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
+}
+
 /// Checks that the sender may commit offsets. `claimed` is the generation in the request, negative for a standalone
 /// consumer.
 pub(crate) fn validate_commit(
@@ -236,8 +279,7 @@ pub(crate) fn validate_commit(
         // A standalone consumer must not overwrite the offsets of an active group.
         return Err(ErrorCode::UnknownMemberId);
     }
-    let names = metadata.members.iter().map(|member| (member.id.as_str(), member.instance.as_deref()));
-    validate_identity(names, identity)?;
+    validate_member(&metadata.members, identity)?;
     if metadata.generation != claimed {
         return Err(ErrorCode::IllegalGeneration);
     }
@@ -245,26 +287,20 @@ pub(crate) fn validate_commit(
     if *awaits_sync { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
 }
 
-/// Checks that `identity` is among `members`, given as pairs of member id and instance id. A static member that was
-/// replaced is fenced.
-pub(crate) fn validate_identity<'a>(
-    mut members: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
-    identity: &Identity,
-) -> Result<(), ErrorCode> {
-    if let Some(instance) = identity.instance.as_deref() {
-        let current = members.clone().find(|member| member.1 == Some(instance)).ok_or(ErrorCode::UnknownMemberId)?;
-        if current.0 != identity.member {
-            return Err(ErrorCode::FencedInstanceId);
-        }
-    }
-    if members.any(|member| member.0 == identity.member) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+/// Checks that `identity` is among `members`. A valid identity needs only a binary search.
+fn validate_member(members: &[GroupMember], identity: &Identity) -> Result<(), ErrorCode> {
+    let sorted = members.binary_search_by(|member| member.id.cmp(&identity.member)).ok().map(|at| &members[at]);
+    let named = sorted.or_else(|| members.iter().find(|member| member.id == identity.member));
+    identity.validate(named.is_some(), |instance| {
+        let holder = named.into_iter().chain(members).find(|member| member.instance.as_deref() == Some(instance));
+        holder.map(|member| &member.id)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::records::GroupMember;
     use super::*;
     use crate::id::TopicId;
     use crate::time::Timestamp;
@@ -453,11 +489,11 @@ mod tests {
                 read.apply_record(record, WriteId { index: Index(0), ordinal: 0 }, false);
             }
             let plain = |groups: &Groups| {
-                let generations: Vec<_> = groups.generations.iter().map(|(name, it)| (name.clone(), it.metadata.clone())).collect();
-                let offsets = groups.offsets.iter().flat_map(|(name, all)| {
-                    all.iter().map(move |(key, it)| (name.clone(), key.clone(), it.offset.clone()))
-                });
-                (generations, offsets.collect::<Vec<_>>())
+                let plain = |name: &String| {
+                    let offsets = groups.offsets(name).map(|(topic, at, it)| (topic.to_owned(), at, it.offset.clone()));
+                    (name.clone(), groups.generation(name).map(|it| it.metadata.clone()), offsets.collect::<Vec<_>>())
+                };
+                (groups.size(), groups.names().map(plain).collect::<Vec<_>>())
             };
             prop_assert_eq!(plain(&read), plain(&groups));
         }

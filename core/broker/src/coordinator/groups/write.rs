@@ -11,6 +11,7 @@ use prost::Message as _;
 use super::records::Record;
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::Index;
+use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Builder, Check, views};
 use crate::time::Timestamp;
 
@@ -29,6 +30,22 @@ pub(crate) struct Identity {
     /// Empty if the consumer has no id yet, or is not a member.
     pub(crate) member: String,
     pub(crate) instance: Option<String>,
+}
+
+impl Identity {
+    /// Checks that this identity names a member of a group. `is_member` is whether the group has the member id, and
+    /// `id_of_instance` returns the current member id of a static member. A static member that was replaced is fenced.
+    pub(super) fn validate<'a>(
+        &self,
+        is_member: bool,
+        id_of_instance: impl FnOnce(&str) -> Option<&'a String>,
+    ) -> Result<(), ErrorCode> {
+        match self.instance.as_deref().map(id_of_instance) {
+            Some(Some(current)) if *current != self.member => Err(ErrorCode::FencedInstanceId),
+            Some(Some(_)) | None if is_member => Ok(()),
+            Some(_) | None => Err(ErrorCode::UnknownMemberId),
+        }
+    }
 }
 
 /// The precondition that must hold when a write is applied.

@@ -52,6 +52,22 @@ impl<T, W> ProposalBatcher<T, W> {
         std::mem::take(&mut self.needs_retry).then(|| self.in_flight.iter().map(|(write, _)| write).collect())
     }
 
+    /// Withdraws the selected writes, except those that may be in the log. Returns their waiters.
+    pub(in crate::requests) fn withdraw(&mut self, select: impl Fn(&W) -> bool) -> Vec<W> {
+        let mut withdrawn = Vec::new();
+        if self.needs_retry {
+            withdrawn.extend(self.in_flight.extract_if(.., |(_, waiter)| select(waiter)));
+            self.needs_retry = !self.in_flight.is_empty();
+        }
+        withdrawn.extend(self.queued.extract_if(.., |(_, waiter)| select(waiter)));
+        withdrawn.into_iter().map(|(_, waiter)| waiter).collect()
+    }
+
+    /// The waiters of all unfinished writes.
+    pub(in crate::requests) fn waiters(&self) -> impl Iterator<Item = &W> {
+        self.in_flight.iter().chain(&self.queued).map(|(_, waiter)| waiter)
+    }
+
     /// Whether a proposal is awaiting its outcome. Used by invariant checks.
     pub(in crate::requests) fn is_in_flight(&self) -> bool {
         !self.in_flight.is_empty() && !self.needs_retry
@@ -87,5 +103,17 @@ mod tests {
         assert_eq!(batcher.on_applied(), [('a', 1)]);
         assert_eq!(batcher.take_batch(|write| *write != 'd'), Some(vec![&'b', &'c']));
         assert_eq!(batcher.into_waiters().collect::<Vec<_>>(), [2, 3, 4]);
+    }
+
+    #[test]
+    fn write_that_may_be_in_the_log_is_not_withdrawn() {
+        let mut batcher = ProposalBatcher::new(Term(1));
+        batcher.enqueue('a', 1);
+        batcher.take_batch(|_| true);
+        batcher.enqueue('b', 2);
+        assert_eq!(batcher.withdraw(|_| true), [2]);
+        batcher.mark_for_retry();
+        assert_eq!(batcher.withdraw(|_| true), [1]);
+        assert_eq!(batcher.take_retry(), None);
     }
 }

@@ -9,7 +9,6 @@ use crate::kafka::messages::{
     HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember, LeaveGroupResponse,
     MemberResponse, SyncGroupResponse,
 };
-use crate::limits::GROUP_PROTOCOLS_MAX;
 use crate::time::Duration;
 
 /// The first JoinGroup version in which a consumer must obtain a member id before it joins (KIP-394).
@@ -49,8 +48,6 @@ pub(super) fn join(
         Some(ErrorCode::InvalidGroupId)
     } else if !(settings.session_min..=settings.session_max).contains(&session_timeout) {
         Some(ErrorCode::InvalidSessionTimeout)
-    } else if !(1..=GROUP_PROTOCOLS_MAX).contains(&request.protocols.len()) || request.protocol_type.is_empty() {
-        Some(ErrorCode::InconsistentGroupProtocol)
     } else {
         None
     };
@@ -107,6 +104,8 @@ pub(super) fn respond(cx: &mut Cx<'_>, caller: &Caller, api: MembershipApi, repl
             cx.respond(caller, response);
         }
         MembershipApi::Heartbeat => {
+            // As in Kafka, a member keeps going while its coordinator loads. The Java client fails on that error here.
+            let error_code = if error == ErrorCode::CoordinatorLoadInProgress { 0 } else { error_code };
             cx.respond(caller, HeartbeatResponse { error_code, ..HeartbeatResponse::default() })
         }
         MembershipApi::Leave => {
@@ -153,6 +152,9 @@ fn joined(version: i16, member_id: String, reply: Reply) -> JoinGroupResponse {
                 members: members.collect(),
                 ..response
             }
+        }
+        Reply::Rejected(error @ ErrorCode::GroupMaxSizeReached) => {
+            JoinGroupResponse { error_code: error.code(), member_id: String::new(), ..response }
         }
         Reply::Rejected(error) => JoinGroupResponse { error_code: error.code(), ..response },
         Reply::Assigned { .. } | Reply::HeartbeatOk | Reply::Left(_) => response,

@@ -5,6 +5,7 @@ use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, TopicInfo};
 use crate::coordinator::groups::classic;
+use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::records::{CommittedOffset, Record};
 use crate::coordinator::groups::table;
 use crate::coordinator::groups::write::{GroupWrite, Guard, Identity};
@@ -14,7 +15,7 @@ use crate::kafka::messages::{
     OffsetCommitResponseTopic,
 };
 use crate::kafka::{ErrorCode, RequestBody};
-use crate::limits::{CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUP_POSITIONS_MAX};
+use crate::limits::{GROUP_POSITIONS_MAX, OFFSET_COMMIT_BYTES_MAX};
 use crate::mutants::Mutant;
 use crate::time::{Instant, Timestamp};
 
@@ -45,24 +46,35 @@ struct CommitBudget<'a> {
     full: Option<&'a table::Groups>,
     /// The bytes left for records. Each record repeats the group and topic names.
     remaining: usize,
+    /// The last limit that an offset exceeded.
+    exceeded: Option<Limit>,
 }
 
 impl CommitBudget<'_> {
     fn take(&mut self, topic: &TopicInfo, partition: i32, metadata: &str) -> Result<(), ErrorCode> {
-        if metadata.len() > self.metadata {
-            return Err(ErrorCode::OffsetMetadataTooLarge);
-        }
-        if !(0..topic.partition_count()).contains(&partition) {
-            return Err(ErrorCode::UnknownTopicOrPartition);
-        }
         let bytes = RECORD_BYTES + self.group.len() + topic.name.len() + metadata.len();
         let has_offset = |table: &table::Groups| table.offset_entry(self.group, &topic.name, partition).is_some();
-        if bytes > self.remaining || !self.full.is_none_or(has_offset) {
-            return Err(ErrorCode::InvalidCommitOffsetSize);
-        }
-        self.remaining -= bytes;
-        Ok(())
+        let (limit, error) = if metadata.len() > self.metadata {
+            (Limit::OffsetMetadataBytes, ErrorCode::OffsetMetadataTooLarge)
+        } else if bytes > self.remaining {
+            (Limit::CommitBytes, ErrorCode::InvalidCommitOffsetSize)
+        } else if !self.full.is_none_or(has_offset) {
+            (Limit::Offsets, ErrorCode::InvalidCommitOffsetSize)
+        } else {
+            self.remaining -= bytes;
+            return Ok(());
+        };
+        self.exceeded = Some(limit);
+        Err(error)
     }
+}
+
+/// Reports an error of the whole group for every partition that exists. As in Kafka, an unknown partition takes
+/// precedence over the group's error, which takes precedence over an offset's size.
+fn fail_known_partitions(response: &mut OffsetCommitResponse, error: ErrorCode) {
+    let unknown = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
+    let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    partitions.filter(|item| !unknown.contains(&item.error_code)).for_each(|item| item.error_code = error.code());
 }
 
 /// Resolves a topic by id if the request has one, and by name otherwise.
@@ -89,6 +101,7 @@ impl GroupCoordinator {
             request;
         let identity = Identity { member: member_id, instance: request.group_instance_id };
         let partition = served(cx.view, TopicKind::Offsets, &group).and_then(|partition| {
+            self.validate_name(cx, &group)?;
             self.precheck_commit(cx, &caller, partition, &group, &identity, generation).map(|()| partition)
         });
         let now = cx.now.wall.max(partition.map_or(Timestamp(0), |partition| cx.view.group_time(partition)));
@@ -101,15 +114,21 @@ impl GroupCoordinator {
             group: &group,
             metadata: cx.config.settings.groups.metadata_bytes_max as usize,
             full: table.filter(|table| table.count(&group) + requested > GROUP_POSITIONS_MAX),
-            remaining: CONSUMER_GROUP_BYTES_MAX,
+            remaining: OFFSET_COMMIT_BYTES_MAX,
+            exceeded: None,
         };
         let (mut records, mut topics) = (Vec::new(), Vec::new());
         for topic in request.topics {
-            let known = partition.and_then(|_| topic_of(cx.view.image(), &topic));
+            let known = topic_of(cx.view.image(), &topic);
             let mut partitions = Vec::new();
             for item in topic.partitions {
                 let (partition_index, metadata) = (item.partition_index, item.committed_metadata.unwrap_or_default());
-                let admitted = known.and_then(|topic| budget.take(topic, partition_index, &metadata).map(|()| topic));
+                let admitted = known.and_then(|topic| {
+                    if !(0..topic.partition_count()).contains(&partition_index) {
+                        return Err(ErrorCode::UnknownTopicOrPartition);
+                    }
+                    partition.and_then(|_| budget.take(topic, partition_index, &metadata)).map(|()| topic)
+                });
                 let error_code = admitted.err().unwrap_or(ErrorCode::None).code();
                 partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
                 if let Ok(topic) = admitted {
@@ -131,8 +150,15 @@ impl GroupCoordinator {
             }
             topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
         }
-        let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
+        if let Some(limit) = budget.exceeded {
+            self.warn(cx, &group, limit);
+        }
+        let mut response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
+            // There is no write whose guard would validate the sender.
+            if let Some(Err(error)) = table.map(|it| table::validate_commit(it.generation(&group), &identity, generation)) {
+                fail_known_partitions(&mut response, error);
+            }
             return cx.respond(&caller, response);
         };
         let partition = partition.expect("a shard was found for the partition");
@@ -144,6 +170,7 @@ impl GroupCoordinator {
         } else {
             shard.batcher.enqueue(write, WriteWaiter::Commit(key));
             let until = cx.now.mono + cx.config.settings.request_timeout;
+            self.commits_by_conn.insert((caller.conn, key));
             self.commits.insert(key, Commit { caller, group, member, response, until });
         }
         self.propose_queued(cx, partition);
@@ -155,13 +182,13 @@ impl GroupCoordinator {
             return false;
         }
         let fetches_offsets = matches!(body, RequestBody::OffsetFetch(_));
-        fetches_offsets && self.commits.values().any(|commit| commit.caller.conn == conn)
+        fetches_offsets && self.commits_by_conn.range((conn, Key(0))..=(conn, Key(u64::MAX))).next().is_some()
     }
 
     /// Rejects a commit early if the coordinator already knows that the group or member does not exist. The write's
     /// guard checks the rest.
     fn precheck_commit(
-        &mut self,
+        &self,
         cx: &Cx<'_>,
         caller: &Caller,
         partition: RaftGroupId,
@@ -169,27 +196,30 @@ impl GroupCoordinator {
         identity: &Identity,
         generation: i32,
     ) -> Result<(), ErrorCode> {
-        if group.len() > GROUP_NAME_BYTES_MAX {
-            return Err(ErrorCode::InvalidGroupId);
-        }
         let shard = self.shards.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
-        let known = shard.groups.contains_key(group) || cx.view.groups(partition).is_some_and(|it| it.contains(group));
-        if generation >= 0 && !known && caller.header.api_version >= GROUP_NOT_FOUND_FROM {
-            return Err(ErrorCode::GroupIdNotFound);
+        let table = cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?;
+        match shard.groups.get(group) {
+            Some(loaded) if !loaded.is_empty() => {
+                loaded.validate_member(identity)?;
+                if generation < 0 { Err(ErrorCode::IllegalGeneration) } else { Ok(()) }
+            }
+            _ if generation < 0 || shard.has_members(table, group) => Ok(()),
+            Some(_) => Err(ErrorCode::UnknownMemberId),
+            None if table.contains(group) => Err(ErrorCode::UnknownMemberId),
+            None if caller.header.api_version >= GROUP_NOT_FOUND_FROM => Err(ErrorCode::GroupIdNotFound),
+            None => Err(ErrorCode::IllegalGeneration),
         }
-        if let Some(group) = shard.groups.get(group).filter(|_| generation >= 0 || *identity != Identity::default()) {
-            group.validate_commit(identity)?;
-        }
-        Ok(())
     }
 
-    /// Fails the commits that have been pending too long, for example on a full disk (Kafka's
-    /// `offsets.commit.timeout.ms`). They may still be applied.
-    pub(super) fn expire_commits(&mut self, cx: &mut Cx<'_>) {
+    /// Fails the commits that have been pending too long (Kafka's `offsets.commit.timeout.ms`), and returns whether
+    /// there were any. Those that were already proposed may still be applied.
+    pub(super) fn expire_commits(&mut self, cx: &mut Cx<'_>) -> bool {
         let expired = self.commits.iter().filter(|(_, commit)| commit.until <= cx.now.mono).map(|(key, _)| *key);
-        for key in expired.collect::<Vec<_>>() {
-            self.finish_commit(cx, RaftGroupId::CONTROLLER, key, Err(ErrorCode::CoordinatorNotAvailable));
+        let expired: Vec<Key> = expired.collect();
+        for key in &expired {
+            self.finish_commit(cx, RaftGroupId::CONTROLLER, *key, Err(ErrorCode::CoordinatorNotAvailable));
         }
+        !expired.is_empty()
     }
 
     /// Sends the response to a commit, and serves the requests that were held behind it.
@@ -201,17 +231,17 @@ impl GroupCoordinator {
         result: Result<(), ErrorCode>,
     ) {
         let Some(Commit { caller, group, member, mut response, until: _ }) = self.commits.remove(&key) else { return };
-        let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        let proposed = partitions.filter(|item| item.error_code == 0);
+        self.commits_by_conn.remove(&(caller.conn, key));
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         match result {
-            Ok(()) => self.counters.commits += proposed.count() as u64,
-            Err(error) => proposed.for_each(|item| item.error_code = error.code()),
+            Ok(()) => self.counters.commits += partitions.filter(|item| item.error_code == 0).count() as u64,
+            Err(error) => fail_known_partitions(&mut response, error),
         }
         cx.respond(&caller, response);
         if result.is_ok() && !member.is_empty() {
             self.deliver(cx, partition, &group, classic::Event::Committed { member });
         }
-        if !self.held.is_empty() {
+        if self.holds_request_of(caller.conn) {
             self.serve_held(cx, Some(caller.conn));
         }
     }

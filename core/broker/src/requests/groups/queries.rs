@@ -1,28 +1,28 @@
 //! OffsetFetch, DescribeGroups and ListGroups.
 //!
 //! These requests read the group table after a read barrier has confirmed leadership. A response therefore reflects
-//! every commit that completed before the request was sent.
+//! every commit that completed before the request was sent. A large response is built in slices: each group in it is
+//! read in one step, but different groups may be read in different steps.
 
-use super::{Caller, Cx, GroupCoordinator, Key, Outcome, Wait, Waiter, group_config, partition_of, partitions};
+use std::collections::BTreeSet;
+
+use super::slices::Budget;
+use super::{Caller, Cx, GroupCoordinator, Key, Outcome, View, Wait, Waiter, group_config, offset_fetch, partition_of};
 use crate::controller::command::TopicKind;
-use crate::controller::image::Image;
 use crate::coordinator::groups::classic::Group;
-use crate::coordinator::groups::records::CommittedOffset;
-use crate::coordinator::groups::table;
-use crate::id::{RaftGroupId, TopicId};
+use crate::coordinator::groups::table::{self, keys_after};
+use crate::id::RaftGroupId;
 use crate::kafka::messages::{
-    DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember, ListGroupsRequest,
-    ListGroupsResponse, ListedGroup, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponseGroup,
-    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+    DescribeGroupsResponse, DescribedGroup, DescribedGroupMember, ListGroupsRequest, ListGroupsResponse, ListedGroup,
+    OffsetFetchResponse, OffsetFetchResponseGroup,
 };
-use crate::kafka::{ErrorCode, RequestBody};
+use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::mutants::Mutant;
+use crate::requests::coordinator::{partitions, partitions_of, readiness};
 use crate::requests::{Action, Kind};
 
 /// The first OffsetFetch version that takes several groups.
 const BATCH_FETCH_FROM: i16 = 8;
-/// The first OffsetFetch version with a top-level error code.
-const TOP_LEVEL_ERROR_FROM: i16 = 2;
 /// The first DescribeGroups version that may return GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 6;
 /// The authorized operations on a group: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS. All are allowed,
@@ -31,106 +31,164 @@ const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 const OPERATIONS_OMITTED: i32 = i32::MIN;
 /// The type of the groups that use JoinGroup and SyncGroup.
 const CLASSIC: &str = "classic";
+/// The number of offsets that are fetched per unit of work.
+const OFFSETS_PER_UNIT: usize = 4;
+
+/// The partitions that a query reads, in order, each with whether this broker coordinates it. `None` while its read
+/// barrier is pending.
+#[derive(Debug)]
+struct Leadership(Vec<(RaftGroupId, Option<Result<(), ErrorCode>>)>);
+
+impl Leadership {
+    /// The partition and group table of a group, if this broker's leadership was confirmed. A partition whose barrier
+    /// is still pending counts as led by another broker.
+    fn table_of<'a>(&self, cx: &Cx<'a>, group: &str) -> Result<(RaftGroupId, &'a table::Groups), ErrorCode> {
+        let partition = partition_of(cx.view, TopicKind::Offsets, group).ok_or(ErrorCode::NotCoordinator)?;
+        let at = self.0.binary_search_by_key(&partition, |(of, _)| *of).ok();
+        at.and_then(|at| self.0[at].1).unwrap_or(Err(ErrorCode::NotCoordinator))?;
+        Ok((partition, cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?))
+    }
+}
+
+/// The part of a response that has been built. Only the fields of the query's API are used.
+#[derive(Debug, Default)]
+struct Partial {
+    described: Vec<DescribedGroup>,
+    fetched: Vec<OffsetFetchResponseGroup>,
+    listed: Vec<ListedGroup>,
+    /// The number of partitions that are completely listed, and the last group visited in the next one.
+    listed_to: (usize, Option<String>),
+}
 
 /// A pending read-only request.
 #[derive(Debug)]
 pub(super) struct Query {
-    caller: Caller,
+    pub(super) caller: Caller,
     body: RequestBody,
-    /// The partitions to read, each with whether this broker leads it. `None` while its read barrier is pending.
-    leadership: Vec<(RaftGroupId, Option<bool>)>,
+    leadership: Leadership,
+    partial: Partial,
 }
 
 impl Query {
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
-        let open = self.leadership.iter().enumerate().filter(|(_, (_, leadership))| leadership.is_none());
+        let open = self.leadership.0.iter().enumerate().filter(|(_, (_, leadership))| leadership.is_none());
         open.map(|(at, (partition, _))| Wait::Group(Waiter::new(Kind::GroupsQuery, key, at), *partition)).collect()
     }
+}
 
-    /// The group table of a partition, if this broker's leadership was confirmed.
-    fn groups<'a>(&self, cx: &Cx<'a>, partition: Option<RaftGroupId>) -> Result<&'a table::Groups, ErrorCode> {
-        let leadership =
-            self.leadership.iter().any(|(of, leadership)| Some(*of) == partition && *leadership == Some(true));
-        partition
-            .filter(|_| leadership)
-            .and_then(|partition| cx.view.groups(partition))
-            .ok_or(ErrorCode::NotCoordinator)
+/// The partitions of `__consumer_offsets` that a query or a DeleteGroups request needs.
+pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &RequestBody) -> BTreeSet<RaftGroupId> {
+    let kind = TopicKind::Offsets;
+    match body {
+        RequestBody::OffsetFetch(request) if caller.header.api_version < BATCH_FETCH_FROM => {
+            partitions_of(view, kind, [&request.group_id])
+        }
+        RequestBody::OffsetFetch(request) => partitions_of(view, kind, request.groups.iter().map(|it| &it.group_id)),
+        RequestBody::DescribeGroups(request) => partitions_of(view, kind, &request.groups),
+        RequestBody::DeleteGroups(request) => partitions_of(view, kind, &request.groups_names),
+        _ => partitions(view, kind).iter().map(|partition| partition.group).collect(),
     }
 }
 
 impl GroupCoordinator {
     /// Starts a read barrier on each partition that the request needs.
     pub(super) fn start_query(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
-        let of = |group: &String| partition_of(cx.view, TopicKind::Offsets, group);
-        let mut requested: Vec<RaftGroupId> = match &body {
-            RequestBody::OffsetFetch(request) if caller.header.api_version < BATCH_FETCH_FROM => {
-                of(&request.group_id).into_iter().collect()
-            }
-            RequestBody::OffsetFetch(request) => {
-                request.groups.iter().filter_map(|group| of(&group.group_id)).collect()
-            }
-            RequestBody::DescribeGroups(request) => request.groups.iter().filter_map(of).collect(),
-            _ => partitions(cx.view),
-        };
-        requested.sort_unstable();
-        requested.dedup();
         let early = cx.planted(Mutant::ServeBeforeLoaded);
         let stale = early || cx.planted(Mutant::StaleCoordinatorRead);
         let mut leadership = Vec::new();
-        for partition in requested {
-            let is_leader =
-                cx.view.partition(partition).is_ok_and(|it| it.serving_term.is_ok() || (early && it.leading));
-            if is_leader && !stale {
-                let waiter = Waiter::new(Kind::GroupsQuery, key, leadership.len());
-                cx.actions.push(Action::Barrier { group: partition, waiter });
-            }
-            leadership.push((partition, (!is_leader || stale).then_some(is_leader)));
+        for partition in requested_partitions(cx.view, &caller, &body) {
+            let known = match readiness(cx.view, partition) {
+                Err(ErrorCode::CoordinatorLoadInProgress) if early => Some(Ok(())),
+                Ok(()) if !stale => {
+                    let waiter = Waiter::new(Kind::GroupsQuery, key, leadership.len());
+                    cx.actions.push(Action::Barrier { group: partition, waiter });
+                    None
+                }
+                known => Some(known),
+            };
+            leadership.push((partition, known));
         }
         let (conn, deadline) = (caller.conn, cx.now.mono + cx.config.settings.request_timeout);
-        self.queries.insert_reader(key, Query { caller, body, leadership }, deadline, conn);
-        self.finish_query_if_ready(cx, key);
+        let query = Query { caller, body, leadership: Leadership(leadership), partial: Partial::default() };
+        self.queries.insert_reader(key, query, deadline, conn);
+        self.respond_if_confirmed(cx, key);
     }
 
     /// Records the result of one read barrier.
     pub(super) fn resume_query(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
         let query = self.queries.get_mut(waiter.key);
-        if let Some((_, leadership)) = query.and_then(|query| query.leadership.get_mut(waiter.index())) {
-            *leadership = Some(matches!(outcome, Outcome::Confirmed(true)));
-            self.finish_query_if_ready(cx, waiter.key);
+        if let Some((_, leadership)) = query.and_then(|query| query.leadership.0.get_mut(waiter.index())) {
+            let is_leader = matches!(outcome, Outcome::Confirmed(true));
+            *leadership = Some(if is_leader { Ok(()) } else { Err(ErrorCode::NotCoordinator) });
+            self.respond_if_confirmed(cx, waiter.key);
         }
     }
 
-    fn finish_query_if_ready(&mut self, cx: &mut Cx<'_>, key: Key) {
+    fn respond_if_confirmed(&mut self, cx: &mut Cx<'_>, key: Key) {
         let query = self.queries.get(key);
-        if query.is_some_and(|query| query.leadership.iter().all(|(_, leadership)| leadership.is_some())) {
-            self.finish_query(cx, key);
+        if query.is_some_and(|query| query.leadership.0.iter().all(|(_, leadership)| leadership.is_some())) {
+            self.start_response(cx, key);
         }
     }
 
-    /// Sends the response. A partition whose barrier is still pending is treated as led by another broker.
-    pub(super) fn finish_query(&mut self, cx: &mut Cx<'_>, key: Key) {
+    /// Stops waiting for read barriers, and starts to build the response.
+    pub(super) fn start_response(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(query) = self.queries.remove(key) else { return };
-        match &query.body {
+        let mut budget = Budget::REQUEST;
+        self.continue_response(cx, key, query, &mut budget);
+    }
+
+    /// Continues the unfinished responses. They share the slice, so that a small one does not wait for a large one.
+    pub(super) fn continue_responses(&mut self, cx: &mut Cx<'_>) {
+        let queries = std::mem::take(&mut self.responding);
+        let count = queries.len();
+        for (key, query) in queries {
+            self.continue_response(cx, key, query, &mut Budget::SLICE.share(count));
+        }
+    }
+
+    fn continue_response(&mut self, cx: &mut Cx<'_>, key: Key, mut query: Query, budget: &mut Budget) {
+        if let Some(response) = self.build_response(cx, &mut query, budget) {
+            return cx.respond(&query.caller, response);
+        }
+        self.responding.insert(key, query);
+        self.schedule_slice(cx);
+    }
+
+    /// Adds to the response until the budget is spent. Returns the response once it is complete.
+    fn build_response(&self, cx: &Cx<'_>, query: &mut Query, budget: &mut Budget) -> Option<ResponseBody> {
+        let Query { caller, body, leadership, partial } = query;
+        let version = caller.header.api_version;
+        let table_of = |group: &str| leadership.table_of(cx, group).map(|(_, table)| table);
+        Some(match body {
+            RequestBody::OffsetFetch(request) if version < BATCH_FETCH_FROM => {
+                offset_fetch::single(cx, table_of(&request.group_id), version, std::mem::take(request)).into()
+            }
             RequestBody::OffsetFetch(request) => {
-                let response = offset_fetch_response(cx, &query, request);
-                cx.respond(&query.caller, response);
+                for requested in &mut request.groups[partial.fetched.len()..] {
+                    budget.remaining()?;
+                    let group = offset_fetch::group(cx, table_of(&requested.group_id), std::mem::take(requested));
+                    let offsets: usize = group.topics.iter().map(|topic| topic.partitions.len()).sum();
+                    budget.spend(2 + group.topics.len() + offsets / OFFSETS_PER_UNIT);
+                    partial.fetched.push(group);
+                }
+                OffsetFetchResponse { groups: std::mem::take(&mut partial.fetched), ..Default::default() }.into()
             }
             RequestBody::DescribeGroups(request) => {
-                let response = self.described(cx, &query, request);
-                cx.respond(&query.caller, response);
+                let authorized_operations =
+                    if request.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
+                for name in &mut request.groups[partial.described.len()..] {
+                    budget.remaining()?;
+                    let group = self.describe(cx, leadership, version, name);
+                    budget.spend(2 + group.members.len());
+                    let group_id = std::mem::take(name);
+                    partial.described.push(DescribedGroup { group_id, authorized_operations, ..group });
+                }
+                DescribeGroupsResponse { groups: std::mem::take(&mut partial.described), ..Default::default() }.into()
             }
-            RequestBody::ListGroups(request) => {
-                let response = self.listed(cx, &query, request);
-                cx.respond(&query.caller, response);
-            }
+            RequestBody::ListGroups(request) => self.list(cx, leadership, request, partial, budget)?.into(),
             other => unreachable!("{:?} is not a group query", other.api_key()),
-        }
-    }
-
-    /// The groups of a partition that have members in memory, including members that are still joining.
-    fn active(&self, partition: RaftGroupId) -> impl Iterator<Item = &String> {
-        let groups = self.shards.get(&partition).into_iter().flat_map(|shard| &shard.groups);
-        groups.filter(|(_, group)| !group.is_empty()).map(|(name, _)| name)
+        })
     }
 
     /// Calls `inspect` with the group's state machine, or with a temporary one loaded from the group table.
@@ -145,229 +203,102 @@ impl GroupCoordinator {
         }
     }
 
-    fn described(&self, cx: &Cx<'_>, query: &Query, request: &DescribeGroupsRequest) -> DescribeGroupsResponse {
-        let version = query.caller.header.api_version;
-        let groups = request.groups.iter().map(|name| {
-            let authorized_operations =
-                if request.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
-            let described = DescribedGroup {
-                group_id: name.clone(),
+    /// Describes a group, apart from its id and the authorized operations.
+    fn describe(&self, cx: &Cx<'_>, leadership: &Leadership, version: i16, name: &str) -> DescribedGroup {
+        let (partition, table) = match leadership.table_of(cx, name) {
+            Ok(found) => found,
+            Err(error) => return DescribedGroup { error_code: error.code(), ..DescribedGroup::default() },
+        };
+        if !table.contains(name) && !self.shards.get(&partition).is_some_and(|shard| shard.has_members(table, name)) {
+            let error = if version >= GROUP_NOT_FOUND_FROM { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
+            return DescribedGroup {
+                error_code: error.code(),
+                error_message: (error != ErrorCode::None).then(|| format!("Group {name} not found.")),
                 group_state: "Dead".to_owned(),
-                authorized_operations,
                 ..DescribedGroup::default()
             };
-            let partition = partition_of(cx.view, TopicKind::Offsets, name);
-            let (partition, table) = match query.groups(cx, partition).map(|groups| (partition, groups)) {
-                Ok((Some(partition), groups)) => (partition, groups),
-                Ok((None, _)) | Err(_) => {
-                    let (error_code, group_state) = (ErrorCode::NotCoordinator.code(), String::new());
-                    return DescribedGroup { error_code, group_state, ..described };
-                }
-            };
-            let is_active = self.active(partition).any(|active| active == name);
-            if !is_active && !table.names().any(|known| known == name) {
-                let error = if version >= GROUP_NOT_FOUND_FROM { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
-                let message = (error != ErrorCode::None).then(|| format!("Group {name} not found."));
-                return DescribedGroup { error_code: error.code(), error_message: message, ..described };
-            }
-            self.peek(cx, partition, name, |group| {
-                let (protocol_type, protocol) = group.protocol();
-                let stable = group.state() == "Stable";
-                let members = group.members().into_iter().map(|member| DescribedGroupMember {
-                    member_id: member.identity.member,
-                    group_instance_id: member.identity.instance,
-                    client_id: member.client_id,
-                    client_host: member.client_host,
-                    // During a rebalance, the metadata and assignment of the previous generation are obsolete.
-                    member_metadata: if stable { member.subscription } else { bytes::Bytes::new() },
-                    member_assignment: if stable { member.assignment } else { bytes::Bytes::new() },
-                });
-                DescribedGroup {
-                    group_state: group.state().to_owned(),
-                    protocol_type: protocol_type.to_owned(),
-                    protocol_data: protocol.filter(|_| stable).unwrap_or_default().to_owned(),
-                    members: members.collect(),
-                    ..described.clone()
-                }
-            })
-        });
-        DescribeGroupsResponse { groups: groups.collect(), ..DescribeGroupsResponse::default() }
-    }
-
-    fn listed(&self, cx: &Cx<'_>, query: &Query, request: &ListGroupsRequest) -> ListGroupsResponse {
-        let wanted = |filter: &Vec<String>, value: &str| {
-            filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
-        };
-        let mut groups = Vec::new();
-        for partition in query.leadership.iter().map(|(partition, _)| *partition) {
-            let Ok(table) = query.groups(cx, Some(partition)) else { continue };
-            let mut names: Vec<&String> = table.names().chain(self.active(partition)).collect();
-            names.sort_unstable();
-            names.dedup();
-            for name in names {
-                let listed = self.peek(cx, partition, name, |group| ListedGroup {
-                    group_id: name.clone(),
-                    protocol_type: group.protocol().0.to_owned(),
-                    group_state: group.state().to_owned(),
-                    group_type: CLASSIC.to_owned(),
-                });
-                if wanted(&request.states_filter, &listed.group_state) && wanted(&request.types_filter, CLASSIC) {
-                    groups.push(listed);
-                }
-            }
         }
-        ListGroupsResponse { groups, ..ListGroupsResponse::default() }
-    }
-}
-
-/// A topic and its partitions, as named in an OffsetFetch request.
-#[derive(Clone, Debug)]
-struct RequestedTopic {
-    name: String,
-    id: TopicId,
-    partitions: Vec<i32>,
-    /// No topic has this id.
-    unknown: bool,
-}
-
-/// The committed offset, if any, of each partition, grouped by topic.
-type TopicOffsets = Vec<(RequestedTopic, Vec<(i32, Option<CommittedOffset>)>)>;
-
-/// Looks up a group's committed offsets, or all of them if `wanted` is `None`.
-///
-/// Offsets of deleted topics are hidden, so a recreated topic starts without any. Offsets of topics that this broker
-/// has not seen yet are returned.
-fn committed_offsets(
-    cx: &Cx<'_>,
-    groups: &table::Groups,
-    group: &str,
-    wanted: Option<Vec<RequestedTopic>>,
-) -> TopicOffsets {
-    let image: Option<&Image> = cx.view.image();
-    let valid = |offset: &CommittedOffset| {
-        if cx.planted(Mutant::OffsetsOutliveTopic) {
-            return true;
-        }
-        !image.is_some_and(|image| image.has_deleted(offset.topic))
-    };
-    let Some(wanted) = wanted else {
-        let mut found: TopicOffsets = Vec::new();
-        for (topic, partition, entry) in groups.offsets(group).filter(|it| valid(&it.2.offset)) {
-            let item = (partition, Some(entry.offset.clone()));
-            match found.last_mut().filter(|last| last.0.name == topic) {
-                Some(last) => last.1.push(item),
-                None => {
-                    let (name, id) = (topic.to_owned(), entry.offset.topic);
-                    found.push((RequestedTopic { name, id, partitions: Vec::new(), unknown: false }, vec![item]));
-                }
-            }
-        }
-        return found;
-    };
-    let one = |topic: &str, partition: i32| {
-        let entry = groups.offset_entry(group, topic, partition).filter(|entry| valid(&entry.offset));
-        (partition, entry.map(|entry| entry.offset.clone()))
-    };
-    let all = wanted.into_iter().map(|wanted| {
-        let named = match wanted.id {
-            TopicId::ZERO => Some(wanted.name.clone()),
-            id => image.and_then(|image| image.topic(id)).map(|topic| topic.name.clone()),
-        };
-        let lookup = |partition: &i32| named.as_ref().map_or((*partition, None), |name| one(name, *partition));
-        let found = wanted.partitions.iter().map(lookup).collect();
-        (RequestedTopic { unknown: named.is_none(), ..wanted }, found)
-    });
-    all.collect()
-}
-
-/// Looks up a group's committed offsets, provided that leadership of its partition was confirmed.
-fn find(
-    cx: &Cx<'_>,
-    query: &Query,
-    group: &str,
-    wanted: Option<Vec<RequestedTopic>>,
-) -> Result<TopicOffsets, ErrorCode> {
-    let partition = partition_of(cx.view, TopicKind::Offsets, group);
-    query.groups(cx, partition).map(|groups| committed_offsets(cx, groups, group, wanted))
-}
-
-fn batch_offset_fetch_response(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-    let groups = request.groups.iter().map(|requested| {
-        let wanted = requested.topics.as_ref().map(|topics| {
-            let wanted = topics.iter().map(|topic| RequestedTopic {
-                name: topic.name.clone(),
-                id: topic.topic_id,
-                partitions: topic.partition_indexes.clone(),
-                unknown: false,
+        self.peek(cx, partition, name, |group| {
+            let (protocol_type, protocol) = group.protocol();
+            let stable = group.is_stable();
+            let members = group.members().into_iter().map(|member| DescribedGroupMember {
+                member_id: member.identity.member,
+                group_instance_id: member.identity.instance,
+                client_id: member.client_id,
+                client_host: member.client_host,
+                // During a rebalance, the metadata and assignment of the previous generation are obsolete.
+                member_metadata: if stable { member.subscription } else { bytes::Bytes::new() },
+                member_assignment: if stable { member.assignment } else { bytes::Bytes::new() },
             });
-            wanted.collect()
-        });
-        let (topics, error) = match find(cx, query, &requested.group_id, wanted) {
-            Ok(found) => (found, ErrorCode::None),
-            Err(error) => (Vec::new(), error),
-        };
-        let topics = topics.into_iter().map(|(topic, found)| OffsetFetchResponseTopics {
-            name: topic.name,
-            topic_id: topic.id,
-            partitions: found
-                .into_iter()
-                .map(|(partition, offset)| OffsetFetchResponsePartitions {
-                    partition_index: partition,
-                    committed_offset: offset.as_ref().map_or(-1, |offset| offset.offset),
-                    committed_leader_epoch: offset.as_ref().map_or(-1, |offset| offset.leader_epoch),
-                    metadata: Some(offset.map(|offset| offset.metadata).unwrap_or_default()),
-                    error_code: if topic.unknown { ErrorCode::UnknownTopicId.code() } else { 0 },
-                })
-                .collect(),
-        });
-        OffsetFetchResponseGroup {
-            group_id: requested.group_id.clone(),
-            topics: topics.collect(),
-            error_code: error.code(),
-        }
-    });
-    OffsetFetchResponse { groups: groups.collect(), ..OffsetFetchResponse::default() }
-}
-
-fn offset_fetch_response(cx: &Cx<'_>, query: &Query, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-    let version = query.caller.header.api_version;
-    if version >= BATCH_FETCH_FROM {
-        return batch_offset_fetch_response(cx, query, request);
+            DescribedGroup {
+                group_state: group.state().to_owned(),
+                protocol_type: protocol_type.to_owned(),
+                protocol_data: protocol.filter(|_| stable).unwrap_or_default().to_owned(),
+                members: members.collect(),
+                ..DescribedGroup::default()
+            }
+        })
     }
-    let wanted: Option<Vec<RequestedTopic>> = request.topics.as_ref().map(|topics| {
-        let wanted = topics.iter().map(|topic| RequestedTopic {
-            name: topic.name.clone(),
-            id: TopicId::ZERO,
-            partitions: topic.partition_indexes.clone(),
-            unknown: false,
-        });
-        wanted.collect()
-    });
-    let (found, error) = match find(cx, query, &request.group_id, wanted.clone()) {
-        Ok(found) => (found, ErrorCode::None),
-        // Version 1 can report an error only per partition.
-        Err(error) if version < TOP_LEVEL_ERROR_FROM => {
-            let none = |topic: RequestedTopic| {
-                let partitions = topic.partitions.iter().map(|partition| (*partition, None)).collect();
-                (topic, partitions)
-            };
-            (wanted.unwrap_or_default().into_iter().map(none).collect(), error)
+
+    /// Continues a listing, and returns it once it is complete.
+    fn list(
+        &self,
+        cx: &Cx<'_>,
+        leadership: &Leadership,
+        request: &ListGroupsRequest,
+        Partial { listed, listed_to: (complete, after), .. }: &mut Partial,
+        budget: &mut Budget,
+    ) -> Option<ListGroupsResponse> {
+        // A listing without the groups of a partition that this broker leads would look complete.
+        if leadership.0.iter().any(|(_, known)| *known == Some(Err(ErrorCode::CoordinatorLoadInProgress))) {
+            let error_code = ErrorCode::CoordinatorLoadInProgress.code();
+            return Some(ListGroupsResponse { error_code, ..ListGroupsResponse::default() });
         }
-        Err(error) => (Vec::new(), error),
-    };
-    let partition_error = if version < TOP_LEVEL_ERROR_FROM { error.code() } else { 0 };
-    let topics = found.into_iter().map(|(topic, found)| OffsetFetchResponseTopic {
-        name: topic.name,
-        partitions: found
-            .into_iter()
-            .map(|(partition, offset)| OffsetFetchResponsePartition {
-                partition_index: partition,
-                committed_offset: offset.as_ref().map_or(-1, |offset| offset.offset),
-                committed_leader_epoch: offset.as_ref().map_or(-1, |offset| offset.leader_epoch),
-                metadata: Some(offset.map(|offset| offset.metadata).unwrap_or_default()),
-                error_code: partition_error,
-            })
-            .collect(),
-    });
-    OffsetFetchResponse { topics: topics.collect(), error_code: error.code(), ..OffsetFetchResponse::default() }
+        let wanted = |filter: &[String], value: &str| {
+            filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
+        };
+        for (partition, known) in &leadership.0[*complete..] {
+            let table = cx.view.groups(*partition).filter(|_| *known == Some(Ok(())));
+            if let Some(table) = table.filter(|_| wanted(&request.types_filter, CLASSIC)) {
+                let mut last: Option<&String> = None;
+                for name in self.names_after(*partition, table, after.as_deref()) {
+                    if budget.is_spent() {
+                        *after = last.cloned().or(after.take());
+                        return None;
+                    }
+                    budget.spend(2 + request.states_filter.len() / 16);
+                    last = Some(name);
+                    listed.extend(self.peek(cx, *partition, name, |group| {
+                        wanted(&request.states_filter, group.state()).then(|| ListedGroup {
+                            group_id: name.clone(),
+                            protocol_type: group.protocol().0.to_owned(),
+                            group_state: group.state().to_owned(),
+                            group_type: CLASSIC.to_owned(),
+                        })
+                    }));
+                }
+            }
+            (*complete, *after) = (*complete + 1, None);
+        }
+        Some(ListGroupsResponse { groups: std::mem::take(listed), ..ListGroupsResponse::default() })
+    }
+
+    /// The names of a partition's groups that follow `after`, in order. They include the groups whose first members are
+    /// still joining.
+    fn names_after<'a>(
+        &'a self,
+        partition: RaftGroupId,
+        table: &'a table::Groups,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = &'a String> + use<'a> {
+        let loaded = self.shards.get(&partition).map(|shard| shard.groups.range::<str, _>(keys_after(after)));
+        let active = loaded.into_iter().flatten().filter(|(_, group)| !group.is_empty()).map(|(name, _)| name);
+        let (mut stored, mut active) = (table.names_after(after).peekable(), active.peekable());
+        std::iter::from_fn(move || {
+            let next = *stored.peek().into_iter().chain(active.peek()).min()?;
+            stored.next_if_eq(&next);
+            active.next_if_eq(&next);
+            Some(next)
+        })
+    }
 }

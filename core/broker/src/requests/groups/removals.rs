@@ -1,27 +1,27 @@
-//! Deletes groups and committed offsets: on request (DeleteGroups and OffsetDelete), after a topic is deleted, and when
-//! their retention expires.
+//! DeleteGroups and OffsetDelete.
 //!
 //! Each deletion is guarded by the versions of the state that it read. If any of that state changes before the write is
 //! applied, the whole write is rejected and the deletion is evaluated again.
 
+use std::collections::BTreeSet;
+
 use super::offsets::RECORD_BYTES;
-use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served};
+use super::shard::{Shard, Tombstones, WriteWaiter};
+use super::slices::Budget;
+use super::{Caller, Cx, GroupCoordinator, Key, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::TopicInfo;
-use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::records::Record;
-use crate::coordinator::groups::subscription::{is_consumer_protocol, subscribed_by};
-use crate::coordinator::groups::table;
+use crate::coordinator::groups::subscription::{CONSUMER, Subscribed, subscribed_by};
+use crate::coordinator::groups::table::{self, OffsetEntry};
 use crate::coordinator::groups::write::{GroupWrite, Guard};
-use crate::id::RaftGroupId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use crate::limits::GROUPS_ENTRY_BYTES_MAX;
-use crate::mutants::Mutant;
-use crate::time::Timestamp;
+use crate::time::{Instant, Timestamp};
 
 #[derive(Debug)]
 enum Target {
@@ -36,14 +36,18 @@ enum Target {
 pub(super) struct Removal {
     caller: Caller,
     target: Target,
-    /// Each group, with its result once that is known.
-    groups: Vec<(String, Option<ErrorCode>)>,
+    /// Each group with its result, which is COORDINATOR_NOT_AVAILABLE until the group is finished.
+    results: Vec<DeletableGroupResult>,
+    /// The number of groups, from the first on, whose deletion has started.
+    started: usize,
+    finished: usize,
+    /// When the request times out, unless it makes progress.
+    until: Instant,
 }
 
 impl GroupCoordinator {
     pub(super) fn delete_groups(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: DeleteGroupsRequest) {
-        let groups: Vec<_> = request.groups_names.into_iter().map(|group| (group, None)).collect();
-        self.begin_removal(cx, key, Removal { caller, target: Target::Groups, groups });
+        self.begin_removal(cx, key, caller, Target::Groups, request.groups_names);
     }
 
     pub(super) fn delete_offsets(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: OffsetDeleteRequest) {
@@ -53,210 +57,176 @@ impl GroupCoordinator {
             OffsetDeleteResponseTopic { name: topic.name, partitions }
         });
         let response = OffsetDeleteResponse { topics: topics.collect(), ..OffsetDeleteResponse::default() };
-        let groups = vec![(request.group_id, None)];
-        self.begin_removal(cx, key, Removal { caller, target: Target::Offsets(response), groups });
+        self.begin_removal(cx, key, caller, Target::Offsets(response), vec![request.group_id]);
     }
 
-    fn begin_removal(&mut self, cx: &mut Cx<'_>, key: Key, removal: Removal) {
-        let count = removal.groups.len();
-        self.removals.insert(key, removal);
-        if count == 0 {
+    fn begin_removal(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, target: Target, groups: Vec<String>) {
+        let error_code = ErrorCode::CoordinatorNotAvailable.code();
+        let results: Vec<_> = groups.into_iter().map(|group_id| DeletableGroupResult { group_id, error_code }).collect();
+        let (is_empty, until) = (results.is_empty(), cx.now.mono + cx.config.settings.request_timeout);
+        self.removals.insert(key, Removal { caller, target, results, started: 0, finished: 0, until });
+        if is_empty {
             return self.end_removal(cx, key);
         }
-        (0..count).for_each(|slot| self.remove_one(cx, key, slot));
+        let mut budget = Budget::REQUEST;
+        self.continue_removal(cx, key, &mut budget);
+        self.propose_all(cx);
     }
 
-    /// Proposes the deletion for one group of a request, based on the group's current state.
-    pub(super) fn remove_one(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize) {
-        let Some(group) = self.removals.get(&key).and_then(|removal| removal.groups.get(slot)).map(|it| it.0.clone())
-        else {
-            return;
-        };
-        match self.build_removal(cx, key, &group) {
-            Ok((partition, Some((write, all)))) => {
-                if let Some(shard) = self.shards.get_mut(&partition) {
-                    shard.batcher.enqueue(write, WriteWaiter::Removal(key, slot, all));
-                }
-                self.propose_queued(cx, partition);
-            }
-            Ok((_, None)) => self.finish_removal(cx, key, slot, ErrorCode::None),
-            Err(error) => self.finish_removal(cx, key, slot, error),
+    /// Starts the deletion of further groups, oldest request first. The caller must propose the queued writes.
+    pub(super) fn continue_removals(&mut self, cx: &mut Cx<'_>, budget: &mut Budget) {
+        for key in self.removals.keys().copied().collect::<Vec<_>>() {
+            self.continue_removal(cx, key, budget);
         }
     }
 
-    /// Builds the next write for one group, and returns whether it is the last. There is no write if nothing is left to
-    /// delete.
-    fn build_removal(
-        &mut self,
-        cx: &Cx<'_>,
-        key: Key,
-        group: &str,
-    ) -> Result<(RaftGroupId, Option<(GroupWrite, bool)>), ErrorCode> {
-        let removal = self.removals.get_mut(&key).ok_or(ErrorCode::UnknownServerError)?;
-        if group.is_empty() && matches!(removal.target, Target::Offsets(_)) {
+    fn continue_removal(&mut self, cx: &mut Cx<'_>, key: Key, budget: &mut Budget) {
+        while let Some(removal) = self.removals.get_mut(&key).filter(|it| it.started < it.results.len()) {
+            if budget.is_spent() {
+                return self.schedule_slice(cx);
+            }
+            let slot = removal.started;
+            removal.started += 1;
+            budget.spend(2 + self.remove_one(cx, key, slot));
+        }
+    }
+
+    /// Handles a write of a request. `applied` is `None` if its guard failed. The caller must propose the queued writes.
+    pub(super) fn on_removal_applied(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize, applied: Option<Tombstones>) {
+        match applied {
+            Some(Tombstones { is_last: true, .. }) => self.finish_removal(cx, key, slot, ErrorCode::None),
+            // Build another write from the current state.
+            Some(_) | None => drop(self.remove_one(cx, key, slot)),
+        }
+    }
+
+    /// Queues the deletion for one group of a request, based on the group's current state. Returns the work that this
+    /// took.
+    fn remove_one(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize) -> usize {
+        match self.queue_removal(cx, key, slot) {
+            Ok(Some(tombstones)) => return tombstones.units(),
+            Ok(None) => self.finish_removal(cx, key, slot, ErrorCode::None),
+            Err(error) => self.finish_removal(cx, key, slot, error),
+        }
+        0
+    }
+
+    /// Queues the next write for one group. There is no write if nothing is left to delete.
+    fn queue_removal(&mut self, cx: &Cx<'_>, key: Key, slot: usize) -> Result<Option<Tombstones>, ErrorCode> {
+        let Some(Removal { target, results, .. }) = self.removals.get_mut(&key) else { return Ok(None) };
+        let group = results[slot].group_id.as_str();
+        if group.is_empty() && matches!(target, Target::Offsets(_)) {
             return Err(ErrorCode::InvalidGroupId);
         }
         let partition = served(cx.view, TopicKind::Offsets, group)?;
         let table = cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?;
-        let shard = self.shards.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
-        let empty = shard.groups.get(group).is_none_or(|group| group.is_empty());
-        let generation = table.generation(group);
-        if empty && generation.is_none() && table.offsets(group).next().is_none() {
+        let shard = self.shards.get_mut(&partition).ok_or(ErrorCode::NotCoordinator)?;
+        let has_members = shard.has_members(table, group);
+        if !has_members && !table.contains(group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
-        let write = match &mut removal.target {
-            Target::Groups if !empty => return Err(ErrorCode::NonEmptyGroup),
-            Target::Groups => build_tombstones(table, group, |_, _, _| true, true, cx.now.wall),
+        let write = match target {
+            Target::Groups if has_members => return Err(ErrorCode::NonEmptyGroup),
+            Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx.now.wall),
             Target::Offsets(response) => {
-                let consumers = generation.is_some_and(|generation| is_consumer_protocol(&generation.metadata));
-                if !empty && !consumers {
-                    return Err(ErrorCode::NonEmptyGroup);
-                }
-                let subscribed = generation.map(|generation| subscribed_by(&generation.metadata)).unwrap_or_default();
-                for topic in &mut response.topics {
-                    let known = cx.view.image().and_then(|image| image.topic_named(&topic.name));
-                    let known = known.map_or(0, TopicInfo::partition_count);
-                    let is_subscribed = subscribed.covers(&topic.name);
-                    for partition in &mut topic.partitions {
-                        let error = match is_subscribed {
-                            _ if !(0..known).contains(&partition.partition_index) => ErrorCode::UnknownTopicOrPartition,
-                            true => ErrorCode::GroupSubscribedToTopic,
-                            false => ErrorCode::None,
-                        };
-                        partition.error_code = error.code();
-                    }
-                }
-                let is_requested = |topic: &str, partition: i32| {
-                    let mut topics = response.topics.iter().filter(|requested| requested.name == topic);
-                    topics.any(|topic| {
-                        topic.partitions.iter().any(|item| item.partition_index == partition && item.error_code == 0)
-                    })
-                };
-                build_tombstones(table, group, |topic, partition, _| is_requested(topic, partition), false, cx.now.wall)
+                let subscribed = if has_members { subscription(shard, table, group)? } else { Subscribed::default() };
+                let deletable = validate_partitions(cx, response, &subscribed);
+                let offsets = table.offsets(group).filter(|(topic, partition, _)| deletable.contains(&(*topic, *partition)));
+                build_tombstones(table, group, offsets, false, cx.now.wall)
             }
         };
-        Ok((partition, write))
+        Ok(write.map(|(write, tombstones)| {
+            shard.batcher.enqueue(write, WriteWaiter::Removal(key, slot, tombstones));
+            tombstones
+        }))
     }
 
     /// Records the result for one group, and responds once all groups have one.
     pub(super) fn finish_removal(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize, error: ErrorCode) {
         let Some(removal) = self.removals.get_mut(&key) else { return };
-        removal.groups[slot].1 = Some(error);
-        if removal.groups.iter().all(|(_, result)| result.is_some()) {
+        removal.results[slot].error_code = error.code();
+        removal.finished += 1;
+        removal.until = cx.now.mono + cx.config.settings.request_timeout;
+        if removal.finished == removal.results.len() {
             self.end_removal(cx, key);
         }
     }
 
-    fn end_removal(&mut self, cx: &mut Cx<'_>, key: Key) {
-        let Some(Removal { caller, target, groups }) = self.removals.remove(&key) else { return };
-        let mut results = groups.into_iter().map(|(group, result)| (group, result.unwrap_or(ErrorCode::None)));
-        match target {
-            Target::Groups => {
-                let results =
-                    results.map(|(group_id, error)| DeletableGroupResult { group_id, error_code: error.code() });
-                let results = results.collect();
-                cx.respond(&caller, DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() });
-            }
-            Target::Offsets(response) => {
-                let error = results.next().map_or(ErrorCode::None, |(_, error)| error);
-                let response = match error {
-                    ErrorCode::None => response,
-                    error => OffsetDeleteResponse { error_code: error.code(), ..OffsetDeleteResponse::default() },
-                };
-                cx.respond(&caller, response);
-            }
-        }
+    /// Responds to the requests that have made no progress for too long, and returns whether there were any. Writes that
+    /// were already proposed may still be applied.
+    pub(super) fn expire_removals(&mut self, cx: &mut Cx<'_>) -> bool {
+        let expired = self.removals.iter().filter(|(_, removal)| removal.until <= cx.now.mono).map(|(key, _)| *key);
+        let expired: Vec<Key> = expired.collect();
+        expired.iter().for_each(|key| self.end_removal(cx, *key));
+        !expired.is_empty()
     }
 
-    /// Deletes offsets whose topic was deleted or whose retention has expired, and expired groups that have no offsets
-    /// left.
-    pub(super) fn expire_offsets(&mut self, cx: &mut Cx<'_>) {
-        let (now, settings) = (cx.now.mono, &cx.config.settings.groups);
-        let due = self.shards.iter().filter(|(_, shard)| shard.next_expiry_scan <= now);
-        let due: Vec<RaftGroupId> = due.map(|(partition, _)| *partition).collect();
-        if due.is_empty() {
-            return;
-        }
-        let wall = cx.clock.trusted();
-        let retention = i64::try_from(settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
-        for partition in due {
-            let (Some(shard), Some(table)) = (self.shards.get_mut(&partition), cx.view.groups(partition)) else {
-                continue;
-            };
-            shard.next_expiry_scan = now + settings.offsets_look_every;
-            let group_time = cx.planted(Mutant::DueByGroupTimeAlone).then(|| cx.view.group_time(partition));
-            let wall = group_time.or(wall);
-            let names: Vec<&String> = table.names().collect();
-            for name in names {
-                let ignores_members = cx.planted(Mutant::ExpireWhileRebalancing);
-                let is_active = shard.groups.get(name).is_some_and(|group| !group.is_empty()) && !ignores_members;
-                // During a rebalance, a joining member may subscribe to topics that the last generation did not.
-                let stable = shard.groups.get(name).is_some_and(Group::is_stable);
-                let generation = table.generation(name).map(|generation| &generation.metadata);
-                let empty = !is_active && generation.is_none_or(|it| it.members.is_empty() || ignores_members);
-                let subscribed = std::cell::OnceCell::new();
-                let is_subscribed = |group, topic: &str| subscribed.get_or_init(|| subscribed_by(group)).covers(topic);
-                let image = cx.view.image();
-                let should_delete = |topic: &str, _: i32, entry: &table::OffsetEntry| {
-                    let offset = &entry.offset;
-                    let deleted = image.is_some_and(|image| image.has_deleted(offset.topic));
-                    let Some(wall) = wall.filter(|_| !deleted) else { return deleted };
-                    if let Some(expires_at) = offset.expires_at {
-                        return empty && expires_at <= wall;
-                    }
-                    // In an empty group, retention runs from the later of the commit and the time the group became
-                    // empty. For standalone consumers and unsubscribed topics, it runs from the commit.
-                    let is_expired = |since: Timestamp| since.0.saturating_add(retention) <= wall.0;
-                    match generation {
-                        Some(_) if empty && cx.planted(Mutant::OffsetsExpireFromCommit) => {
-                            is_expired(offset.committed_at)
-                        }
-                        Some(_) if stable && cx.planted(Mutant::SubscribedOffsetsExpire) => {
-                            is_expired(offset.committed_at)
-                        }
-                        Some(group) if empty => is_expired(offset.committed_at.max(group.since)),
-                        Some(group) => {
-                            stable
-                                && is_expired(offset.committed_at)
-                                && is_consumer_protocol(group)
-                                && !is_subscribed(group, topic)
-                        }
-                        None => is_expired(offset.committed_at),
-                    }
-                };
-                let has_offsets_left =
-                    table.offsets(name).any(|(topic, partition, entry)| !should_delete(topic, partition, entry));
-                // Nothing expires by age while the wall clock is untrusted.
-                let is_expired =
-                    generation.is_none_or(|it| wall.is_some_and(|wall| it.since.0.saturating_add(retention) <= wall.0));
-                if let Some((write, _)) =
-                    build_tombstones(table, name, should_delete, empty && !has_offsets_left && is_expired, cx.now.wall)
-                {
-                    let count = if let Guard::Unchanged { offsets, .. } = &write.guard { offsets.len() } else { 0 };
-                    shard.batcher.enqueue(write, WriteWaiter::Expiry(count));
-                }
+    fn end_removal(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(Removal { caller, target, results, .. }) = self.removals.remove(&key) else { return };
+        match (target, results.first().map_or(0, |result| result.error_code)) {
+            (Target::Groups, _) => cx.respond(&caller, DeleteGroupsResponse { results, ..Default::default() }),
+            (Target::Offsets(response), 0) => cx.respond(&caller, response),
+            (Target::Offsets(_), error_code) => {
+                cx.respond(&caller, OffsetDeleteResponse { error_code, ..Default::default() });
             }
-            self.propose_queued(cx, partition);
         }
     }
 }
 
-/// Builds a write with tombstones for the selected offsets and, if `delete_group` is set, for the group itself.
+/// The topics that a group with members may be reading.
 ///
-/// Also returns whether the write is complete, since one entry holds a limited number of tombstones. Returns `None` if
-/// there is nothing to delete.
-fn build_tombstones(
+/// # Errors
+///
+/// NON_EMPTY_GROUP if the members are not consumers.
+fn subscription(shard: &Shard, table: &table::Groups, name: &str) -> Result<Subscribed, ErrorCode> {
+    let stored = table.generation(name).map(|generation| &generation.metadata);
+    let loaded = shard.groups.get(name).map(|group| group.protocol().0);
+    if loaded.or(stored.map(|stored| stored.protocol_type.as_str())) != Some(CONSUMER) {
+        return Err(ErrorCode::NonEmptyGroup);
+    }
+    // No subscription is known until the first members have completed their join.
+    Ok(stored.filter(|stored| !stored.members.is_empty()).map_or_else(Subscribed::everything, subscribed_by))
+}
+
+/// Sets the error code of each partition, and returns those whose offsets may be deleted.
+fn validate_partitions<'a>(
+    cx: &Cx<'_>,
+    response: &'a mut OffsetDeleteResponse,
+    subscribed: &Subscribed,
+) -> BTreeSet<(&'a str, i32)> {
+    let mut deletable = BTreeSet::new();
+    for OffsetDeleteResponseTopic { name, partitions } in &mut response.topics {
+        let name: &'a str = name;
+        let known = cx.view.image().and_then(|image| image.topic_named(name)).map_or(0, TopicInfo::partition_count);
+        for partition in partitions {
+            let error = if !(0..known).contains(&partition.partition_index) {
+                ErrorCode::UnknownTopicOrPartition
+            } else if subscribed.covers(name) {
+                ErrorCode::GroupSubscribedToTopic
+            } else {
+                deletable.insert((name, partition.partition_index));
+                ErrorCode::None
+            };
+            partition.error_code = error.code();
+        }
+    }
+    deletable
+}
+
+/// Builds a write with tombstones for as many of `selected` as fit in an entry. If that is all of them and
+/// `delete_group` is set, the write also deletes the group. Returns `None` if there is nothing to delete.
+pub(super) fn build_tombstones<'a>(
     table: &table::Groups,
     group: &str,
-    should_delete: impl Fn(&str, i32, &table::OffsetEntry) -> bool,
+    selected: impl Iterator<Item = (&'a str, i32, &'a OffsetEntry)>,
     delete_group: bool,
     now: Timestamp,
-) -> Option<(GroupWrite, bool)> {
+) -> Option<(GroupWrite, Tombstones)> {
     let (mut records, mut offsets, mut remaining) = (Vec::new(), Vec::new(), GROUPS_ENTRY_BYTES_MAX);
-    let mut all = true;
-    for (topic, partition, entry) in table.offsets(group).filter(|it| should_delete(it.0, it.1, it.2)) {
+    let mut is_last = true;
+    for (topic, partition, entry) in selected {
         if remaining == 0 {
-            all = false;
+            is_last = false;
             break;
         }
         remaining = remaining.saturating_sub(group.len() + topic.len() + RECORD_BYTES);
@@ -264,10 +234,11 @@ fn build_tombstones(
         records.push(Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition, value: None });
     }
     let generation = table.generation(group).map(|generation| generation.write_id);
-    let delete_group = delete_group && all;
+    let delete_group = delete_group && is_last;
     if delete_group && generation.is_some() {
         records.push(Record::Group { group: group.to_owned(), value: None });
     }
+    let tombstones = Tombstones { offsets: offsets.len(), is_last };
     let guard = Guard::Unchanged { generation, offsets, all: delete_group };
-    (!records.is_empty()).then(|| (GroupWrite::new(group.to_owned(), guard, &records, now), all))
+    (!records.is_empty()).then(|| (GroupWrite::new(group.to_owned(), guard, &records, now), tombstones))
 }

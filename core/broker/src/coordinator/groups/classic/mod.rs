@@ -2,30 +2,32 @@
 //! It runs only on the group's coordinator.
 //!
 //! A generation or an assignment is durable before any member receives it. The group emits a [`Change`] and resumes in
-//! [`Group::applied`]. Events that arrive in between are queued, so none of them sees a half-finished transition.
+//! [`Group::applied`]. Requests that arrive in between are queued, so none of them sees a half-finished transition.
+//! Only heartbeats are served meanwhile. If the write takes too long, as on a full disk, the waiting requests fail with
+//! a retriable error and the members stay in the group.
 //!
 //! Every [`Ticket`] gets exactly one reply, unless its connection closes first. A group that waits for its members
 //! always has a deadline. This module is independent of connections, message versions, Raft and other groups.
 
 mod join;
+mod members;
+mod sync;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::limit::Limit;
 use super::records::{GroupMember, GroupMetadata};
-use super::table::{Generation, validate_identity};
+use super::table::Generation;
 use super::write::Identity;
 use crate::event::Missed;
 use crate::kafka::ErrorCode;
-use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant, Timestamp};
-
-/// The delay before the next rebalance completes, after the group leader sent an oversized assignment.
-const REBALANCE_BACKOFF: Duration = Duration::from_secs(1);
+use members::{Member, Members, PendingIds, Profile, Session};
 
 /// Identifies a request that awaits a [`Reply`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -38,6 +40,8 @@ pub(crate) struct GroupConfig {
     pub(crate) delay: Duration,
     /// The maximum number of members (`group.max.size`). The same limit applies to pending member ids.
     pub(crate) size_max: usize,
+    /// How long a request waits for a [`Change`] to be applied.
+    pub(crate) write_timeout: Duration,
     pub(crate) mutants: Mutants,
 }
 
@@ -142,6 +146,8 @@ pub(crate) struct Output {
     pub(crate) change: Option<Change>,
     /// The members removed after a timeout: member id, whether it was static, and which timeout it missed.
     pub(crate) removed: Vec<(String, bool, Missed)>,
+    /// The limit that a request exceeded, if any.
+    pub(crate) limit: Option<Limit>,
 }
 
 impl Output {
@@ -168,29 +174,11 @@ enum Phase {
 /// The kind of [`Change`] that is being replicated.
 #[derive(Debug)]
 enum PendingChange {
-    Generation,
+    /// The members still know only the `previous` generation.
+    Generation { previous: i32 },
     Assignment,
-    /// A static member rejoined under a new member id, without a rebalance.
-    Replacement(Ticket, Box<Joined>),
-}
-
-#[derive(Debug)]
-struct Member {
-    instance: Option<String>,
-    client_id: String,
-    client_host: String,
-    session_timeout: Duration,
-    rebalance_timeout: Duration,
-    protocols: Vec<(String, Bytes)>,
-    assignment: Bytes,
-    join_ticket: Option<Ticket>,
-    sync_ticket: Option<Ticket>,
-    /// When the session expires, unless it is renewed.
-    expires: Instant,
-    /// Whether the consumer has been sent its member id.
-    knows_id: bool,
-    /// False from the JoinGroup response until the member sends SyncGroup.
-    synced: bool,
+    /// A static member rejoined under a new member id, without a rebalance. Holds its request until that times out.
+    Replacement(Option<Ticket>, Box<Joined>),
 }
 
 /// A member, as reported by DescribeGroups.
@@ -211,14 +199,16 @@ pub(crate) struct Group {
     generation: i32,
     protocol: Option<String>,
     leader: Option<String>,
-    members: BTreeMap<String, Member>,
-    /// Member ids issued with MEMBER_ID_REQUIRED and not used yet, each with its expiry time.
-    pending: BTreeMap<String, Instant>,
+    members: Members,
+    pending: PendingIds,
     phase: Phase,
     /// The deadline for members to send SyncGroup.
     sync_until: Instant,
     pending_change: Option<PendingChange>,
-    inbox: VecDeque<Event>,
+    /// When the requests that wait for the pending change time out. `None` once they have.
+    write_until: Option<Instant>,
+    /// The events that are queued behind the pending change, each with the time at which it times out.
+    inbox: VecDeque<(Instant, Event)>,
 }
 
 impl Group {
@@ -230,11 +220,12 @@ impl Group {
             generation: 0,
             protocol: None,
             leader: None,
-            members: BTreeMap::new(),
-            pending: BTreeMap::new(),
+            members: Members::default(),
+            pending: PendingIds::default(),
             phase: Phase::Empty,
             sync_until: now,
             pending_change: None,
+            write_until: None,
             inbox: VecDeque::new(),
         };
         let Some(Generation { metadata, awaits_sync, .. }) = generation else { return group };
@@ -245,13 +236,15 @@ impl Group {
         let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         for member in &metadata.members {
             let session_timeout = millis(member.session_timeout_ms);
-            let known = Member {
+            let profile = Profile {
                 instance: member.instance.clone(),
                 client_id: member.client_id.clone(),
                 client_host: member.client_host.clone(),
                 session_timeout,
                 rebalance_timeout: millis(member.rebalance_timeout_ms),
                 protocols: metadata.protocol.iter().map(|name| (name.clone(), member.subscription.clone())).collect(),
+            };
+            let session = Session {
                 assignment: member.assignment.clone(),
                 join_ticket: None,
                 sync_ticket: None,
@@ -259,7 +252,7 @@ impl Group {
                 knows_id: true,
                 synced: !awaits_sync,
             };
-            group.members.insert(member.id.clone(), known);
+            group.members.insert(&member.id, Member { profile, session });
         }
         group.sync_until = now + group.longest_rebalance();
         group.phase = match (group.members.is_empty(), awaits_sync) {
@@ -272,8 +265,12 @@ impl Group {
 
     /// Whether the group can be dropped from memory without losing state.
     pub(crate) fn is_idle(&self) -> bool {
-        let is_settled = self.phase == Phase::Empty && self.pending_change.is_none() && self.inbox.is_empty();
-        is_settled && self.members.is_empty() && self.pending.is_empty()
+        self.is_vacant() && self.pending.is_empty()
+    }
+
+    /// Whether the group has no members and no unfinished work. It may have pending member ids.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.phase == Phase::Empty && self.pending_change.is_none() && self.inbox.is_empty() && self.members.is_empty()
     }
 
     /// Whether the group has no members. The group table may still list the last member that left.
@@ -314,53 +311,58 @@ impl Group {
     /// The members, sorted by id.
     pub(crate) fn members(&self) -> Vec<DescribedMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
-        let described = |(id, member): (&String, &Member)| DescribedMember {
-            identity: Identity { member: id.clone(), instance: member.instance.clone() },
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            subscription: member.protocol_metadata(protocol).cloned().unwrap_or_default(),
-            assignment: member.assignment.clone(),
+        let described = |(id, Member { profile, session }): (&String, &Member)| DescribedMember {
+            identity: Identity { member: id.clone(), instance: profile.instance.clone() },
+            client_id: profile.client_id.clone(),
+            client_host: profile.client_host.clone(),
+            subscription: profile.metadata(protocol).cloned().unwrap_or_default(),
+            assignment: session.assignment.clone(),
         };
         self.members.iter().map(described).collect()
     }
 
-    /// Checks that an offset commit comes from a current member. The group table may still list a member that has left
-    /// or was replaced.
-    pub(crate) fn validate_commit(&self, identity: &Identity) -> Result<(), ErrorCode> {
-        if self.is_empty() { Ok(()) } else { validate_identity(self.identities(), identity) }
-    }
-
-    fn identities(&self) -> impl Iterator<Item = (&str, Option<&str>)> + Clone {
-        self.members.iter().map(|(id, member)| (id.as_str(), member.instance.as_deref()))
+    /// Checks that `identity` names a current member. The group table may still list a member that has left or was
+    /// replaced.
+    pub(crate) fn validate_member(&self, identity: &Identity) -> Result<(), ErrorCode> {
+        self.members.validate(identity)
     }
 
     /// The next time at which [`Group::proceed`] must be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.pending_change.is_some() {
-            return None;
+            return self.write_until.into_iter().chain(self.inbox.front().map(|(until, _)| *until)).min();
         }
-        let sessions = self.members.values().filter(|member| !member.is_parked()).map(|member| member.expires);
+        let session = self.members.first_expiry().map(|(expires, _)| *expires);
         let phase = match self.phase {
             Phase::Empty => None,
             Phase::PreparingRebalance { earliest, until } => Some(if self.all_joined() { earliest } else { until }),
             Phase::CompletingRebalance | Phase::Stable => self.awaits_syncs().then_some(self.sync_until),
         };
-        sessions.chain(self.pending.values().copied()).chain(phase).min()
+        [session, self.pending.first_expiry(), phase].into_iter().flatten().min()
     }
 
     /// Handles an event, or queues it while a change is pending.
     pub(crate) fn handle(&mut self, now: Instant, wall: Timestamp, event: Event, out: &mut Output) {
-        self.inbox.push_back(event);
+        match event {
+            // These only renew a session, so they need not wait for the pending change.
+            Event::Heartbeat { .. } | Event::Committed { .. } => self.event(now, wall, event, out),
+            event => self.inbox.push_back((now + self.config.write_timeout, event)),
+        }
         self.proceed(now, wall, out);
     }
 
     /// Completes the pending change, then handles the events that were queued behind it.
     pub(crate) fn applied(&mut self, now: Instant, wall: Timestamp, out: &mut Output) {
         match self.pending_change.take().expect("a change is pending") {
-            PendingChange::Generation if self.members.is_empty() => self.phase = Phase::Empty,
-            PendingChange::Generation => self.on_generation_applied(now, out),
+            PendingChange::Generation { .. } if self.members.is_empty() => self.phase = Phase::Empty,
+            PendingChange::Generation { .. } => self.on_generation_applied(now, out),
             PendingChange::Assignment => self.on_assignment_applied(now, out),
-            PendingChange::Replacement(ticket, joined) => out.replies.push((ticket, Reply::Joined(joined))),
+            PendingChange::Replacement(ticket, joined) => {
+                out.replies.extend(ticket.map(|ticket| (ticket, Reply::Joined(joined))));
+            }
+        }
+        for id in self.members.ids_where(Member::is_unreachable) {
+            self.remove_if_unreachable(now, &id, out);
         }
         self.proceed(now, wall, out);
     }
@@ -368,43 +370,40 @@ impl Group {
     /// Handles queued events and expired timers until none is left or a change is pending.
     pub(crate) fn proceed(&mut self, now: Instant, wall: Timestamp, out: &mut Output) {
         while self.pending_change.is_none() {
-            if let Some(event) = self.inbox.pop_front() {
+            if let Some((_, event)) = self.inbox.pop_front() {
                 self.event(now, wall, event, out);
             } else if !self.expire(now, out) {
                 return self.complete_join(now, wall, out);
             }
         }
+        self.time_out_requests(now, out);
     }
 
-    /// Extends the deadlines after a broker pause, during which the members' requests went unread.
-    pub(crate) fn postpone(&mut self, by: Duration) {
-        self.members.values_mut().for_each(|member| member.expires = member.expires + by);
-        self.pending.values_mut().for_each(|until| *until = *until + by);
-        self.sync_until = self.sync_until + by;
-        if let Phase::PreparingRebalance { until, .. } = &mut self.phase {
-            *until = *until + by;
+    /// Fails the requests that have waited too long for the pending change. The change may still be applied, and their
+    /// retries then find it.
+    fn time_out_requests(&mut self, now: Instant, out: &mut Output) {
+        if self.write_until.take_if(|until| *until <= now).is_some() {
+            for ticket in self.members.tickets() {
+                if let Some(id) = self.unpark(now, ticket) {
+                    self.members.update(&id, |session| session.synced = false);
+                }
+                out.reject(ticket, ErrorCode::CoordinatorNotAvailable);
+            }
+            if let Some(PendingChange::Replacement(ticket, _)) = &mut self.pending_change
+                && let Some(ticket) = ticket.take()
+            {
+                out.reject(ticket, ErrorCode::CoordinatorNotAvailable);
+            }
         }
-    }
-
-    /// Fails all waiting requests with NOT_COORDINATOR. The caller then drops the group.
-    pub(crate) fn resign(&mut self, out: &mut Output) {
-        let parked = self
-            .members
-            .values_mut()
-            .flat_map(|member| member.join_ticket.take().into_iter().chain(member.sync_ticket.take()));
-        let replaced = self.pending_change.take().and_then(|pending_change| match pending_change {
-            PendingChange::Replacement(ticket, _) => Some(ticket),
-            PendingChange::Generation | PendingChange::Assignment => None,
-        });
-        let queued = self.inbox.drain(..).filter_map(|event| match event {
-            Event::Join(ticket, _)
-            | Event::Sync(ticket, _)
-            | Event::Heartbeat { ticket, .. }
-            | Event::Leave { ticket, .. } => Some(ticket),
-            Event::Committed { .. } | Event::Closed(_) => None,
-        });
-        let tickets = parked.chain(replaced).chain(queued);
-        out.replies.extend(tickets.map(|ticket| (ticket, Reply::Rejected(ErrorCode::NotCoordinator))));
+        while self.inbox.front().is_some_and(|(until, _)| *until <= now) {
+            match self.inbox.pop_front().map(|(_, event)| event) {
+                Some(Event::Join(ticket, _) | Event::Sync(ticket, _) | Event::Leave { ticket, .. }) => {
+                    out.reject(ticket, ErrorCode::CoordinatorNotAvailable);
+                }
+                Some(Event::Closed(ticket)) => drop(self.unpark(now, ticket)),
+                Some(Event::Heartbeat { .. } | Event::Committed { .. }) | None => {}
+            }
+        }
     }
 
     fn event(&mut self, now: Instant, wall: Timestamp, event: Event, out: &mut Output) {
@@ -433,39 +432,41 @@ impl Group {
                 out.replies.push((ticket, Reply::Left(left)));
             }
             Event::Committed { .. } if self.config.mutants.planted(Mutant::SessionNotRearmedByCommit) => {}
-            Event::Committed { member } => self.renew_session(now, &member),
-            Event::Closed(ticket) => self.closed(now, ticket, out),
-        }
-    }
-
-    fn renew_session(&mut self, now: Instant, member: &str) {
-        if let Some(member) = self.members.get_mut(member) {
-            member.expires = now + member.session_timeout;
+            Event::Committed { member } => self.members.renew(&member, now),
+            Event::Closed(ticket) => {
+                if let Some(id) = self.unpark(now, ticket) {
+                    self.remove_if_unreachable(now, &id, out);
+                }
+            }
         }
     }
 
     /// Validates a member's identity and generation, then renews its session. A member with the wrong generation is not
     /// taking part in the group, so its session is left to expire.
     fn accept_heartbeat(&mut self, now: Instant, identity: &Identity, generation: i32) -> Result<(), ErrorCode> {
-        validate_identity(self.identities(), identity)?;
-        if generation != self.generation {
+        self.members.validate(identity)?;
+        let durable = match self.pending_change {
+            Some(PendingChange::Generation { previous }) => previous,
+            Some(PendingChange::Assignment | PendingChange::Replacement(..)) | None => self.generation,
+        };
+        if generation != durable {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.renew_session(now, &identity.member);
+        self.members.renew(&identity.member, now);
         Ok(())
     }
 
     /// Removes a member on request. Admin clients identify a static member by its instance id alone.
     fn leave(&mut self, now: Instant, identity: &Identity, out: &mut Output) -> Result<(), ErrorCode> {
-        if self.pending.remove(&identity.member).is_some() {
+        if self.pending.remove(&identity.member) {
             return Ok(());
         }
         let id = match &identity.instance {
             Some(instance) if identity.member.is_empty() => {
-                self.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?.to_owned()
+                self.members.id_of_instance(instance).ok_or(ErrorCode::UnknownMemberId)?.clone()
             }
             Some(_) | None => {
-                validate_identity(self.identities(), identity)?;
+                self.members.validate(identity)?;
                 identity.member.clone()
             }
         };
@@ -473,34 +474,27 @@ impl Group {
         Ok(())
     }
 
-    fn static_member(&self, instance: &str) -> Option<&str> {
-        self.identities().find(|member| member.1 == Some(instance)).map(|member| member.0)
-    }
-
     fn longest_rebalance(&self) -> Duration {
-        self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or(Duration(0))
+        self.members.values().map(|member| member.profile.rebalance_timeout).max().unwrap_or(Duration(0))
     }
 
     fn awaits_syncs(&self) -> bool {
-        if self.config.mutants.planted(Mutant::NoSyncDeadline) {
-            return false;
-        }
-        self.members.values().any(|member| !member.synced)
+        !self.config.mutants.planted(Mutant::NoSyncDeadline) && !self.members.all_synced()
     }
 
-    fn change(&mut self, pending_change: PendingChange, wall: Timestamp, out: &mut Output) {
-        let awaits_sync = matches!(pending_change, PendingChange::Generation) && !self.members.is_empty();
+    fn change(&mut self, pending_change: PendingChange, now: Instant, wall: Timestamp, out: &mut Output) {
+        let awaits_sync = matches!(pending_change, PendingChange::Generation { .. }) && !self.members.is_empty();
         let protocol = self.protocol.clone().unwrap_or_default();
         let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
-        let member = |(id, member): (&String, &Member)| GroupMember {
+        let member = |(id, Member { profile, session }): (&String, &Member)| GroupMember {
             id: id.clone(),
-            instance: member.instance.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            rebalance_timeout_ms: millis(member.rebalance_timeout),
-            session_timeout_ms: millis(member.session_timeout),
-            subscription: member.protocol_metadata(&protocol).cloned().unwrap_or_default(),
-            assignment: member.assignment.clone(),
+            instance: profile.instance.clone(),
+            client_id: profile.client_id.clone(),
+            client_host: profile.client_host.clone(),
+            rebalance_timeout_ms: millis(profile.rebalance_timeout),
+            session_timeout_ms: millis(profile.session_timeout),
+            subscription: profile.metadata(&protocol).cloned().unwrap_or_default(),
+            assignment: session.assignment.clone(),
         };
         let metadata = GroupMetadata {
             protocol_type: self.protocol_type.clone(),
@@ -510,90 +504,8 @@ impl Group {
             since: wall,
             members: self.members.iter().map(member).collect(),
         };
-        self.pending_change = Some(pending_change);
+        (self.pending_change, self.write_until) = (Some(pending_change), Some(now + self.config.write_timeout));
         out.change = Some(Change { metadata, awaits_sync });
-    }
-
-    /// Replies to the parked JoinGroup requests, now that the generation is durable.
-    fn on_generation_applied(&mut self, now: Instant, out: &mut Output) {
-        self.phase = Phase::CompletingRebalance;
-        self.sync_until = now + self.longest_rebalance();
-        let joined: Vec<(String, Ticket)> =
-            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.join_ticket.take()?))).collect();
-        for (id, ticket) in joined {
-            let reply = Reply::Joined(Box::new(self.joined(&id)));
-            let member = self.members.get_mut(&id).expect("the id was taken from the member map");
-            (member.expires, member.knows_id, member.synced) = (now + member.session_timeout, true, false);
-            out.replies.push((ticket, reply));
-        }
-    }
-
-    fn validate_sync(&mut self, now: Instant, sync: &Sync) -> Result<(), ErrorCode> {
-        self.accept_heartbeat(now, &sync.identity, sync.generation)?;
-        let (protocol_type, protocol) = &sync.protocol;
-        let other_type = protocol_type.as_ref().is_some_and(|claimed| *claimed != self.protocol_type);
-        if other_type || protocol.as_ref().is_some_and(|claimed| Some(claimed) != self.protocol.as_ref()) {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
-        match self.phase {
-            Phase::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
-            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => Ok(()),
-        }
-    }
-
-    fn sync(&mut self, now: Instant, wall: Timestamp, ticket: Ticket, sync: Sync, out: &mut Output) {
-        let id = sync.identity.member;
-        let member = self.members.get_mut(&id).expect("the member was validated");
-        member.synced = true;
-        if self.phase == Phase::Stable {
-            let assignment_reply = self.assignment(&id);
-            return out.replies.push((ticket, assignment_reply));
-        }
-        if let Some(earlier) = member.sync_ticket.replace(ticket) {
-            out.reject(earlier, ErrorCode::RebalanceInProgress);
-        }
-        if self.leader.as_ref() != Some(&id) {
-            return;
-        }
-        let bytes: usize = sync.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-        if bytes > CONSUMER_GROUP_BYTES_MAX {
-            // The assignment is too large to write. Rebalance, in case the next one is smaller.
-            if let Some(ticket) = self.members.get_mut(&id).and_then(|member| member.sync_ticket.take()) {
-                out.reject(ticket, ErrorCode::UnknownServerError);
-            }
-            self.prepare_rebalance(now, out);
-            if let Phase::PreparingRebalance { earliest, .. } = &mut self.phase {
-                *earliest = now + REBALANCE_BACKOFF;
-            }
-            return;
-        }
-        for (id, assignment) in sync.assignments {
-            if let Some(member) = self.members.get_mut(&id) {
-                // Copy the bytes: a slice would keep the whole request buffer alive.
-                member.assignment = Bytes::copy_from_slice(&assignment);
-            }
-        }
-        self.change(PendingChange::Assignment, wall, out);
-    }
-
-    fn assignment(&self, id: &str) -> Reply {
-        Reply::Assigned {
-            protocol_type: self.protocol_type.clone(),
-            protocol: self.protocol.clone().unwrap_or_default(),
-            assignment: self.members.get(id).map(|member| member.assignment.clone()).unwrap_or_default(),
-        }
-    }
-
-    /// Replies to the parked SyncGroup requests, now that the assignment is durable.
-    fn on_assignment_applied(&mut self, now: Instant, out: &mut Output) {
-        self.phase = Phase::Stable;
-        let waiting: Vec<(String, Ticket)> =
-            self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.sync_ticket.take()?))).collect();
-        for (id, ticket) in waiting {
-            self.renew_session(now, &id);
-            let assignment_reply = self.assignment(&id);
-            out.replies.push((ticket, assignment_reply));
-        }
     }
 
     /// Removes a member, if it exists, and starts a rebalance.
@@ -602,58 +514,45 @@ impl Group {
         if self.config.mutants.planted(Mutant::TicketDropped) {
             return self.prepare_rebalance(now, out);
         }
-        let parked = member.join_ticket.into_iter().chain(member.sync_ticket);
-        parked.for_each(|ticket| out.reject(ticket, ErrorCode::UnknownMemberId));
+        member.session.tickets().for_each(|ticket| out.reject(ticket, ErrorCode::UnknownMemberId));
         self.prepare_rebalance(now, out);
     }
 
-    fn closed(&mut self, now: Instant, ticket: Ticket, out: &mut Output) {
-        let holds_ticket = |member: &Member| member.join_ticket == Some(ticket) || member.sync_ticket == Some(ticket);
-        let Some((id, member)) = self.members.iter_mut().find(|(_, member)| holds_ticket(member)) else { return };
-        if member.join_ticket == Some(ticket) {
-            member.join_ticket = None;
-        } else {
-            member.sync_ticket = None;
+    fn remove_if_unreachable(&mut self, now: Instant, id: &str, out: &mut Output) {
+        if self.members.get(id).is_some_and(Member::is_unreachable) && !self.config.mutants.planted(Mutant::GhostJoins) {
+            self.remove(now, id, out);
         }
-        member.expires = now + member.session_timeout;
-        if self.config.mutants.planted(Mutant::GhostJoins) {
-            return;
-        }
-        // A dynamic member that never received its id cannot rejoin with it.
-        if !member.knows_id && member.instance.is_none() {
-            let id = id.clone();
-            self.remove(now, &id, out);
-        }
+    }
+
+    /// Drops a parked request without a reply, and restarts its member's session timer. Returns the member's id.
+    fn unpark(&mut self, now: Instant, ticket: Ticket) -> Option<String> {
+        let id = self.members.id_of_ticket(ticket)?.clone();
+        self.members.update(&id, |session| {
+            session.join_ticket.take_if(|parked| *parked == ticket);
+            session.sync_ticket.take_if(|parked| *parked == ticket);
+        });
+        self.members.renew(&id, now);
+        Some(id)
     }
 
     /// Removes one member whose session expired or that missed the SyncGroup deadline. Returns whether there was one.
     fn expire(&mut self, now: Instant, out: &mut Output) -> bool {
-        self.pending.retain(|_, until| *until > now);
+        while self.pending.first_expiry().is_some_and(|until| until <= now) {
+            self.pending.remove_first();
+        }
         let in_generation = matches!(self.phase, Phase::CompletingRebalance | Phase::Stable);
-        let sync_overdue = in_generation && self.sync_until <= now && self.awaits_syncs();
-        let missed = |member: &Member| match member {
-            _ if !member.is_parked() && member.expires <= now => Some(Missed::Session),
-            _ if sync_overdue && !member.synced => Some(Missed::Assignment),
+        let found = match self.members.first_expiry() {
+            Some((expires, id)) if *expires <= now => Some((id.clone(), Missed::Session)),
+            _ if in_generation && self.sync_until <= now && self.awaits_syncs() => {
+                let unsynced = self.members.iter().find(|(_, member)| !member.session.synced);
+                unsynced.map(|(id, _)| (id.clone(), Missed::Assignment))
+            }
             _ => None,
         };
-        let mut members = self.members.iter();
-        let found = members.find_map(|(id, member)| Some((id.clone(), member.instance.is_some(), missed(member)?)));
-        if let Some((id, is_static, missed)) = &found {
-            out.removed.push((id.clone(), *is_static, *missed));
-            self.remove(now, id, out);
-        }
-        found.is_some()
-    }
-}
-
-impl Member {
-    /// Whether a request of this member is parked. Its open connection then counts as proof of liveness.
-    fn is_parked(&self) -> bool {
-        self.join_ticket.is_some() || self.sync_ticket.is_some()
-    }
-
-    /// The member's metadata for `protocol`, if it supports that protocol.
-    fn protocol_metadata(&self, protocol: &str) -> Option<&Bytes> {
-        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, data)| data)
+        let Some((id, missed)) = found else { return false };
+        let is_static = self.members[&id].profile.instance.is_some();
+        self.remove(now, &id, out);
+        out.removed.push((id, is_static, missed));
+        true
     }
 }

@@ -1,8 +1,12 @@
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::coordinator::groups::write::WriteId;
 use crate::id::Index;
+use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 
-const CONFIG: GroupConfig = GroupConfig { delay: Duration(0), size_max: 4, mutants: Mutants::NONE };
+const CONFIG: GroupConfig = GroupConfig { delay: Duration(0), size_max: 4, write_timeout: WRITE, mutants: Mutants::NONE };
+const WRITE: Duration = Duration::from_secs(5);
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_secs(60);
 
@@ -350,6 +354,41 @@ fn each_join_extends_the_initial_rebalance_delay() {
     assert!(fixture.change.is_none(), "each new member extends the delay");
     fixture.advance(Duration::from_secs(1));
     assert_eq!(fixture.apply().metadata.members.len(), 2);
+}
+
+#[test]
+fn requests_time_out_behind_a_stuck_write_and_members_keep_their_sessions() {
+    let mut fixture = Fixture::with_two_members();
+    fixture.sync("m1", 2, &[]);
+    fixture.apply();
+    let second = fixture.group.members.keys().find(|id| *id != "m1").expect("the group has a second member").clone();
+    let parked = [fixture.join("", "new"), fixture.join("m1", "a"), fixture.join(&second, "b")];
+    fixture.advance(Duration::from_secs(1));
+    let queued = fixture.join("", "late");
+    assert_eq!(fixture.heartbeat("m1", 2), Reply::Rejected(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.heartbeat("m1", 3), Reply::Rejected(ErrorCode::IllegalGeneration), "3 is not durable");
+    fixture.advance(Duration::from_secs(4));
+    assert_eq!(parked.map(|ticket| fixture.rejected(ticket)), [Some(ErrorCode::CoordinatorNotAvailable); 3]);
+    assert_eq!(fixture.group.deadline(), Some(fixture.now + Duration::from_secs(1)));
+    for _ in 0..10 {
+        fixture.advance(WRITE);
+        ["m1", &second].into_iter().for_each(|id| drop(fixture.heartbeat(id, 2)));
+    }
+    assert_eq!(fixture.rejected(queued), Some(ErrorCode::CoordinatorNotAvailable));
+    fixture.apply();
+    assert_eq!(fixture.group.members.len(), 2, "only the consumer that never received its id is removed");
+    let retries = [fixture.join("m1", "a"), fixture.join(&second, "b")];
+    fixture.apply();
+    assert_eq!(retries.map(|ticket| fixture.joined(ticket).generation), [4, 4]);
+}
+
+#[test]
+fn sole_member_cannot_switch_to_an_unrelated_protocol() {
+    let mut fixture = Fixture::new();
+    fixture.join("", "a");
+    fixture.apply();
+    let other = fixture.join_as(|join| (join.identity.member, join.protocols[0].0) = ("m1".into(), "sticky".into()), "a");
+    assert_eq!(fixture.rejected(other), Some(ErrorCode::InconsistentGroupProtocol));
 }
 
 mod any_order {

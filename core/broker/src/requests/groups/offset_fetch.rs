@@ -1,0 +1,125 @@
+//! Builds the OffsetFetch result of one group.
+//!
+//! Offsets of deleted topics are hidden, so a recreated topic starts without any. Offsets of topics that this broker
+//! has not seen yet are returned.
+
+use super::Cx;
+use crate::coordinator::groups::records::CommittedOffset;
+use crate::coordinator::groups::table;
+use crate::id::TopicId;
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use crate::mutants::Mutant;
+
+/// The first version with a top-level error code.
+const TOP_LEVEL_ERROR_FROM: i16 = 2;
+
+/// The result for one group of a request from version 8 on. `table` is an error if this broker is not its coordinator.
+pub(super) fn group(
+    cx: &Cx<'_>,
+    table: Result<&table::Groups, ErrorCode>,
+    OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
+    let (topics, error) = match (table, topics) {
+        (Ok(table), None) => (all_offsets(cx, table, &group_id), ErrorCode::None),
+        (Ok(table), Some(topics)) => {
+            (topics.into_iter().map(|topic| topic_offsets(cx, table, &group_id, topic)).collect(), ErrorCode::None)
+        }
+        (Err(error), _) => (Vec::new(), error),
+    };
+    OffsetFetchResponseGroup { group_id, topics, error_code: error.code() }
+}
+
+/// The response to a request up to version 7, which names a single group.
+pub(super) fn single(
+    cx: &Cx<'_>,
+    table: Result<&table::Groups, ErrorCode>,
+    version: i16,
+    OffsetFetchRequest { group_id, topics, .. }: OffsetFetchRequest,
+) -> OffsetFetchResponse {
+    let newer = |OffsetFetchRequestTopic { name, partition_indexes }| OffsetFetchRequestTopics {
+        name,
+        topic_id: TopicId::ZERO,
+        partition_indexes,
+    };
+    let topics: Option<Vec<_>> = topics.map(|topics| topics.into_iter().map(newer).collect());
+    let found = match table {
+        // Version 1 can report an error only per partition.
+        Err(error) if version < TOP_LEVEL_ERROR_FROM => {
+            topics.into_iter().flatten().map(|topic| failed_topic(topic, error)).collect()
+        }
+        table => group(cx, table, OffsetFetchRequestGroup { group_id, topics, ..Default::default() }).topics,
+    };
+    let older = |partition: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata,
+        error_code: partition.error_code,
+    };
+    let topics = found.into_iter().map(|topic| OffsetFetchResponseTopic {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(older).collect(),
+    });
+    let error_code = table.err().map_or(0, ErrorCode::code);
+    OffsetFetchResponse { topics: topics.collect(), error_code, ..OffsetFetchResponse::default() }
+}
+
+fn is_visible(cx: &Cx<'_>, offset: &CommittedOffset) -> bool {
+    cx.planted(Mutant::OffsetsOutliveTopic) || !cx.view.image().is_some_and(|image| image.has_deleted(offset.topic))
+}
+
+fn partition_result(partition_index: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {
+    OffsetFetchResponsePartitions {
+        partition_index,
+        committed_offset: offset.map_or(-1, |offset| offset.offset),
+        committed_leader_epoch: offset.map_or(-1, |offset| offset.leader_epoch),
+        metadata: Some(offset.map(|offset| offset.metadata.clone()).unwrap_or_default()),
+        error_code: 0,
+    }
+}
+
+fn all_offsets(cx: &Cx<'_>, table: &table::Groups, group: &str) -> Vec<OffsetFetchResponseTopics> {
+    let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
+    for (name, partition, entry) in table.offsets(group).filter(|(.., entry)| is_visible(cx, &entry.offset)) {
+        let result = partition_result(partition, Some(&entry.offset));
+        match topics.last_mut().filter(|last| last.name == name) {
+            Some(last) => last.partitions.push(result),
+            None => topics.push(OffsetFetchResponseTopics {
+                name: name.to_owned(),
+                topic_id: entry.offset.topic,
+                partitions: vec![result],
+            }),
+        }
+    }
+    topics
+}
+
+fn topic_offsets(
+    cx: &Cx<'_>,
+    table: &table::Groups,
+    group: &str,
+    topic: OffsetFetchRequestTopics,
+) -> OffsetFetchResponseTopics {
+    let name = match topic.topic_id {
+        TopicId::ZERO => Some(&topic.name),
+        id => cx.view.image().and_then(|image| image.topic(id)).map(|topic| &topic.name),
+    };
+    let Some(name) = name else { return failed_topic(topic, ErrorCode::UnknownTopicId) };
+    let partitions = topic.partition_indexes.iter().map(|partition| {
+        let offset = table.offset_entry(group, name, *partition).map(|entry| &entry.offset);
+        partition_result(*partition, offset.filter(|offset| is_visible(cx, offset)))
+    });
+    let partitions = partitions.collect();
+    OffsetFetchResponseTopics { name: topic.name, topic_id: topic.topic_id, partitions }
+}
+
+fn failed_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+    let failed = |index| OffsetFetchResponsePartitions { error_code: error.code(), ..partition_result(index, None) };
+    let partitions = topic.partition_indexes.into_iter().map(failed).collect();
+    OffsetFetchResponseTopics { name: topic.name, topic_id: topic.topic_id, partitions }
+}

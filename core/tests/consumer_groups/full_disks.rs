@@ -1,0 +1,73 @@
+//! A coordinator that cannot write responds to every request, and keeps the members that send heartbeats.
+
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::kafka::messages::*;
+
+use super::support::*;
+
+fn set_full(desk: &mut GroupFixture, full: bool) {
+    desk.house.homes.get_mut(&desk.node).expect("the broker is running").disk.full = full;
+}
+
+/// Fills the disk, and then the journal until it rejects even the smallest commit.
+fn exhaust_space(desk: &mut GroupFixture) {
+    set_full(desk, true);
+    for metadata in [4_000, 0] {
+        let mut request = commit("filler", &[("t", 0, 1)]);
+        request.topics[0].partitions[0].committed_metadata = Some("m".repeat(metadata));
+        let rejected = (0..200).map(|_| error(&desk.ask(8, request.clone()))).find(|error| *error != ErrorCode::None);
+        assert_eq!(rejected, Some(ErrorCode::CoordinatorNotAvailable));
+    }
+}
+
+#[test]
+fn stable_group_is_not_disturbed_by_a_full_disk() {
+    let mut desk = GroupFixture::alone();
+    let member = desk.member(join("g"));
+    desk.ask(8, commit_as("g", &member, &[("t", 0, 1), ("u", 0, 2)]));
+    exhaust_space(&mut desk);
+    let unavailable = ErrorCode::CoordinatorNotAvailable;
+    assert_eq!(desk.told(3, join("g")), unavailable);
+    assert_eq!(desk.told(8, commit_as("g", &member, &[("t", 0, 9)])), unavailable);
+    assert_eq!(desk.told(0, delete_offsets("g", &[("u", 0)])), unavailable);
+    assert_eq!(desk.told(2, delete(&["filler"])), unavailable);
+    assert_eq!(desk.told(3, heartbeat("g", &member)), ErrorCode::None);
+    assert_eq!(desk.described("g").group_state, "Stable");
+    set_full(&mut desk, false);
+    desk.pass(200);
+    assert_eq!(desk.stands("g"), ["t/0@1", "u/0@2"], "rejected writes are not applied later");
+}
+
+#[test]
+fn rebalance_on_a_full_disk_times_out_and_completes_once_there_is_space() {
+    let mut desk = GroupFixture::alone();
+    let request = JoinGroupRequest { session_timeout_ms: 3_000, ..join("g") };
+    let member = desk.member(request.clone());
+    let rejoin = JoinGroupRequest { member_id: member.clone(), ..request };
+    exhaust_space(&mut desk);
+    let timeout = desk.house.settings.request_timeout.as_millis();
+    for _ in 0..3 {
+        let conns = [desk.send(3, rejoin.clone()), desk.send(3, join("new")), desk.send(2, leave("g", "other"))];
+        assert_eq!(desk.told(3, heartbeat("g", &member)), ErrorCode::RebalanceInProgress);
+        desk.pass(timeout);
+        let errors = conns.map(|conn| desk.heard(conn).as_ref().map(error));
+        assert_eq!(errors, [Some(ErrorCode::CoordinatorNotAvailable); 3]);
+    }
+    set_full(&mut desk, false);
+    let joined = the!(JoinGroup, desk.ask(3, rejoin));
+    assert_eq!((joined.error_code, joined.generation_id, joined.member_id), (0, 2, member));
+    assert_eq!(desk.described("new").members, [], "a consumer that never received its id is no member");
+}
+
+#[test]
+fn requests_behind_a_stuck_write_time_out_and_are_not_applied_later() {
+    let mut desk = GroupFixture::alone();
+    desk.ask(8, commit("old", &[("t", 0, 1)]));
+    desk.house.slow = |_| true;
+    let conns = [("g", 1), ("g", 2)].map(|(group, offset)| desk.send(8, commit(group, &[("t", 0, offset)])));
+    for conn in conns.into_iter().chain([desk.send(2, delete(&["old"]))]) {
+        assert_eq!(error(&desk.awaits(conn).0), ErrorCode::CoordinatorNotAvailable);
+    }
+    desk.house.release_disk_commands();
+    assert_eq!([desk.stands("g"), desk.stands("old")], [["t/0@1"], ["t/0@1"]], "only the first write was proposed");
+}
