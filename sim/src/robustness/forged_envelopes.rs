@@ -178,7 +178,7 @@ impl Receiver<'_> {
             flaw(&mut raft);
             self.expect(description, envelope(from, own.replica, raft), Reaction { notes: 1, ..Reaction::default() })?;
         }
-        for (from, to) in [(UNKNOWN_REPLICA, own.replica), (from, UNKNOWN_REPLICA), (own.replica, own.replica)] {
+        for (from, to) in [(non_member(own), own.replica), (from, UNKNOWN_REPLICA), (own.replica, own.replica)] {
             self.expect("wrong replica ids", envelope(from, to, append.clone()), Reaction::default())?;
         }
         for (description, flaw) in MISADDRESSED {
@@ -196,7 +196,7 @@ impl Receiver<'_> {
         let forged = [
             ("an undecodable snapshot offer", from, SnapshotBody::Offer(offer)),
             ("a snapshot read of an invalid file", from, SnapshotBody::Pull { file: 0, at: 0, len: 1 }),
-            ("a snapshot request from a non-member", UNKNOWN_REPLICA, SnapshotBody::Want),
+            ("a snapshot request from a non-member", non_member(own), SnapshotBody::Want),
         ];
         for (description, from, body) in forged {
             let copies =
@@ -280,4 +280,10 @@ fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<
             "received a forged envelope with {description} and reacted with {reaction:?}; expected {expected:?}"
         )),
     }
+}
+
+/// Returns a replica id from which a replica must accept no message. The controller's replica accepts ids above those of
+/// its members, because it may have missed an admission.
+fn non_member(own: &GroupStatus) -> ReplicaId {
+    if own.group == tidelog_core::id::RaftGroupId::CONTROLLER { ReplicaId(0) } else { UNKNOWN_REPLICA }
 }

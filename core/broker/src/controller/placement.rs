@@ -48,6 +48,7 @@ pub(super) struct Candidate<'a> {
 ///
 /// Preferred leaders go round-robin over the unfenced brokers. Followers are chosen by these criteria, in order: an
 /// unfenced broker, a rack with the fewest replicas of the partition, and a broker with the fewest of the new replicas.
+/// If the unfenced brokers suffice and share one rack, the result is that of [`place`], which spreads exactly evenly.
 pub(super) fn place_across_racks(
     brokers: &[Candidate<'_>],
     partitions: u32,
@@ -58,6 +59,10 @@ pub(super) fn place_across_racks(
     let count = brokers.len();
     let all_fenced = brokers.iter().all(|broker| broker.fenced);
     let leaders: Vec<usize> = (0..count).filter(|at| all_fenced || !brokers[*at].fenced).collect();
+    if replication_factor <= leaders.len() && leaders.iter().all(|at| brokers[*at].rack == brokers[leaders[0]].rack) {
+        let nodes: Vec<NodeId> = leaders.iter().map(|at| brokers[*at].node).collect();
+        return place(&nodes, partitions, replication_factor, seed);
+    }
     let start = (mix(seed) % leaders.len() as u64) as usize;
     let leader_of = |partition: usize| leaders[(start + partition) % leaders.len()];
     // A rack is identified by the position of its first broker.
