@@ -93,14 +93,14 @@ fn a_consumer_of_another_epoch_or_another_log_is_told_at_once() {
         (given(answer)[0], (data.diverging_epoch.epoch, data.diverging_epoch.end_offset))
     };
     let same_log = (-1, -1);
-    assert_eq!(ask(0, 0, -1), ((ErrorCode::FencedLeaderEpoch, 0), same_log));
+    assert_eq!(ask(0, 0, -1), ((FINE, 2), same_log), "epoch 0 is unset");
     assert_eq!(ask(0, now - 1, -1), ((ErrorCode::FencedLeaderEpoch, 0), same_log));
     assert_eq!(ask(0, now + 1, -1), ((ErrorCode::UnknownLeaderEpoch, 0), same_log));
     assert_eq!(ask(1, now, first), ((FINE, 2), same_log));
     assert_eq!(ask(2, now, first), ((FINE, 1), same_log));
     assert_eq!(ask(3, now, now), ((FINE, 1), same_log));
     assert_eq!(ask(3, now, first), ((FINE, 0), (first, 2)), "it has more of that epoch than there is");
-    assert_eq!(ask(1, now, 0), ((FINE, 0), (0, 0)), "an epoch before the first ended where the log begins");
+    assert_eq!(ask(3, now, 0), ((FINE, 1), same_log), "epoch 0 covers the whole log");
     assert_eq!(ask(2, now, now - 1), ((FINE, 0), (first, 2)), "nothing was written in that epoch");
     assert_eq!(
         ask(2, now, now + 1),

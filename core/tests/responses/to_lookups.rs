@@ -139,10 +139,37 @@ fn partitions_are_answered_under_their_topics_and_only_in_the_current_epoch() {
     let end = |it: &OffsetForLeaderPartitionResult| (error(it.error_code), it.leader_epoch, it.end_offset);
     let ends: Vec<Vec<_>> = response.topics.iter().map(|topic| topic.partitions.iter().map(end).collect()).collect();
     let (fine, fenced) = (ErrorCode::None, ErrorCode::FencedLeaderEpoch);
-    let of_t = vec![(fine, 0, 0), (fine, first, 2), (fine, now, 3), (fine, -1, -1), (fenced, -1, -1)];
+    let of_t = vec![(fine, 0, 3), (fine, first, 2), (fine, now, 3), (fine, -1, -1), (fenced, -1, -1)];
     assert_eq!(ends, [of_t, vec![(ErrorCode::UnknownTopicOrPartition, -1, -1)]]);
 
     let response = told!(ListOffsets, client.ask(VERSION, listing(&[(T0, LATEST), (T1, LATEST), (("u", 0), LATEST)])));
     let topics: Vec<_> = response.topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
     assert_eq!(topics, [("t", 2), ("u", 1)]);
+}
+
+#[test]
+fn epoch_zero_covers_the_whole_log_and_fences_nothing() {
+    fn assert_ends_at(client: &mut Client, end: i64) {
+        let partitions = vec![OffsetForLeaderPartition { partition: 0, current_leader_epoch: 0, leader_epoch: 0 }];
+        let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions }];
+        let response =
+            told!(OffsetForLeaderEpoch, client.ask(4, OffsetForLeaderEpochRequest { replica_id: -1, topics }));
+        let result = &response.topics[0].partitions[0];
+        assert_eq!((result.error_code, result.leader_epoch, result.end_offset), (0, 0, end));
+
+        let mut request = listing(&[(T0, LATEST)]);
+        request.topics[0].partitions[0].current_leader_epoch = 0;
+        assert_eq!(found(client.ask(VERSION, request)), [Ok((end, -1))]);
+    }
+
+    let mut client = Client::of_one();
+    assert_ends_at(&mut client, 0);
+    // The first record is written in a later epoch than the partition's first.
+    for end in [2, 4, 6] {
+        client.restart();
+        client.write(T0, batch(None, &["a", "b"], 1));
+        assert_ends_at(&mut client, end);
+    }
+    client.trim(T0, 3);
+    assert_ends_at(&mut client, 6);
 }

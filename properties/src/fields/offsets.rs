@@ -31,6 +31,14 @@ impl EpochEnds {
         known.map(|(_, (end, _))| *end).max().unwrap_or(0)
     }
 
+    /// Returns the end offset of the epochs that were over before the given request. A leader must have all their
+    /// records.
+    fn settled(&self, group: RaftGroupId, request_seq: u64) -> i64 {
+        let epochs = self.0.get(&group).into_iter().flatten();
+        let latest = epochs.filter(|(_, (_, seen))| *seen < request_seq).map(|(epoch, _)| *epoch).max();
+        latest.map_or(0, |latest| self.of(group, latest - 1))
+    }
+
     /// Whether a later epoch was seen before the given request. If so, the leader must know where `epoch` ended.
     fn is_over(&self, group: RaftGroupId, epoch: i32, request_seq: u64) -> bool {
         self.0.get(&group).is_some_and(|epochs| epochs.iter().any(|(later, it)| *later > epoch && it.1 < request_seq))
@@ -143,6 +151,14 @@ impl Fields {
             return Err(format!("the returned epoch {epoch} or end offset {end} is out of range"));
         }
         let Some(group) = group else { return Ok(()) };
+        if requested_epoch == 0 {
+            // Go clients commit epoch 0 with any offset, so it must not end before the log does.
+            let (least, most) = (self.ends.settled(group, request_seq), self.ends.of(group, i32::MAX));
+            return match (least..=most).contains(&end) {
+                true => Ok(()),
+                false => Err(format!("the returned end offset is {end}, but the log ends between {least} and {most}")),
+            };
+        }
         // Epochs between the returned and the requested one have no records, so both must end at the same offset.
         for epoch in [requested_epoch, epoch] {
             let expected = self.ends.of(group, epoch);

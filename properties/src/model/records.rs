@@ -55,10 +55,12 @@ impl Log {
         }
     }
 
-    /// Returns the end offset of `epoch` in a log that was written entirely in the `current` epoch.
+    /// Returns the end offset of `epoch` in a log that was written entirely in the `current` epoch. Epoch 0, which
+    /// is the first one in Kafka, covers the whole log.
     fn epoch_end(&self, current: i32, epoch: i32) -> EpochEndOffset {
+        let end_offset = if epoch == current || epoch == 0 { self.end() } else { self.start };
         match (0..=current).contains(&epoch) {
-            true => EpochEndOffset { epoch, end_offset: if epoch == current { self.end() } else { self.start } },
+            true => EpochEndOffset { epoch, end_offset },
             false => EpochEndOffset::default(),
         }
     }
@@ -90,7 +92,7 @@ impl Model {
         let placed = self.cluster.placed(tp.0, tp.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let log = self.log(tp).ok_or(ErrorCode::InvalidTopicException)?;
         fail_if(placed.leader != node, ErrorCode::NotLeaderOrFollower)?;
-        fail_if((0..placed.epoch).contains(&client_epoch), ErrorCode::FencedLeaderEpoch)?;
+        fail_if((1..placed.epoch).contains(&client_epoch), ErrorCode::FencedLeaderEpoch)?;
         fail_if(client_epoch > placed.epoch, ErrorCode::UnknownLeaderEpoch)?;
         Ok((log, placed.epoch))
     }
@@ -215,7 +217,7 @@ impl Model {
         let (log, epoch) = self.led(node, (&name, wanted.partition), wanted.current_leader_epoch)?;
         let (last, end) = (wanted.last_fetched_epoch, log.epoch_end(epoch, wanted.last_fetched_epoch));
         fail_if(last > epoch, ErrorCode::OffsetOutOfRange)?;
-        if last >= 0 && end.end_offset < wanted.fetch_offset {
+        if last > 0 && end.end_offset < wanted.fetch_offset {
             return Ok(Found::Diverging(end));
         }
         fail_if(!(log.start..=log.end()).contains(&wanted.fetch_offset), ErrorCode::OffsetOutOfRange)?;

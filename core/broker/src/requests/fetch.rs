@@ -18,7 +18,7 @@ use super::handler::Handler;
 use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
 use super::view::{PartitionView, View};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, leader_epoch};
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{ConnId, Offset, RaftGroupId, TopicId};
@@ -468,7 +468,7 @@ impl Part {
             }
         }
         let (from, fetched) = (Offset(self.request.fetch_offset), self.request.last_fetched_epoch);
-        if fetched < 0 {
+        if !leader_epoch::is_set(fetched) {
             return Some(from);
         }
         // The client's last epoch is later than any in this log. Read past the end, which yields OFFSET_OUT_OF_RANGE
@@ -487,7 +487,7 @@ impl Part {
         if let (Err(error), false) = (partition.serving_term, early) {
             return Err(error);
         }
-        partition.validate_epoch(self.request.current_leader_epoch)
+        leader_epoch::validate(partition, self.request.current_leader_epoch)
     }
 
     fn set_records(&mut self, cx: &Cx<'_>, records: Vec<Bytes>) {

@@ -4,7 +4,7 @@
 use super::fetch::read_error;
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::{Action, Caller, Cx, Kind, Outcome, Search, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Search, Waiter, leader_epoch};
 use crate::compute::{Job, Output};
 use crate::id::{ConnId, Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -327,7 +327,7 @@ fn validate_partition(cx: &Cx<'_>, group: Option<RaftGroupId>, epoch: i32) -> Re
     if let (Err(error), false) = (partition.serving_term, early) {
         return Err(error);
     }
-    partition.validate_epoch(epoch)?;
+    leader_epoch::validate(&partition, epoch)?;
     Ok(group)
 }
 
@@ -346,7 +346,7 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, query: Query) ->
     let found = |offset: Offset| State::Done(Ok(Found { offset: offset.0, timestamp: -1, epoch }));
     let search = match query {
         Query::EpochEnd(..0) | Query::At(LATEST_TIERED) => return State::Done(Ok(NOT_FOUND)),
-        Query::EpochEnd(epoch) if cx.planted(Mutant::EpochsEndAtEnd) => {
+        Query::EpochEnd(epoch) if epoch == leader_epoch::ZERO || cx.planted(Mutant::EpochsEndAtEnd) => {
             return State::Done(Ok(Found { offset: partition.next_offset.0, timestamp: -1, epoch }));
         }
         Query::EpochEnd(requested) => {

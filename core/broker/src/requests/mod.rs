@@ -21,6 +21,7 @@ mod features;
 mod fetch;
 mod groups;
 mod handler;
+mod leader_epoch;
 mod list_offsets;
 mod memory_pool;
 mod metadata;

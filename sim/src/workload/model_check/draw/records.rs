@@ -85,11 +85,11 @@ fn produce(draw: &mut Draw<'_>) -> RequestBody {
     ProduceRequest { transactional_id, acks, timeout_ms: TIMEOUT_MS, topic_data: topics.collect() }.into()
 }
 
-/// Draws a leader epoch: usually -1 or the current one, otherwise an adjacent one.
+/// Draws a leader epoch: usually -1 or the current one, otherwise 0 or an adjacent one.
 fn epoch(draw: &mut Draw<'_>, (topic, partition): (&str, i32)) -> i32 {
     let epoch = draw.model.cluster().placed(topic, partition).map_or(1, |it| it.epoch);
     let usual = draw.one(&[-1, epoch]);
-    draw.mostly(usual, &[epoch - 1, epoch + 1])
+    draw.mostly(usual, &[0, epoch - 1, epoch + 1])
 }
 
 fn range(draw: &Draw<'_>, topic_partition: (&str, i32)) -> (i64, i64) {
