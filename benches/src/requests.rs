@@ -40,6 +40,16 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::ListPartitionReassignments(_)
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::DescribeUserScramCredentials(_)
+        | RequestBody::SaslHandshake(_)
+        | RequestBody::CreateAcls(_)
+        | RequestBody::DeleteAcls(_)
+        | RequestBody::ElectLeaders(_)
+        | RequestBody::AlterPartitionReassignments(_)
+        | RequestBody::AlterClientQuotas(_)
+        | RequestBody::AlterUserScramCredentials(_)
+        | RequestBody::ConsumerGroupHeartbeat(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::DescribeClusterV2(_)
         | RequestBody::DescribeProducers(_) => 0,
     }
 }

@@ -32,7 +32,9 @@ fn every_version_names_the_coordinator_of_a_group_and_none_of_anything_else() {
     let mut desk = GroupFixture::bare(1, |_| {});
     for version in 1..=6 {
         assert_eq!(found(&mut desk, version, 0), (0, 1, "host1".into(), 9092));
-        assert_eq!(found(&mut desk, version, 1), nobody(ErrorCode::TransactionalIdAuthorizationFailed));
+        let no_transactions =
+            if version < 4 { ErrorCode::TransactionalIdAuthorizationFailed } else { ErrorCode::UnsupportedVersion };
+        assert_eq!(found(&mut desk, version, 1), nobody(no_transactions));
         assert_eq!(found(&mut desk, version, 9), nobody(ErrorCode::InvalidRequest));
     }
 }

@@ -77,6 +77,19 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         }
         ApiKey::DescribeProducers => request_through::<theirs::DescribeProducersRequest>(bytes, version),
         ApiKey::UpdateFeatures => request_through::<theirs::UpdateFeaturesRequest>(bytes, version),
+        ApiKey::SaslHandshake => request_through::<theirs::SaslHandshakeRequest>(bytes, version),
+        ApiKey::CreateAcls => request_through::<theirs::CreateAclsRequest>(bytes, version),
+        ApiKey::DeleteAcls => request_through::<theirs::DeleteAclsRequest>(bytes, version),
+        ApiKey::ElectLeaders => request_through::<theirs::ElectLeadersRequest>(bytes, version),
+        ApiKey::AlterPartitionReassignments => {
+            request_through::<theirs::AlterPartitionReassignmentsRequest>(bytes, version)
+        }
+        ApiKey::AlterClientQuotas => request_through::<theirs::AlterClientQuotasRequest>(bytes, version),
+        ApiKey::AlterUserScramCredentials => {
+            request_through::<theirs::AlterUserScramCredentialsRequest>(bytes, version)
+        }
+        ApiKey::ConsumerGroupHeartbeat => request_through::<theirs::ConsumerGroupHeartbeatRequest>(bytes, version),
+        ApiKey::ShareGroupHeartbeat => request_through::<theirs::ShareGroupHeartbeatRequest>(bytes, version),
     }
 }
 
@@ -121,6 +134,19 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         }
         ApiKey::DescribeProducers => answer_through::<theirs::DescribeProducersResponse>(bytes, version),
         ApiKey::UpdateFeatures => answer_through::<theirs::UpdateFeaturesResponse>(bytes, version),
+        ApiKey::SaslHandshake => answer_through::<theirs::SaslHandshakeResponse>(bytes, version),
+        ApiKey::CreateAcls => answer_through::<theirs::CreateAclsResponse>(bytes, version),
+        ApiKey::DeleteAcls => answer_through::<theirs::DeleteAclsResponse>(bytes, version),
+        ApiKey::ElectLeaders => answer_through::<theirs::ElectLeadersResponse>(bytes, version),
+        ApiKey::AlterPartitionReassignments => {
+            answer_through::<theirs::AlterPartitionReassignmentsResponse>(bytes, version)
+        }
+        ApiKey::AlterClientQuotas => answer_through::<theirs::AlterClientQuotasResponse>(bytes, version),
+        ApiKey::AlterUserScramCredentials => {
+            answer_through::<theirs::AlterUserScramCredentialsResponse>(bytes, version)
+        }
+        ApiKey::ConsumerGroupHeartbeat => answer_through::<theirs::ConsumerGroupHeartbeatResponse>(bytes, version),
+        ApiKey::ShareGroupHeartbeat => answer_through::<theirs::ShareGroupHeartbeatResponse>(bytes, version),
     }
 }
 

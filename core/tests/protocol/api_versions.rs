@@ -4,7 +4,7 @@ use crate::support::codec::{frame, header};
 #[allow(dead_code)]
 use bytes::Bytes;
 use tidelog_core::kafka::{
-    ApiKey, ErrorCode, Malformed, RequestBody, Response, ResponseBody, SUPPORTED, api_versions_response,
+    ApiKey, ErrorCode, FrameReader, Malformed, RequestBody, Response, ResponseBody, SUPPORTED, api_versions_response,
     decode_request, decode_response,
 };
 
@@ -23,6 +23,7 @@ const GOLDEN: &str = "\
 14 SyncGroup 0-5
 15 DescribeGroups 0-6
 16 ListGroups 0-5
+17 SaslHandshake 0-1
 18 ApiVersions 0-4
 19 CreateTopics 2-7
 20 DeleteTopics 1-6
@@ -30,20 +31,28 @@ const GOLDEN: &str = "\
 22 InitProducerId 0-5
 23 OffsetForLeaderEpoch 2-4
 29 DescribeAcls 1-3
+30 CreateAcls 1-3
+31 DeleteAcls 1-3
 32 DescribeConfigs 1-4
 33 AlterConfigs 0-2
 35 DescribeLogDirs 1-5
 37 CreatePartitions 0-3
 42 DeleteGroups 0-2
+43 ElectLeaders 0-2
 44 IncrementalAlterConfigs 0-1
+45 AlterPartitionReassignments 0-0
 46 ListPartitionReassignments 0-0
 47 OffsetDelete 0-0
 48 DescribeClientQuotas 0-1
+49 AlterClientQuotas 0-1
 50 DescribeUserScramCredentials 0-0
+51 AlterUserScramCredentials 0-0
 55 DescribeQuorum 0-2
 57 UpdateFeatures 0-2
-60 DescribeCluster 0-1
+60 DescribeCluster 0-2
 61 DescribeProducers 0-0
+68 ConsumerGroupHeartbeat 0-1
+76 ShareGroupHeartbeat 1-1
 80 AddRaftVoter 0-0
 ";
 
@@ -125,9 +134,21 @@ fn other_apis_at_versions_we_lack_and_unknown_apis_are_refused() {
             assert_eq!(refused, Malformed::Version { api_key, api_version });
         }
     }
-    for api_key in [-1, 4, 17, 59, 62, i16::MAX] {
+    for api_key in [-1, 4, 38, 59, 62, i16::MAX] {
         let refused = decode_request(frame(api_key, 0)).expect_err("not known");
         assert_eq!(refused, Malformed::UnknownKey { api_key, api_version: 0 });
         assert!(refused.to_string().contains(&api_key.to_string()), "the log names the key: {refused}");
+    }
+}
+
+#[test]
+fn reason_for_closing_names_what_the_client_asked_for() {
+    let reason = Malformed::UnknownKey { api_key: 38, api_version: 3 }.to_string();
+    assert!(reason.contains("does not support delegation tokens"), "{reason}");
+    for (start, expected) in [(&[22, 3, 1, 2][..], "security.protocol=PLAINTEXT"), (b"GET /", "received HTTP")] {
+        let mut reader = FrameReader::new();
+        reader.feed(start);
+        let reason = reader.next_frame().expect_err("it is not a Kafka frame").to_string();
+        assert!(reason.contains(expected), "{reason}");
     }
 }

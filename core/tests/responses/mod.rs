@@ -26,6 +26,7 @@ mod to_consumers;
 mod to_lookups;
 mod to_operators;
 mod to_producers;
+mod to_unsupported_features;
 
 const ONE: NodeId = NodeId(1);
 /// The connection under test, and one for what happens meanwhile.

@@ -304,3 +304,19 @@ fn a_broker_that_asks_to_be_admitted_has_no_log_in_the_quorum() {
     let observers: Vec<_> = observers.iter().map(|it| (it.replica_directory_id, it.log_end_offset)).collect();
     assert_eq!(observers, [(TopicId([77; 16]), -1)]);
 }
+
+#[test]
+fn fenced_broker_is_described_only_on_request() {
+    let mut client = Client::new(3, 1, |_| {});
+    let mut with_fenced = DescribeClusterV2Request::default();
+    with_fenced.include_fenced_brokers = true;
+    assert_eq!(told!(DescribeCluster, client.ask(2, with_fenced.clone())).brokers.len(), 3);
+
+    let lost = client.other();
+    client.house.cut_off.insert(lost);
+    client.house.pass(ms(15_000));
+    assert_eq!(told!(DescribeCluster, client.ask(2, DescribeClusterRequest::default())).brokers.len(), 2);
+    let brokers = told!(DescribeClusterV2, client.ask(2, with_fenced)).brokers;
+    let fenced: Vec<_> = brokers.iter().filter(|it| it.is_fenced).map(|it| it.broker_id.cast_unsigned()).collect();
+    assert_eq!((brokers.len(), fenced), (3, vec![lost.0]));
+}

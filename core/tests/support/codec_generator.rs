@@ -22,12 +22,15 @@ struct Api {
     advertised: Versions,
     served: Versions,
     flexible: i16,
+    /// The name prefix of the structs that add fields to this API's released ones.
+    extended: Option<String>,
     structs: Vec<Struct>,
 }
 
 struct Struct {
     name: String,
     doc: String,
+    non_exhaustive: bool,
     fields: Vec<Field>,
 }
 
@@ -64,9 +67,10 @@ fn parse(schema: &str) -> Vec<Api> {
         let words: Vec<&str> = attributes.split_whitespace().collect();
         match words.as_slice() {
             ["api", name, attributes @ ..] => apis.push(api(name, attributes)),
-            ["struct", name] => {
+            ["struct", name, marker @ ..] if matches!(marker, [] | ["non_exhaustive"]) => {
                 let api = apis.last_mut().expect("a struct belongs to an api");
-                api.structs.push(Struct { name: (*name).to_owned(), doc: doc.to_owned(), fields: Vec::new() });
+                let (name, doc, non_exhaustive) = ((*name).to_owned(), doc.to_owned(), !marker.is_empty());
+                api.structs.push(Struct { name, doc, non_exhaustive, fields: Vec::new() });
             }
             [name, kind, present, null, tag, default] => {
                 let field = Field {
@@ -93,16 +97,15 @@ fn parse(schema: &str) -> Vec<Api> {
 }
 
 fn api(name: &str, attributes: &[&str]) -> Api {
-    let attribute = |key: &str| {
-        let found = attributes.iter().find_map(|attribute| attribute.strip_prefix(key)?.strip_prefix('='));
-        found.unwrap_or_else(|| panic!("api {name} lacks {key}"))
-    };
+    let find = |key: &str| attributes.iter().find_map(|attribute| attribute.strip_prefix(key)?.strip_prefix('='));
+    let attribute = |key: &str| find(key).unwrap_or_else(|| panic!("api {name} lacks {key}"));
     Api {
         name: name.to_owned(),
         key: attribute("key").parse().expect("a key is a number"),
         advertised: versions(attribute("advertised")),
         served: versions(attribute("served")),
         flexible: attribute("flexible").parse().expect("a version is a number"),
+        extended: find("extended").map(str::to_owned),
         structs: Vec::new(),
     }
 }
@@ -123,7 +126,25 @@ fn versions(word: &str) -> Versions {
 
 // Field properties.
 
+impl Api {
+    /// The names of this API's variants in the request and response bodies.
+    fn variants(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.name).chain(&self.extended)
+    }
+}
+
+impl Struct {
+    /// The fields of the Rust struct, without those that exist only on the wire.
+    fn members(&self) -> impl Iterator<Item = &Field> {
+        self.fields.iter().filter(|field| !field.is_placeholder())
+    }
+}
+
 impl Field {
+    fn is_placeholder(&self) -> bool {
+        self.name == "_"
+    }
+
     fn element(&self) -> Option<&str> {
         self.kind.strip_prefix("[]")
     }
@@ -253,7 +274,7 @@ fn message_file(api: &Api) -> String {
             line!(out, "impl Default for {} {{", item.name);
             line!(out, "    fn default() -> Self {{");
             line!(out, "        Self {{");
-            for field in &item.fields {
+            for field in item.members() {
                 line!(out, "            {}: {},", field.name, field.default_value());
             }
             line!(out, "        }}\n    }}\n}}\n");
@@ -263,8 +284,23 @@ fn message_file(api: &Api) -> String {
         line!(out);
         read_fn(out, item, api.served);
         line!(out, "}}");
+        if text.clone().any(|field| field.kind == item.name && field.nullable.is_some()) {
+            nullable_impl(out, &item.name);
+        }
     }
     std::mem::take(out)
+}
+
+/// A nullable struct starts with a byte that is negative for null (KIP-893).
+fn nullable_impl(out: &mut String, name: &str) {
+    line!(out, "\nimpl Wire for Option<{name}> {{");
+    line!(out, "    fn write(&self, w: &mut Writer) {{");
+    line!(out, "        w.put(&if self.is_some() {{ 1_i8 }} else {{ -1 }});");
+    line!(out, "        self.iter().for_each(|value| w.put(value));");
+    line!(out, "    }}\n");
+    line!(out, "    fn read(r: &mut Reader) -> Result<Self, Flaw> {{");
+    line!(out, "        if r.get::<i8>()? < 0 {{ Ok(None) }} else {{ r.get().map(Some) }}");
+    line!(out, "    }}\n}}");
 }
 
 /// Whether the field's type is a primitive or is declared in this API's file, and so needs no import.
@@ -277,8 +313,11 @@ fn declare(out: &mut String, item: &Struct, served: Versions) {
     line!(out, "/// {}", item.doc);
     let default = if item.fields.iter().all(|field| field.default.is_none()) { ", Default" } else { "" };
     line!(out, "#[derive(Clone, Debug, PartialEq{default})]");
+    if item.non_exhaustive {
+        line!(out, "#[non_exhaustive]");
+    }
     line!(out, "pub struct {} {{", item.name);
-    for field in &item.fields {
+    for field in item.members() {
         line!(out, "    /// {}{}", field.doc, version_note(field.present, served));
         line!(out, "    pub {}: {},", field.name, field.rust());
     }
@@ -287,19 +326,19 @@ fn declare(out: &mut String, item: &Struct, served: Versions) {
 
 fn write_fn(out: &mut String, item: &Struct, served: Versions) {
     line!(out, "    fn write(&self, w: &mut Writer) {{");
-    if conditional(item, served) {
+    if conditional(item.fields.iter(), served) {
         line!(out, "        let v = w.version();");
     }
     for field in item.fields.iter().filter(|field| field.tag.is_none()) {
-        let name = &field.name;
+        let value = if field.is_placeholder() { field.default_value() } else { format!("self.{}", field.name) };
         match (condition(field.present, served), field.sometimes_null(served)) {
-            (None, None) => line!(out, "        w.put(&self.{name});"),
-            (None, Some(null)) => line!(out, "        w.put_nullable({null}, &self.{name});"),
+            (None, None) => line!(out, "        w.put(&{value});"),
+            (None, Some(null)) => line!(out, "        w.put_nullable({null}, &{value});"),
             (Some(present), null) => {
                 line!(out, "        if {present} {{");
                 match null {
-                    None => line!(out, "            w.put(&self.{name});"),
-                    Some(null) => line!(out, "            w.put_nullable({null}, &self.{name});"),
+                    None => line!(out, "            w.put(&{value});"),
+                    Some(null) => line!(out, "            w.put_nullable({null}, &{value});"),
                 }
                 line!(out, "        }}");
             }
@@ -324,11 +363,11 @@ fn write_fn(out: &mut String, item: &Struct, served: Versions) {
 fn read_fn(out: &mut String, item: &Struct, served: Versions) {
     let tagged: Vec<_> = item.fields.iter().filter_map(|field| Some((field.tag?, field))).collect();
     line!(out, "    fn read(r: &mut Reader) -> Result<Self, Flaw> {{");
-    if conditional(item, served) {
+    if conditional(item.fields.iter(), served) {
         line!(out, "        let v = r.version();");
     }
     line!(out, "        let {}this = Self {{", if tagged.is_empty() { "" } else { "mut " });
-    for field in &item.fields {
+    for field in item.members() {
         let value = match (field.tag, condition(field.present, served), field.sometimes_null(served)) {
             (Some(_), _, _) => field.default_value(),
             (None, None, None) => "r.get()?".to_owned(),
@@ -341,6 +380,11 @@ fn read_fn(out: &mut String, item: &Struct, served: Versions) {
         line!(out, "            {}: {value},", field.name);
     }
     line!(out, "        }};");
+    for field in item.fields.iter().skip_while(|field| !field.is_placeholder()) {
+        assert!(field.is_placeholder(), "field {} must come before the placeholders", field.name);
+        let present = condition(field.present, served).expect("a placeholder is absent from the released versions");
+        line!(out, "        r.get_if({present}, {})?;", field.default_value());
+    }
     if tagged.is_empty() {
         line!(out, "        r.no_tags()?;");
     } else {
@@ -359,9 +403,9 @@ fn read_fn(out: &mut String, item: &Struct, served: Versions) {
     line!(out, "    }}");
 }
 
-fn conditional(item: &Struct, served: Versions) -> bool {
+fn conditional<'a>(mut fields: impl Iterator<Item = &'a Field>, served: Versions) -> bool {
     let needs = |field: &Field| condition(field.present, served).is_some() || field.sometimes_null(served).is_some();
-    item.fields.iter().any(needs)
+    fields.any(needs)
 }
 
 fn mod_file(apis: &[Api]) -> String {
@@ -457,6 +501,10 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     for api in apis {
         line!(out, "    /// {} ({}).", api.name, api.key);
         line!(out, "    {}({}{side}),", api.name, api.name);
+        if let Some(name) = &api.extended {
+            line!(out, "    /// {} ({}) with a field that [`{}{side}`] cannot hold.", api.name, api.key, api.name);
+            line!(out, "    {name}({name}{side}),");
+        }
     }
     if let Some(name) = unsupported {
         line!(out, "    /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).");
@@ -469,7 +517,7 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out, "    pub const fn api_key(&self) -> ApiKey {{");
     line!(out, "        match self {{");
     for api in apis {
-        line!(out, "            Self::{}(_) => ApiKey::{},", api.name, api.name);
+        api.variants().for_each(|name| line!(out, "            Self::{name}(_) => ApiKey::{},", api.name));
     }
     if let Some(name) = unsupported {
         line!(out, "            Self::{name} => ApiKey::ApiVersions,");
@@ -479,8 +527,8 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out);
     line!(out, "    pub(crate) fn write(&self, w: &mut Writer) {{");
     line!(out, "        match self {{");
-    for api in apis {
-        line!(out, "            Self::{}(body) => w.put(body),", api.name);
+    for name in apis.iter().flat_map(Api::variants) {
+        line!(out, "            Self::{name}(body) => w.put(body),");
     }
     if let Some(name) = unsupported {
         line!(out, "            Self::{name} => {{}}");
@@ -491,16 +539,17 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
     line!(out, "    pub(crate) fn read(api_key: ApiKey, r: &mut Reader) -> Result<Self, Flaw> {{");
     line!(out, "        match api_key {{");
     for api in apis {
-        line!(out, "            ApiKey::{} => r.get().map(Self::{}),", api.name, api.name);
+        let name = api.extended.as_ref().unwrap_or(&api.name);
+        line!(out, "            ApiKey::{} => r.get().map(Self::{name}),", api.name);
     }
     line!(out, "        }}");
     line!(out, "    }}");
     line!(out, "}}");
-    for api in apis {
+    for name in apis.iter().flat_map(Api::variants) {
         line!(out);
-        line!(out, "impl From<{}{side}> for {side}Body {{", api.name);
-        line!(out, "    fn from(body: {}{side}) -> Self {{", api.name);
-        line!(out, "        Self::{}(body)", api.name);
+        line!(out, "impl From<{name}{side}> for {side}Body {{");
+        line!(out, "    fn from(body: {name}{side}) -> Self {{");
+        line!(out, "        Self::{name}(body)");
         line!(out, "    }}");
         line!(out, "}}");
     }
@@ -534,11 +583,12 @@ fn draw_file(apis: &[Api]) -> String {
         line!(out);
         line!(out, "impl Draw for {} {{", item.name);
         line!(out, "    fn draw(d: &mut Drawer) -> Self {{");
-        if conditional(item, api.served) {
+        if conditional(item.members(), api.served) {
             line!(out, "        let v = d.version;");
         }
-        line!(out, "        Self {{");
-        for field in &item.fields {
+        // A non-exhaustive struct of another crate has no literal.
+        line!(out, "        {}", if item.non_exhaustive { "let mut this = Self::default();" } else { "Self {" });
+        for field in item.members() {
             let value = match (condition(field.present, api.served), field.sometimes_null(api.served)) {
                 (None, None) => "d.draw()".to_owned(),
                 (None, Some(null)) => format!("d.draw_nullable({null})"),
@@ -547,9 +597,12 @@ fn draw_file(apis: &[Api]) -> String {
                     format!("if {present} {{ d.draw_nullable({null}) }} else {{ {} }}", field.default_value())
                 }
             };
-            line!(out, "            {}: {value},", field.name);
+            match item.non_exhaustive {
+                true => line!(out, "        this.{} = {value};", field.name),
+                false => line!(out, "            {}: {value},", field.name),
+            }
         }
-        line!(out, "        }}");
+        line!(out, "        {}", if item.non_exhaustive { "this" } else { "}" });
         line!(out, "    }}");
         line!(out, "}}");
     }

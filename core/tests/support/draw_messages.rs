@@ -24,6 +24,7 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::SyncGroup => RequestBody::SyncGroup(d.draw()),
         ApiKey::DescribeGroups => RequestBody::DescribeGroups(d.draw()),
         ApiKey::ListGroups => RequestBody::ListGroups(d.draw()),
+        ApiKey::SaslHandshake => RequestBody::SaslHandshake(d.draw()),
         ApiKey::ApiVersions => RequestBody::ApiVersions(d.draw()),
         ApiKey::CreateTopics => RequestBody::CreateTopics(d.draw()),
         ApiKey::DeleteTopics => RequestBody::DeleteTopics(d.draw()),
@@ -31,20 +32,28 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::InitProducerId => RequestBody::InitProducerId(d.draw()),
         ApiKey::OffsetForLeaderEpoch => RequestBody::OffsetForLeaderEpoch(d.draw()),
         ApiKey::DescribeAcls => RequestBody::DescribeAcls(d.draw()),
+        ApiKey::CreateAcls => RequestBody::CreateAcls(d.draw()),
+        ApiKey::DeleteAcls => RequestBody::DeleteAcls(d.draw()),
         ApiKey::DescribeConfigs => RequestBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => RequestBody::AlterConfigs(d.draw()),
         ApiKey::DescribeLogDirs => RequestBody::DescribeLogDirs(d.draw()),
         ApiKey::CreatePartitions => RequestBody::CreatePartitions(d.draw()),
         ApiKey::DeleteGroups => RequestBody::DeleteGroups(d.draw()),
+        ApiKey::ElectLeaders => RequestBody::ElectLeaders(d.draw()),
         ApiKey::IncrementalAlterConfigs => RequestBody::IncrementalAlterConfigs(d.draw()),
+        ApiKey::AlterPartitionReassignments => RequestBody::AlterPartitionReassignments(d.draw()),
         ApiKey::ListPartitionReassignments => RequestBody::ListPartitionReassignments(d.draw()),
         ApiKey::OffsetDelete => RequestBody::OffsetDelete(d.draw()),
         ApiKey::DescribeClientQuotas => RequestBody::DescribeClientQuotas(d.draw()),
+        ApiKey::AlterClientQuotas => RequestBody::AlterClientQuotas(d.draw()),
         ApiKey::DescribeUserScramCredentials => RequestBody::DescribeUserScramCredentials(d.draw()),
+        ApiKey::AlterUserScramCredentials => RequestBody::AlterUserScramCredentials(d.draw()),
         ApiKey::DescribeQuorum => RequestBody::DescribeQuorum(d.draw()),
         ApiKey::UpdateFeatures => RequestBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => RequestBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => RequestBody::DescribeProducers(d.draw()),
+        ApiKey::ConsumerGroupHeartbeat => RequestBody::ConsumerGroupHeartbeat(d.draw()),
+        ApiKey::ShareGroupHeartbeat => RequestBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => RequestBody::AddRaftVoter(d.draw()),
     }
 }
@@ -65,6 +74,7 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::SyncGroup => ResponseBody::SyncGroup(d.draw()),
         ApiKey::DescribeGroups => ResponseBody::DescribeGroups(d.draw()),
         ApiKey::ListGroups => ResponseBody::ListGroups(d.draw()),
+        ApiKey::SaslHandshake => ResponseBody::SaslHandshake(d.draw()),
         ApiKey::ApiVersions => ResponseBody::ApiVersions(d.draw()),
         ApiKey::CreateTopics => ResponseBody::CreateTopics(d.draw()),
         ApiKey::DeleteTopics => ResponseBody::DeleteTopics(d.draw()),
@@ -72,20 +82,28 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::InitProducerId => ResponseBody::InitProducerId(d.draw()),
         ApiKey::OffsetForLeaderEpoch => ResponseBody::OffsetForLeaderEpoch(d.draw()),
         ApiKey::DescribeAcls => ResponseBody::DescribeAcls(d.draw()),
+        ApiKey::CreateAcls => ResponseBody::CreateAcls(d.draw()),
+        ApiKey::DeleteAcls => ResponseBody::DeleteAcls(d.draw()),
         ApiKey::DescribeConfigs => ResponseBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => ResponseBody::AlterConfigs(d.draw()),
         ApiKey::DescribeLogDirs => ResponseBody::DescribeLogDirs(d.draw()),
         ApiKey::CreatePartitions => ResponseBody::CreatePartitions(d.draw()),
         ApiKey::DeleteGroups => ResponseBody::DeleteGroups(d.draw()),
+        ApiKey::ElectLeaders => ResponseBody::ElectLeaders(d.draw()),
         ApiKey::IncrementalAlterConfigs => ResponseBody::IncrementalAlterConfigs(d.draw()),
+        ApiKey::AlterPartitionReassignments => ResponseBody::AlterPartitionReassignments(d.draw()),
         ApiKey::ListPartitionReassignments => ResponseBody::ListPartitionReassignments(d.draw()),
         ApiKey::OffsetDelete => ResponseBody::OffsetDelete(d.draw()),
         ApiKey::DescribeClientQuotas => ResponseBody::DescribeClientQuotas(d.draw()),
+        ApiKey::AlterClientQuotas => ResponseBody::AlterClientQuotas(d.draw()),
         ApiKey::DescribeUserScramCredentials => ResponseBody::DescribeUserScramCredentials(d.draw()),
+        ApiKey::AlterUserScramCredentials => ResponseBody::AlterUserScramCredentials(d.draw()),
         ApiKey::DescribeQuorum => ResponseBody::DescribeQuorum(d.draw()),
         ApiKey::UpdateFeatures => ResponseBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => ResponseBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => ResponseBody::DescribeProducers(d.draw()),
+        ApiKey::ConsumerGroupHeartbeat => ResponseBody::ConsumerGroupHeartbeat(d.draw()),
+        ApiKey::ShareGroupHeartbeat => ResponseBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => ResponseBody::AddRaftVoter(d.draw()),
     }
 }
@@ -925,6 +943,23 @@ impl Draw for ListedGroup {
     }
 }
 
+impl Draw for SaslHandshakeRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.mechanism = d.draw();
+        this
+    }
+}
+
+impl Draw for SaslHandshakeResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.mechanisms = d.draw();
+        this
+    }
+}
+
 impl Draw for ApiVersionsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
@@ -1281,6 +1316,103 @@ impl Draw for AclDescription {
     }
 }
 
+impl Draw for CreateAclsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.creations = d.draw();
+        this
+    }
+}
+
+impl Draw for AclCreation {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.resource_type = d.draw();
+        this.resource_name = d.draw();
+        this.resource_pattern_type = d.draw();
+        this.principal = d.draw();
+        this.host = d.draw();
+        this.operation = d.draw();
+        this.permission_type = d.draw();
+        this
+    }
+}
+
+impl Draw for CreateAclsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.results = d.draw();
+        this
+    }
+}
+
+impl Draw for AclCreationResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteAclsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.filters = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteAclsFilter {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.resource_type_filter = d.draw();
+        this.resource_name_filter = d.draw();
+        this.pattern_type_filter = d.draw();
+        this.principal_filter = d.draw();
+        this.host_filter = d.draw();
+        this.operation = d.draw();
+        this.permission_type = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteAclsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.filter_results = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteAclsFilterResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.matching_acls = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteAclsMatchingAcl {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.resource_type = d.draw();
+        this.resource_name = d.draw();
+        this.pattern_type = d.draw();
+        this.principal = d.draw();
+        this.host = d.draw();
+        this.operation = d.draw();
+        this.permission_type = d.draw();
+        this
+    }
+}
+
 impl Draw for DescribeConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
@@ -1535,6 +1667,56 @@ impl Draw for DeletableGroupResult {
     }
 }
 
+impl Draw for ElectLeadersRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.election_type = d.draw_if(v >= 1, 0);
+        this.topic_partitions = d.draw();
+        this.timeout_ms = d.draw();
+        this
+    }
+}
+
+impl Draw for ElectLeadersTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ElectLeadersResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw_if(v >= 1, 0);
+        this.replica_election_results = d.draw();
+        this
+    }
+}
+
+impl Draw for ElectLeadersTopicResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic = d.draw();
+        this.partition_result = d.draw();
+        this
+    }
+}
+
+impl Draw for ElectLeadersPartitionResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_id = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
 impl Draw for IncrementalAlterConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
         Self {
@@ -1570,6 +1752,63 @@ impl Draw for IncrementalAlterConfigsResponse {
             throttle_time_ms: d.draw(),
             responses: d.draw(),
         }
+    }
+}
+
+impl Draw for AlterPartitionReassignmentsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.timeout_ms = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for ReassignableTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ReassignablePartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.replicas = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterPartitionReassignmentsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.responses = d.draw();
+        this
+    }
+}
+
+impl Draw for ReassignableTopicResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ReassignablePartitionResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
     }
 }
 
@@ -1733,6 +1972,53 @@ impl Draw for ValueData {
     }
 }
 
+impl Draw for AlterClientQuotasRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.entries = d.draw();
+        this.validate_only = d.draw();
+        this
+    }
+}
+
+impl Draw for ClientQuotaAlteration {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.entity = d.draw();
+        this.ops = d.draw();
+        this
+    }
+}
+
+impl Draw for ClientQuotaOperation {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.key = d.draw();
+        this.value = d.draw();
+        this.remove = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterClientQuotasResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.entries = d.draw();
+        this
+    }
+}
+
+impl Draw for ClientQuotaAlterationResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.entity = d.draw();
+        this
+    }
+}
+
 impl Draw for DescribeUserScramCredentialsRequest {
     fn draw(d: &mut Drawer) -> Self {
         Self {
@@ -1777,6 +2063,55 @@ impl Draw for CredentialInfo {
             mechanism: d.draw(),
             iterations: d.draw(),
         }
+    }
+}
+
+impl Draw for AlterUserScramCredentialsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.deletions = d.draw();
+        this.upsertions = d.draw();
+        this
+    }
+}
+
+impl Draw for ScramCredentialDeletion {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.mechanism = d.draw();
+        this
+    }
+}
+
+impl Draw for ScramCredentialUpsertion {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.mechanism = d.draw();
+        this.iterations = d.draw();
+        this.salt = d.draw();
+        this.salted_password = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterUserScramCredentialsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.results = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterUserScramCredentialsResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.user = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
     }
 }
 
@@ -1956,6 +2291,46 @@ impl Draw for DescribeClusterBroker {
     }
 }
 
+impl Draw for DescribeClusterV2Request {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.include_cluster_authorized_operations = d.draw();
+        this.endpoint_type = d.draw_if(v >= 1, 1);
+        this.include_fenced_brokers = d.draw_if(v >= 2, false);
+        this
+    }
+}
+
+impl Draw for DescribeClusterV2Response {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.endpoint_type = d.draw_if(v >= 1, 1);
+        this.cluster_id = d.draw();
+        this.controller_id = d.draw();
+        this.brokers = d.draw();
+        this.cluster_authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeClusterV2Broker {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.broker_id = d.draw();
+        this.host = d.draw();
+        this.port = d.draw();
+        this.rack = d.draw();
+        this.is_fenced = d.draw_if(v >= 2, false);
+        this
+    }
+}
+
 impl Draw for DescribeProducersRequest {
     fn draw(d: &mut Drawer) -> Self {
         Self {
@@ -2012,6 +2387,81 @@ impl Draw for ProducerState {
             coordinator_epoch: d.draw(),
             current_txn_start_offset: d.draw(),
         }
+    }
+}
+
+impl Draw for ConsumerGroupHeartbeatRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.member_id = d.draw();
+        this.member_epoch = d.draw();
+        this.instance_id = d.draw();
+        this.rack_id = d.draw();
+        this.rebalance_timeout_ms = d.draw();
+        this.subscribed_topic_names = d.draw();
+        this.subscribed_topic_regex = d.draw_if(v >= 1, None);
+        this.server_assignor = d.draw();
+        this.topic_partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for GroupHeartbeatTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ConsumerGroupHeartbeatResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.member_id = d.draw();
+        this.member_epoch = d.draw();
+        this.heartbeat_interval_ms = d.draw();
+        this.assignment = d.draw();
+        this
+    }
+}
+
+impl Draw for GroupHeartbeatAssignment {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareGroupHeartbeatRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.member_id = d.draw();
+        this.member_epoch = d.draw();
+        this.rack_id = d.draw();
+        this.subscribed_topic_names = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareGroupHeartbeatResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.member_id = d.draw();
+        this.member_epoch = d.draw();
+        this.heartbeat_interval_ms = d.draw();
+        this.assignment = d.draw();
+        this
     }
 }
 

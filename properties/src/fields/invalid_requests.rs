@@ -7,19 +7,7 @@
 use std::sync::LazyLock;
 
 use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{
-    AddRaftVoterRequest, AlterConfigsRequest, AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
-    CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest, CreatePartitionsTopic, CreateTopicsRequest,
-    DeleteGroupsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, DeleteTopicState,
-    DeleteTopicsRequest, DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeGroupsRequest, DescribeProducersRequest, DescribeQuorumPartition, DescribeQuorumRequest,
-    DescribeQuorumTopic, DescribeUserScramCredentialsRequest, FeatureUpdateKey, FetchRequest, FindCoordinatorRequest,
-    HeartbeatRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource, IncrementalAlterableConfig,
-    InitProducerIdRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, MemberIdentity, MetadataRequest, MetadataRequestTopic, OffsetDeleteRequest,
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic, SyncGroupRequest, TopicRequest,
-    UpdateFeaturesRequest, UserName,
-};
+use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 /// A request with one defect, in the newest supported version, and the expected error.
@@ -43,7 +31,7 @@ const UNKNOWN_ID: TopicId = TopicId([7; 16]);
 static ALL: LazyLock<Vec<Case>> = LazyLock::new(|| {
     let topics = creations().into_iter().chain(deletions());
     let topics = topics.chain(changes());
-    topics.chain(queries()).chain(cluster_requests()).chain(group_requests()).collect()
+    topics.chain(queries()).chain(cluster_requests()).chain(group_requests()).chain(missing_features()).collect()
 });
 
 /// Returns all invalid requests, for a test client to send.
@@ -109,6 +97,21 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         ResponseBody::DescribeAcls(response) => vec![response.error_code],
         ResponseBody::DescribeUserScramCredentials(response) => {
             response.results.iter().map(|user| user.error_code).collect()
+        }
+        ResponseBody::SaslHandshake(response) => vec![response.error_code],
+        ResponseBody::ConsumerGroupHeartbeat(response) => vec![response.error_code],
+        ResponseBody::ShareGroupHeartbeat(response) => vec![response.error_code],
+        ResponseBody::DescribeClusterV2(response) => vec![response.error_code],
+        ResponseBody::CreateAcls(response) => response.results.iter().map(|result| result.error_code).collect(),
+        ResponseBody::DeleteAcls(response) => response.filter_results.iter().map(|result| result.error_code).collect(),
+        ResponseBody::AlterClientQuotas(response) => response.entries.iter().map(|entry| entry.error_code).collect(),
+        ResponseBody::AlterUserScramCredentials(response) => response.results.iter().map(|it| it.error_code).collect(),
+        ResponseBody::AlterPartitionReassignments(response) => {
+            response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
+        }
+        ResponseBody::ElectLeaders(response) => {
+            let topics = response.replica_election_results.iter();
+            topics.flat_map(|topic| &topic.partition_result).map(|partition| partition.error_code).collect()
         }
         ResponseBody::Produce(_)
         | ResponseBody::DescribeLogDirs(_)
@@ -360,8 +363,32 @@ fn group_requests() -> Vec<Case> {
         (DescribeGroupsRequest { groups: vec![group_id()], ..Default::default() }.into(), ErrorCode::GroupIdNotFound),
         (DeleteGroupsRequest { groups_names: vec![group_id()] }.into(), ErrorCode::GroupIdNotFound),
         (OffsetDeleteRequest { group_id: group_id(), topics: Vec::new() }.into(), ErrorCode::GroupIdNotFound),
-        (find(1), ErrorCode::TransactionalIdAuthorizationFailed),
+        (find(1), ErrorCode::UnsupportedVersion),
         (find(9), ErrorCode::InvalidRequest),
+    ]
+}
+
+/// Requests for features that tidelog does not have.
+fn missing_features() -> Vec<Case> {
+    fn with<T: Default>(set: impl FnOnce(&mut T)) -> T {
+        let mut message = T::default();
+        set(&mut message);
+        message
+    }
+    let moved = with::<ReassignableTopic>(|it| (it.name, it.partitions) = (MISSING.into(), vec![Default::default()]));
+    let elected = with::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (MISSING.into(), vec![0]));
+    let (disabled, unsupported) = (ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion);
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    vec![
+        (SaslHandshakeRequest::default().into(), ErrorCode::IllegalSaslState),
+        (ConsumerGroupHeartbeatRequest::default().into(), unsupported),
+        (ShareGroupHeartbeatRequest::default().into(), unsupported),
+        (with::<CreateAclsRequest>(|it| it.creations.push(Default::default())).into(), disabled),
+        (with::<DeleteAclsRequest>(|it| it.filters.push(Default::default())).into(), disabled),
+        (with::<AlterClientQuotasRequest>(|it| it.entries.push(Default::default())).into(), unsupported),
+        (with::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(Default::default())).into(), unsupported),
+        (with::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(moved)).into(), unknown),
+        (with::<ElectLeadersRequest>(|it| it.topic_partitions = Some(vec![elected])).into(), unknown),
     ]
 }
 

@@ -160,7 +160,8 @@ pub(super) fn find_coordinator(cx: &mut Context<'_>, request: &FindCoordinatorRe
     let find = |key: &String| {
         let found = match request.key_type {
             0 => cx.after.coordinator(key).ok_or(ErrorCode::CoordinatorNotAvailable),
-            1 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+            1 if cx.version < 4 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+            1 => Err(ErrorCode::UnsupportedVersion),
             _ => Err(ErrorCode::InvalidRequest),
         };
         let (node_id, host, port) = found.map_or((-1, String::new(), -1), |node| (node, host(node), PORT));

@@ -95,6 +95,16 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::ListPartitionReassignments(_)
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::DescribeUserScramCredentials(_)
+        | RequestBody::SaslHandshake(_)
+        | RequestBody::CreateAcls(_)
+        | RequestBody::DeleteAcls(_)
+        | RequestBody::ElectLeaders(_)
+        | RequestBody::AlterPartitionReassignments(_)
+        | RequestBody::AlterClientQuotas(_)
+        | RequestBody::AlterUserScramCredentials(_)
+        | RequestBody::ConsumerGroupHeartbeat(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::DescribeClusterV2(_)
         | RequestBody::DescribeProducers(_)
         | RequestBody::DescribeQuorum(_) => 0,
     }

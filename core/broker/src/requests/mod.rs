@@ -18,6 +18,7 @@ pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
 mod features;
+mod fenced_brokers;
 mod fetch;
 mod groups;
 mod handler;
@@ -282,6 +283,7 @@ impl Requests {
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
             RequestBody::DescribeConfigs(request) => metadata::describe_configs(cx, &caller, &request),
             RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),
+            RequestBody::DescribeClusterV2(request) => fenced_brokers::describe_cluster(cx, &caller, &request),
             RequestBody::CreateTopics(request) => {
                 handlers.topics.create(cx, key, caller, &request);
                 self.changed = true;
@@ -306,7 +308,16 @@ impl Requests {
             RequestBody::DescribeLogDirs(request) => replicas::describe_log_dirs(cx, &caller, &request),
             RequestBody::DescribeProducers(request) => replicas::describe_producers(cx, &caller, request),
             RequestBody::DescribeAcls(_) => unsupported::describe_acls(cx, &caller),
-            RequestBody::DescribeClientQuotas(_) => unsupported::describe_client_quotas(cx, &caller),
+            RequestBody::CreateAcls(request) => unsupported::create_acls(cx, &caller, &request),
+            RequestBody::DeleteAcls(request) => unsupported::delete_acls(cx, &caller, &request),
+            RequestBody::DescribeClientQuotas(request) => unsupported::describe_client_quotas(cx, &caller, &request),
+            RequestBody::AlterClientQuotas(request) => unsupported::alter_client_quotas(cx, &caller, request),
+            RequestBody::AlterUserScramCredentials(request) => unsupported::alter_credentials(cx, &caller, request),
+            RequestBody::AlterPartitionReassignments(request) => unsupported::reassign_partitions(cx, &caller, request),
+            RequestBody::ElectLeaders(request) => unsupported::elect_leaders(cx, &caller, request),
+            RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
+            RequestBody::ConsumerGroupHeartbeat(_) => unsupported::consumer_group_heartbeat(cx, &caller),
+            RequestBody::ShareGroupHeartbeat(_) => unsupported::share_group_heartbeat(cx, &caller),
             RequestBody::DescribeUserScramCredentials(request) => {
                 unsupported::describe_credentials(cx, &caller, request)
             }

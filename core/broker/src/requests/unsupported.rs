@@ -1,39 +1,226 @@
-//! Read-only APIs for features that tidelog does not have: ACLs, quotas, SCRAM credentials and partition reassignment.
+//! APIs for features that tidelog does not have.
 //!
-//! Admin UIs send these requests first and treat a failure as an unhealthy broker. Each gets the response of a Kafka
-//! broker on which the feature is not configured.
+//! Each is advertised because some client would otherwise wait forever or report only a closed connection. Admin UIs
+//! also send the read-only requests first, and treat a failure as an unhealthy broker. Where a Kafka broker can have the
+//! feature turned off, the error code is the one that it returns then.
+//!
+//! ConsumerGroupDescribe must stay unadvertised or fail with UNSUPPORTED_VERSION, so that admin clients fall back to
+//! DescribeGroups.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Caller, Cx};
+use crate::controller::image::PartitionInfo;
+use crate::event::Event;
 use crate::kafka::ErrorCode;
-use crate::kafka::messages::{
-    DescribeAclsResponse, DescribeClientQuotasResponse, DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult, ListPartitionReassignmentsResponse,
-};
+use crate::kafka::messages::*;
 
-pub(super) fn describe_acls(cx: &mut Cx<'_>, caller: &Caller) {
-    let response = DescribeAclsResponse {
-        error_code: ErrorCode::SecurityDisabled.code(),
-        error_message: Some("No Authorizer is configured on the broker".to_owned()),
-        ..DescribeAclsResponse::default()
-    };
+const NO_ACLS: &str = "No Authorizer is configured on the broker: tidelog does not support ACLs.";
+const NO_QUOTAS: &str = "tidelog does not support client quotas.";
+const NO_SCRAM: &str = "tidelog does not support SASL, so it stores no SCRAM credentials.";
+const NO_SASL: &str = "tidelog does not support SASL. Set security.protocol=PLAINTEXT in the client.";
+const NO_CONSUMER_PROTOCOL: &str =
+    "tidelog does not support group.protocol=consumer. Set group.protocol=classic in the consumer.";
+const NO_SHARE_GROUPS: &str = "tidelog does not support share groups. Use a consumer group instead.";
+const NO_REASSIGNMENT: &str = "tidelog cannot move replicas. Choose their brokers when you create the topic.";
+const NO_UNCLEAN_ELECTION: &str =
+    "tidelog does not support unclean leader election. Start a majority of the partition's replicas.";
+const NO_MANUAL_ELECTION: &str =
+    "tidelog does not start elections on request. The preferred replica takes over by itself once it has caught up.";
+const NO_TRANSACTIONS: &str =
+    "tidelog does not support transactions. Remove transactional.id from the producer, or turn off exactly-once mode.";
+
+/// Values of `election_type`.
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+
+/// Builds a non-exhaustive message, which has no struct literal outside its crate.
+pub(super) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
+    let mut message = T::default();
+    set(&mut message);
+    message
+}
+
+/// The `error_code` and `error_message` of a response.
+fn error(code: ErrorCode, message: &str) -> (i16, Option<String>) {
+    (code.code(), Some(message.to_owned()))
+}
+
+/// Logs a rejection that some clients report without its message. The text names no client, so that the host can
+/// suppress repetitions however many clients retry.
+fn log_rejection(cx: &mut Cx<'_>, message: &str) {
+    cx.out.event(Event::Note(format!("rejected a client request: {message}")));
+}
+
+/// Returns the error for a FindCoordinator request with a transactional id.
+///
+/// Clients differ in what they report. librdkafka, which uses versions below 4, shows the message but retries forever
+/// unless the code is an authorization error. Java drops the message of that code, and shows it for any other.
+pub(super) fn reject_transaction(cx: &mut Cx<'_>, version: i16) -> (ErrorCode, &'static str) {
+    log_rejection(cx, NO_TRANSACTIONS);
+    let code = if version < 4 { ErrorCode::TransactionalIdAuthorizationFailed } else { ErrorCode::UnsupportedVersion };
+    (code, NO_TRANSACTIONS)
+}
+
+pub(super) fn sasl_handshake(cx: &mut Cx<'_>, caller: &Caller) {
+    log_rejection(cx, NO_SASL);
+    cx.respond(caller, build::<SaslHandshakeResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
+}
+
+pub(super) fn consumer_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
+    log_rejection(cx, NO_CONSUMER_PROTOCOL);
+    let mut response = ConsumerGroupHeartbeatResponse::default();
+    (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, NO_CONSUMER_PROTOCOL);
     cx.respond(caller, response);
 }
 
-pub(super) fn describe_client_quotas(cx: &mut Cx<'_>, caller: &Caller) {
-    cx.respond(caller, DescribeClientQuotasResponse { entries: Some(Vec::new()), ..Default::default() });
+pub(super) fn share_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
+    log_rejection(cx, NO_SHARE_GROUPS);
+    let mut response = ShareGroupHeartbeatResponse::default();
+    (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, NO_SHARE_GROUPS);
+    cx.respond(caller, response);
+}
+
+pub(super) fn describe_acls(cx: &mut Cx<'_>, caller: &Caller) {
+    let (error_code, error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
+    cx.respond(caller, DescribeAclsResponse { error_code, error_message, ..DescribeAclsResponse::default() });
+}
+
+pub(super) fn create_acls(cx: &mut Cx<'_>, caller: &Caller, request: &CreateAclsRequest) {
+    let mut result = AclCreationResult::default();
+    (result.error_code, result.error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
+    cx.respond(caller, build::<CreateAclsResponse>(|it| it.results = vec![result; request.creations.len()]));
+}
+
+pub(super) fn delete_acls(cx: &mut Cx<'_>, caller: &Caller, request: &DeleteAclsRequest) {
+    let mut result = DeleteAclsFilterResult::default();
+    (result.error_code, result.error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
+    cx.respond(caller, build::<DeleteAclsResponse>(|it| it.filter_results = vec![result; request.filters.len()]));
+}
+
+pub(super) fn alter_client_quotas(cx: &mut Cx<'_>, caller: &Caller, request: AlterClientQuotasRequest) {
+    let entries = request.entries.into_iter().map(|entry| {
+        build::<ClientQuotaAlterationResult>(|it| {
+            it.entity = entry.entity;
+            (it.error_code, it.error_message) = error(ErrorCode::UnsupportedVersion, NO_QUOTAS);
+        })
+    });
+    cx.respond(caller, build::<AlterClientQuotasResponse>(|it| it.entries = entries.collect()));
+}
+
+pub(super) fn alter_credentials(cx: &mut Cx<'_>, caller: &Caller, request: AlterUserScramCredentialsRequest) {
+    let deleted = request.deletions.into_iter().map(|deletion| deletion.name);
+    let users: BTreeSet<String> = deleted.chain(request.upsertions.into_iter().map(|it| it.name)).collect();
+    let results = users.into_iter().map(|user| {
+        build::<AlterUserScramCredentialsResult>(|it| {
+            it.user = user;
+            (it.error_code, it.error_message) = error(ErrorCode::UnsupportedVersion, NO_SCRAM);
+        })
+    });
+    cx.respond(caller, build::<AlterUserScramCredentialsResponse>(|it| it.results = results.collect()));
+}
+
+pub(super) fn describe_client_quotas(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClientQuotasRequest) {
+    let mut response = DescribeClientQuotasResponse::default();
+    match request.components.iter().all(|it| matches!(it.entity_type.as_str(), "user" | "client-id" | "ip")) {
+        true => response.entries = Some(Vec::new()),
+        false => {
+            let message = "Unknown entity type: must be user, client-id or ip.";
+            (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, message);
+        }
+    }
+    cx.respond(caller, response);
 }
 
 pub(super) fn describe_credentials(cx: &mut Cx<'_>, caller: &Caller, request: DescribeUserScramCredentialsRequest) {
-    let not_found = |user: String| DescribeUserScramCredentialsResult {
-        error_code: ErrorCode::ResourceNotFound.code(),
-        error_message: Some(format!("Attempt to describe a user credential that does not exist: {user}")),
-        user,
-        credential_infos: Vec::new(),
+    let users: Vec<String> = request.users.into_iter().flatten().map(|user| user.name).collect();
+    let mut occurrences: BTreeMap<&String, usize> = BTreeMap::new();
+    users.iter().for_each(|user| *occurrences.entry(user).or_default() += 1);
+    let result = |user: &String| {
+        let (error_code, error_message) = match occurrences.remove(user)? {
+            1 => error(ErrorCode::ResourceNotFound, NO_SCRAM),
+            _ => error(ErrorCode::DuplicateResource, "The request lists this user more than once."),
+        };
+        let user = user.clone();
+        Some(DescribeUserScramCredentialsResult { user, error_code, error_message, credential_infos: Vec::new() })
     };
-    let results = request.users.into_iter().flatten().map(|user| not_found(user.name)).collect();
+    let results = users.iter().filter_map(result).collect();
     cx.respond(caller, DescribeUserScramCredentialsResponse { results, ..Default::default() });
 }
 
 pub(super) fn list_partition_reassignments(cx: &mut Cx<'_>, caller: &Caller) {
     cx.respond(caller, ListPartitionReassignmentsResponse::default());
+}
+
+fn find_partition<'a>(cx: &Cx<'a>, topic: &str, index: i32) -> Option<&'a PartitionInfo> {
+    cx.view.image()?.topic_named(topic)?.partitions.get(usize::try_from(index).ok()?)
+}
+
+fn unknown_partition() -> (i16, Option<String>) {
+    error(ErrorCode::UnknownTopicOrPartition, "The topic or partition does not exist.")
+}
+
+/// Accepts only an assignment that the partition already has.
+pub(super) fn reassign_partitions(cx: &mut Cx<'_>, caller: &Caller, request: AlterPartitionReassignmentsRequest) {
+    let partition = |topic: &str, wanted: &ReassignablePartition| {
+        let found = find_partition(cx, topic, wanted.partition_index);
+        let current = found.map(|partition| partition.replicas.iter().map(|(node, _)| i64::from(node.0)));
+        let mut result = build::<ReassignablePartitionResponse>(|it| it.partition_index = wanted.partition_index);
+        (result.error_code, result.error_message) = match (current, &wanted.replicas) {
+            (None, _) => unknown_partition(),
+            (Some(_), None) => error(ErrorCode::NoReassignmentInProgress, "The partition is not being reassigned."),
+            (Some(current), Some(target)) => match current.eq(target.iter().copied().map(i64::from)) {
+                true => (ErrorCode::None.code(), None),
+                false => error(ErrorCode::UnsupportedVersion, NO_REASSIGNMENT),
+            },
+        };
+        result
+    };
+    let topics = request.topics.into_iter().map(|topic| {
+        build::<ReassignableTopicResponse>(|it| {
+            it.partitions = topic.partitions.iter().map(|wanted| partition(&topic.name, wanted)).collect();
+            it.name = topic.name;
+        })
+    });
+    let response = build::<AlterPartitionReassignmentsResponse>(|it| it.responses = topics.collect());
+    cx.respond(caller, response);
+}
+
+/// Reports for each partition whether it needs an election, but starts none.
+pub(super) fn elect_leaders(cx: &mut Cx<'_>, caller: &Caller, request: ElectLeadersRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let all = request.topic_partitions.is_none();
+    let requested: Vec<(String, Vec<i32>)> = match request.topic_partitions {
+        Some(topics) => topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect(),
+        None => image.topics_by_name().map(|it| (it.name.clone(), (0..it.partition_count()).collect())).collect(),
+    };
+    let mut response = ElectLeadersResponse::default();
+    for (topic, partitions) in requested {
+        let mut results = ElectLeadersTopicResult::default();
+        for index in partitions {
+            let mut result = build::<ElectLeadersPartitionResult>(|it| it.partition_id = index);
+            (result.error_code, result.error_message) = election_error(cx, request.election_type, (&topic, index));
+            // As in Kafka, a request for all partitions omits those that need no election.
+            if !all || result.error_code != ErrorCode::ElectionNotNeeded.code() {
+                results.partition_result.push(result);
+            }
+        }
+        results.topic = topic;
+        response.replica_election_results.push(results);
+    }
+    cx.respond(caller, response);
+}
+
+fn election_error(cx: &Cx<'_>, election_type: i8, (topic, index): (&str, i32)) -> (i16, Option<String>) {
+    let Some(partition) = find_partition(cx, topic, index) else { return unknown_partition() };
+    let leader = cx.view.leader(partition.group).map(|leader| leader.node);
+    let preferred = partition.replicas.first().map(|(node, _)| *node);
+    match election_type {
+        PREFERRED if leader != preferred => error(ErrorCode::PreferredLeaderNotAvailable, NO_MANUAL_ELECTION),
+        UNCLEAN if leader.is_none() => error(ErrorCode::EligibleLeadersNotAvailable, NO_UNCLEAN_ELECTION),
+        PREFERRED | UNCLEAN => error(ErrorCode::ElectionNotNeeded, "The partition needs no election."),
+        other => error(ErrorCode::InvalidRequest, &format!("Unknown election type {other}: must be 0 or 1.")),
+    }
 }

@@ -37,6 +37,8 @@ pub enum ApiKey {
     DescribeGroups = 15,
     /// ListGroups (16).
     ListGroups = 16,
+    /// SaslHandshake (17).
+    SaslHandshake = 17,
     /// ApiVersions (18).
     ApiVersions = 18,
     /// CreateTopics (19).
@@ -51,6 +53,10 @@ pub enum ApiKey {
     OffsetForLeaderEpoch = 23,
     /// DescribeAcls (29).
     DescribeAcls = 29,
+    /// CreateAcls (30).
+    CreateAcls = 30,
+    /// DeleteAcls (31).
+    DeleteAcls = 31,
     /// DescribeConfigs (32).
     DescribeConfigs = 32,
     /// AlterConfigs (33).
@@ -61,16 +67,24 @@ pub enum ApiKey {
     CreatePartitions = 37,
     /// DeleteGroups (42).
     DeleteGroups = 42,
+    /// ElectLeaders (43).
+    ElectLeaders = 43,
     /// IncrementalAlterConfigs (44).
     IncrementalAlterConfigs = 44,
+    /// AlterPartitionReassignments (45).
+    AlterPartitionReassignments = 45,
     /// ListPartitionReassignments (46).
     ListPartitionReassignments = 46,
     /// OffsetDelete (47).
     OffsetDelete = 47,
     /// DescribeClientQuotas (48).
     DescribeClientQuotas = 48,
+    /// AlterClientQuotas (49).
+    AlterClientQuotas = 49,
     /// DescribeUserScramCredentials (50).
     DescribeUserScramCredentials = 50,
+    /// AlterUserScramCredentials (51).
+    AlterUserScramCredentials = 51,
     /// DescribeQuorum (55).
     DescribeQuorum = 55,
     /// UpdateFeatures (57).
@@ -79,6 +93,10 @@ pub enum ApiKey {
     DescribeCluster = 60,
     /// DescribeProducers (61).
     DescribeProducers = 61,
+    /// ConsumerGroupHeartbeat (68).
+    ConsumerGroupHeartbeat = 68,
+    /// ShareGroupHeartbeat (76).
+    ShareGroupHeartbeat = 76,
     /// AddRaftVoter (80).
     AddRaftVoter = 80,
 }
@@ -98,6 +116,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::SyncGroup, 0, 5),
     (ApiKey::DescribeGroups, 0, 6),
     (ApiKey::ListGroups, 0, 5),
+    (ApiKey::SaslHandshake, 0, 1),
     (ApiKey::ApiVersions, 0, 4),
     (ApiKey::CreateTopics, 2, 7),
     (ApiKey::DeleteTopics, 1, 6),
@@ -105,20 +124,28 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::InitProducerId, 0, 5),
     (ApiKey::OffsetForLeaderEpoch, 2, 4),
     (ApiKey::DescribeAcls, 1, 3),
+    (ApiKey::CreateAcls, 1, 3),
+    (ApiKey::DeleteAcls, 1, 3),
     (ApiKey::DescribeConfigs, 1, 4),
     (ApiKey::AlterConfigs, 0, 2),
     (ApiKey::DescribeLogDirs, 1, 5),
     (ApiKey::CreatePartitions, 0, 3),
     (ApiKey::DeleteGroups, 0, 2),
+    (ApiKey::ElectLeaders, 0, 2),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
+    (ApiKey::AlterPartitionReassignments, 0, 0),
     (ApiKey::ListPartitionReassignments, 0, 0),
     (ApiKey::OffsetDelete, 0, 0),
     (ApiKey::DescribeClientQuotas, 0, 1),
+    (ApiKey::AlterClientQuotas, 0, 1),
     (ApiKey::DescribeUserScramCredentials, 0, 0),
+    (ApiKey::AlterUserScramCredentials, 0, 0),
     (ApiKey::DescribeQuorum, 0, 2),
     (ApiKey::UpdateFeatures, 0, 2),
-    (ApiKey::DescribeCluster, 0, 1),
+    (ApiKey::DescribeCluster, 0, 2),
     (ApiKey::DescribeProducers, 0, 0),
+    (ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    (ApiKey::ShareGroupHeartbeat, 1, 1),
     (ApiKey::AddRaftVoter, 0, 0),
 ];
 
@@ -139,6 +166,7 @@ impl ApiKey {
             14 => Some(Self::SyncGroup),
             15 => Some(Self::DescribeGroups),
             16 => Some(Self::ListGroups),
+            17 => Some(Self::SaslHandshake),
             18 => Some(Self::ApiVersions),
             19 => Some(Self::CreateTopics),
             20 => Some(Self::DeleteTopics),
@@ -146,20 +174,28 @@ impl ApiKey {
             22 => Some(Self::InitProducerId),
             23 => Some(Self::OffsetForLeaderEpoch),
             29 => Some(Self::DescribeAcls),
+            30 => Some(Self::CreateAcls),
+            31 => Some(Self::DeleteAcls),
             32 => Some(Self::DescribeConfigs),
             33 => Some(Self::AlterConfigs),
             35 => Some(Self::DescribeLogDirs),
             37 => Some(Self::CreatePartitions),
             42 => Some(Self::DeleteGroups),
+            43 => Some(Self::ElectLeaders),
             44 => Some(Self::IncrementalAlterConfigs),
+            45 => Some(Self::AlterPartitionReassignments),
             46 => Some(Self::ListPartitionReassignments),
             47 => Some(Self::OffsetDelete),
             48 => Some(Self::DescribeClientQuotas),
+            49 => Some(Self::AlterClientQuotas),
             50 => Some(Self::DescribeUserScramCredentials),
+            51 => Some(Self::AlterUserScramCredentials),
             55 => Some(Self::DescribeQuorum),
             57 => Some(Self::UpdateFeatures),
             60 => Some(Self::DescribeCluster),
             61 => Some(Self::DescribeProducers),
+            68 => Some(Self::ConsumerGroupHeartbeat),
+            76 => Some(Self::ShareGroupHeartbeat),
             80 => Some(Self::AddRaftVoter),
             _ => None,
         }
@@ -181,6 +217,7 @@ impl ApiKey {
             Self::SyncGroup => 0..=5,
             Self::DescribeGroups => 0..=6,
             Self::ListGroups => 0..=5,
+            Self::SaslHandshake => 0..=1,
             Self::ApiVersions => 0..=4,
             Self::CreateTopics => 2..=7,
             Self::DeleteTopics => 1..=6,
@@ -188,20 +225,28 @@ impl ApiKey {
             Self::InitProducerId => 0..=5,
             Self::OffsetForLeaderEpoch => 2..=4,
             Self::DescribeAcls => 1..=3,
+            Self::CreateAcls => 1..=3,
+            Self::DeleteAcls => 1..=3,
             Self::DescribeConfigs => 1..=4,
             Self::AlterConfigs => 0..=2,
             Self::DescribeLogDirs => 1..=5,
             Self::CreatePartitions => 0..=3,
             Self::DeleteGroups => 0..=2,
+            Self::ElectLeaders => 0..=2,
             Self::IncrementalAlterConfigs => 0..=1,
+            Self::AlterPartitionReassignments => 0..=0,
             Self::ListPartitionReassignments => 0..=0,
             Self::OffsetDelete => 0..=0,
             Self::DescribeClientQuotas => 0..=1,
+            Self::AlterClientQuotas => 0..=1,
             Self::DescribeUserScramCredentials => 0..=0,
+            Self::AlterUserScramCredentials => 0..=0,
             Self::DescribeQuorum => 0..=2,
             Self::UpdateFeatures => 0..=2,
-            Self::DescribeCluster => 0..=1,
+            Self::DescribeCluster => 0..=2,
             Self::DescribeProducers => 0..=0,
+            Self::ConsumerGroupHeartbeat => 0..=1,
+            Self::ShareGroupHeartbeat => 1..=1,
             Self::AddRaftVoter => 0..=0,
         }
     }
@@ -222,6 +267,7 @@ impl ApiKey {
             Self::SyncGroup => 4,
             Self::DescribeGroups => 5,
             Self::ListGroups => 3,
+            Self::SaslHandshake => 2,
             Self::ApiVersions => 3,
             Self::CreateTopics => 5,
             Self::DeleteTopics => 4,
@@ -229,20 +275,28 @@ impl ApiKey {
             Self::InitProducerId => 2,
             Self::OffsetForLeaderEpoch => 4,
             Self::DescribeAcls => 2,
+            Self::CreateAcls => 2,
+            Self::DeleteAcls => 2,
             Self::DescribeConfigs => 4,
             Self::AlterConfigs => 2,
             Self::DescribeLogDirs => 2,
             Self::CreatePartitions => 2,
             Self::DeleteGroups => 2,
+            Self::ElectLeaders => 2,
             Self::IncrementalAlterConfigs => 1,
+            Self::AlterPartitionReassignments => 0,
             Self::ListPartitionReassignments => 0,
             Self::OffsetDelete => 1,
             Self::DescribeClientQuotas => 1,
+            Self::AlterClientQuotas => 1,
             Self::DescribeUserScramCredentials => 0,
+            Self::AlterUserScramCredentials => 0,
             Self::DescribeQuorum => 0,
             Self::UpdateFeatures => 0,
             Self::DescribeCluster => 0,
             Self::DescribeProducers => 0,
+            Self::ConsumerGroupHeartbeat => 0,
+            Self::ShareGroupHeartbeat => 0,
             Self::AddRaftVoter => 0,
         }
     }
@@ -277,6 +331,8 @@ pub enum RequestBody {
     DescribeGroups(DescribeGroupsRequest),
     /// ListGroups (16).
     ListGroups(ListGroupsRequest),
+    /// SaslHandshake (17).
+    SaslHandshake(SaslHandshakeRequest),
     /// ApiVersions (18).
     ApiVersions(ApiVersionsRequest),
     /// CreateTopics (19).
@@ -291,6 +347,10 @@ pub enum RequestBody {
     OffsetForLeaderEpoch(OffsetForLeaderEpochRequest),
     /// DescribeAcls (29).
     DescribeAcls(DescribeAclsRequest),
+    /// CreateAcls (30).
+    CreateAcls(CreateAclsRequest),
+    /// DeleteAcls (31).
+    DeleteAcls(DeleteAclsRequest),
     /// DescribeConfigs (32).
     DescribeConfigs(DescribeConfigsRequest),
     /// AlterConfigs (33).
@@ -301,24 +361,38 @@ pub enum RequestBody {
     CreatePartitions(CreatePartitionsRequest),
     /// DeleteGroups (42).
     DeleteGroups(DeleteGroupsRequest),
+    /// ElectLeaders (43).
+    ElectLeaders(ElectLeadersRequest),
     /// IncrementalAlterConfigs (44).
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
+    /// AlterPartitionReassignments (45).
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     /// ListPartitionReassignments (46).
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
     /// OffsetDelete (47).
     OffsetDelete(OffsetDeleteRequest),
     /// DescribeClientQuotas (48).
     DescribeClientQuotas(DescribeClientQuotasRequest),
+    /// AlterClientQuotas (49).
+    AlterClientQuotas(AlterClientQuotasRequest),
     /// DescribeUserScramCredentials (50).
     DescribeUserScramCredentials(DescribeUserScramCredentialsRequest),
+    /// AlterUserScramCredentials (51).
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest),
     /// DescribeQuorum (55).
     DescribeQuorum(DescribeQuorumRequest),
     /// UpdateFeatures (57).
     UpdateFeatures(UpdateFeaturesRequest),
     /// DescribeCluster (60).
     DescribeCluster(DescribeClusterRequest),
+    /// DescribeCluster (60) with a field that [`DescribeClusterRequest`] cannot hold.
+    DescribeClusterV2(DescribeClusterV2Request),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersRequest),
+    /// ConsumerGroupHeartbeat (68).
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
+    /// ShareGroupHeartbeat (76).
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterRequest),
     /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).
@@ -342,6 +416,7 @@ impl RequestBody {
             Self::SyncGroup(_) => ApiKey::SyncGroup,
             Self::DescribeGroups(_) => ApiKey::DescribeGroups,
             Self::ListGroups(_) => ApiKey::ListGroups,
+            Self::SaslHandshake(_) => ApiKey::SaslHandshake,
             Self::ApiVersions(_) => ApiKey::ApiVersions,
             Self::CreateTopics(_) => ApiKey::CreateTopics,
             Self::DeleteTopics(_) => ApiKey::DeleteTopics,
@@ -349,20 +424,29 @@ impl RequestBody {
             Self::InitProducerId(_) => ApiKey::InitProducerId,
             Self::OffsetForLeaderEpoch(_) => ApiKey::OffsetForLeaderEpoch,
             Self::DescribeAcls(_) => ApiKey::DescribeAcls,
+            Self::CreateAcls(_) => ApiKey::CreateAcls,
+            Self::DeleteAcls(_) => ApiKey::DeleteAcls,
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
             Self::DeleteGroups(_) => ApiKey::DeleteGroups,
+            Self::ElectLeaders(_) => ApiKey::ElectLeaders,
             Self::IncrementalAlterConfigs(_) => ApiKey::IncrementalAlterConfigs,
+            Self::AlterPartitionReassignments(_) => ApiKey::AlterPartitionReassignments,
             Self::ListPartitionReassignments(_) => ApiKey::ListPartitionReassignments,
             Self::OffsetDelete(_) => ApiKey::OffsetDelete,
             Self::DescribeClientQuotas(_) => ApiKey::DescribeClientQuotas,
+            Self::AlterClientQuotas(_) => ApiKey::AlterClientQuotas,
             Self::DescribeUserScramCredentials(_) => ApiKey::DescribeUserScramCredentials,
+            Self::AlterUserScramCredentials(_) => ApiKey::AlterUserScramCredentials,
             Self::DescribeQuorum(_) => ApiKey::DescribeQuorum,
             Self::UpdateFeatures(_) => ApiKey::UpdateFeatures,
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
+            Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
             Self::ApiVersionsUnsupported => ApiKey::ApiVersions,
         }
@@ -383,6 +467,7 @@ impl RequestBody {
             Self::SyncGroup(body) => w.put(body),
             Self::DescribeGroups(body) => w.put(body),
             Self::ListGroups(body) => w.put(body),
+            Self::SaslHandshake(body) => w.put(body),
             Self::ApiVersions(body) => w.put(body),
             Self::CreateTopics(body) => w.put(body),
             Self::DeleteTopics(body) => w.put(body),
@@ -390,20 +475,29 @@ impl RequestBody {
             Self::InitProducerId(body) => w.put(body),
             Self::OffsetForLeaderEpoch(body) => w.put(body),
             Self::DescribeAcls(body) => w.put(body),
+            Self::CreateAcls(body) => w.put(body),
+            Self::DeleteAcls(body) => w.put(body),
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
             Self::DeleteGroups(body) => w.put(body),
+            Self::ElectLeaders(body) => w.put(body),
             Self::IncrementalAlterConfigs(body) => w.put(body),
+            Self::AlterPartitionReassignments(body) => w.put(body),
             Self::ListPartitionReassignments(body) => w.put(body),
             Self::OffsetDelete(body) => w.put(body),
             Self::DescribeClientQuotas(body) => w.put(body),
+            Self::AlterClientQuotas(body) => w.put(body),
             Self::DescribeUserScramCredentials(body) => w.put(body),
+            Self::AlterUserScramCredentials(body) => w.put(body),
             Self::DescribeQuorum(body) => w.put(body),
             Self::UpdateFeatures(body) => w.put(body),
             Self::DescribeCluster(body) => w.put(body),
+            Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::ConsumerGroupHeartbeat(body) => w.put(body),
+            Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
             Self::ApiVersionsUnsupported => {}
         }
@@ -424,6 +518,7 @@ impl RequestBody {
             ApiKey::SyncGroup => r.get().map(Self::SyncGroup),
             ApiKey::DescribeGroups => r.get().map(Self::DescribeGroups),
             ApiKey::ListGroups => r.get().map(Self::ListGroups),
+            ApiKey::SaslHandshake => r.get().map(Self::SaslHandshake),
             ApiKey::ApiVersions => r.get().map(Self::ApiVersions),
             ApiKey::CreateTopics => r.get().map(Self::CreateTopics),
             ApiKey::DeleteTopics => r.get().map(Self::DeleteTopics),
@@ -431,20 +526,28 @@ impl RequestBody {
             ApiKey::InitProducerId => r.get().map(Self::InitProducerId),
             ApiKey::OffsetForLeaderEpoch => r.get().map(Self::OffsetForLeaderEpoch),
             ApiKey::DescribeAcls => r.get().map(Self::DescribeAcls),
+            ApiKey::CreateAcls => r.get().map(Self::CreateAcls),
+            ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
             ApiKey::DeleteGroups => r.get().map(Self::DeleteGroups),
+            ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
             ApiKey::IncrementalAlterConfigs => r.get().map(Self::IncrementalAlterConfigs),
+            ApiKey::AlterPartitionReassignments => r.get().map(Self::AlterPartitionReassignments),
             ApiKey::ListPartitionReassignments => r.get().map(Self::ListPartitionReassignments),
             ApiKey::OffsetDelete => r.get().map(Self::OffsetDelete),
             ApiKey::DescribeClientQuotas => r.get().map(Self::DescribeClientQuotas),
+            ApiKey::AlterClientQuotas => r.get().map(Self::AlterClientQuotas),
             ApiKey::DescribeUserScramCredentials => r.get().map(Self::DescribeUserScramCredentials),
+            ApiKey::AlterUserScramCredentials => r.get().map(Self::AlterUserScramCredentials),
             ApiKey::DescribeQuorum => r.get().map(Self::DescribeQuorum),
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
-            ApiKey::DescribeCluster => r.get().map(Self::DescribeCluster),
+            ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
+            ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
         }
     }
@@ -528,6 +631,12 @@ impl From<ListGroupsRequest> for RequestBody {
     }
 }
 
+impl From<SaslHandshakeRequest> for RequestBody {
+    fn from(body: SaslHandshakeRequest) -> Self {
+        Self::SaslHandshake(body)
+    }
+}
+
 impl From<ApiVersionsRequest> for RequestBody {
     fn from(body: ApiVersionsRequest) -> Self {
         Self::ApiVersions(body)
@@ -570,6 +679,18 @@ impl From<DescribeAclsRequest> for RequestBody {
     }
 }
 
+impl From<CreateAclsRequest> for RequestBody {
+    fn from(body: CreateAclsRequest) -> Self {
+        Self::CreateAcls(body)
+    }
+}
+
+impl From<DeleteAclsRequest> for RequestBody {
+    fn from(body: DeleteAclsRequest) -> Self {
+        Self::DeleteAcls(body)
+    }
+}
+
 impl From<DescribeConfigsRequest> for RequestBody {
     fn from(body: DescribeConfigsRequest) -> Self {
         Self::DescribeConfigs(body)
@@ -600,9 +721,21 @@ impl From<DeleteGroupsRequest> for RequestBody {
     }
 }
 
+impl From<ElectLeadersRequest> for RequestBody {
+    fn from(body: ElectLeadersRequest) -> Self {
+        Self::ElectLeaders(body)
+    }
+}
+
 impl From<IncrementalAlterConfigsRequest> for RequestBody {
     fn from(body: IncrementalAlterConfigsRequest) -> Self {
         Self::IncrementalAlterConfigs(body)
+    }
+}
+
+impl From<AlterPartitionReassignmentsRequest> for RequestBody {
+    fn from(body: AlterPartitionReassignmentsRequest) -> Self {
+        Self::AlterPartitionReassignments(body)
     }
 }
 
@@ -624,9 +757,21 @@ impl From<DescribeClientQuotasRequest> for RequestBody {
     }
 }
 
+impl From<AlterClientQuotasRequest> for RequestBody {
+    fn from(body: AlterClientQuotasRequest) -> Self {
+        Self::AlterClientQuotas(body)
+    }
+}
+
 impl From<DescribeUserScramCredentialsRequest> for RequestBody {
     fn from(body: DescribeUserScramCredentialsRequest) -> Self {
         Self::DescribeUserScramCredentials(body)
+    }
+}
+
+impl From<AlterUserScramCredentialsRequest> for RequestBody {
+    fn from(body: AlterUserScramCredentialsRequest) -> Self {
+        Self::AlterUserScramCredentials(body)
     }
 }
 
@@ -648,9 +793,27 @@ impl From<DescribeClusterRequest> for RequestBody {
     }
 }
 
+impl From<DescribeClusterV2Request> for RequestBody {
+    fn from(body: DescribeClusterV2Request) -> Self {
+        Self::DescribeClusterV2(body)
+    }
+}
+
 impl From<DescribeProducersRequest> for RequestBody {
     fn from(body: DescribeProducersRequest) -> Self {
         Self::DescribeProducers(body)
+    }
+}
+
+impl From<ConsumerGroupHeartbeatRequest> for RequestBody {
+    fn from(body: ConsumerGroupHeartbeatRequest) -> Self {
+        Self::ConsumerGroupHeartbeat(body)
+    }
+}
+
+impl From<ShareGroupHeartbeatRequest> for RequestBody {
+    fn from(body: ShareGroupHeartbeatRequest) -> Self {
+        Self::ShareGroupHeartbeat(body)
     }
 }
 
@@ -689,6 +852,8 @@ pub enum ResponseBody {
     DescribeGroups(DescribeGroupsResponse),
     /// ListGroups (16).
     ListGroups(ListGroupsResponse),
+    /// SaslHandshake (17).
+    SaslHandshake(SaslHandshakeResponse),
     /// ApiVersions (18).
     ApiVersions(ApiVersionsResponse),
     /// CreateTopics (19).
@@ -703,6 +868,10 @@ pub enum ResponseBody {
     OffsetForLeaderEpoch(OffsetForLeaderEpochResponse),
     /// DescribeAcls (29).
     DescribeAcls(DescribeAclsResponse),
+    /// CreateAcls (30).
+    CreateAcls(CreateAclsResponse),
+    /// DeleteAcls (31).
+    DeleteAcls(DeleteAclsResponse),
     /// DescribeConfigs (32).
     DescribeConfigs(DescribeConfigsResponse),
     /// AlterConfigs (33).
@@ -713,24 +882,38 @@ pub enum ResponseBody {
     CreatePartitions(CreatePartitionsResponse),
     /// DeleteGroups (42).
     DeleteGroups(DeleteGroupsResponse),
+    /// ElectLeaders (43).
+    ElectLeaders(ElectLeadersResponse),
     /// IncrementalAlterConfigs (44).
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
+    /// AlterPartitionReassignments (45).
+    AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     /// ListPartitionReassignments (46).
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
     /// OffsetDelete (47).
     OffsetDelete(OffsetDeleteResponse),
     /// DescribeClientQuotas (48).
     DescribeClientQuotas(DescribeClientQuotasResponse),
+    /// AlterClientQuotas (49).
+    AlterClientQuotas(AlterClientQuotasResponse),
     /// DescribeUserScramCredentials (50).
     DescribeUserScramCredentials(DescribeUserScramCredentialsResponse),
+    /// AlterUserScramCredentials (51).
+    AlterUserScramCredentials(AlterUserScramCredentialsResponse),
     /// DescribeQuorum (55).
     DescribeQuorum(DescribeQuorumResponse),
     /// UpdateFeatures (57).
     UpdateFeatures(UpdateFeaturesResponse),
     /// DescribeCluster (60).
     DescribeCluster(DescribeClusterResponse),
+    /// DescribeCluster (60) with a field that [`DescribeClusterResponse`] cannot hold.
+    DescribeClusterV2(DescribeClusterV2Response),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersResponse),
+    /// ConsumerGroupHeartbeat (68).
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// ShareGroupHeartbeat (76).
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterResponse),
 }
@@ -752,6 +935,7 @@ impl ResponseBody {
             Self::SyncGroup(_) => ApiKey::SyncGroup,
             Self::DescribeGroups(_) => ApiKey::DescribeGroups,
             Self::ListGroups(_) => ApiKey::ListGroups,
+            Self::SaslHandshake(_) => ApiKey::SaslHandshake,
             Self::ApiVersions(_) => ApiKey::ApiVersions,
             Self::CreateTopics(_) => ApiKey::CreateTopics,
             Self::DeleteTopics(_) => ApiKey::DeleteTopics,
@@ -759,20 +943,29 @@ impl ResponseBody {
             Self::InitProducerId(_) => ApiKey::InitProducerId,
             Self::OffsetForLeaderEpoch(_) => ApiKey::OffsetForLeaderEpoch,
             Self::DescribeAcls(_) => ApiKey::DescribeAcls,
+            Self::CreateAcls(_) => ApiKey::CreateAcls,
+            Self::DeleteAcls(_) => ApiKey::DeleteAcls,
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
             Self::DeleteGroups(_) => ApiKey::DeleteGroups,
+            Self::ElectLeaders(_) => ApiKey::ElectLeaders,
             Self::IncrementalAlterConfigs(_) => ApiKey::IncrementalAlterConfigs,
+            Self::AlterPartitionReassignments(_) => ApiKey::AlterPartitionReassignments,
             Self::ListPartitionReassignments(_) => ApiKey::ListPartitionReassignments,
             Self::OffsetDelete(_) => ApiKey::OffsetDelete,
             Self::DescribeClientQuotas(_) => ApiKey::DescribeClientQuotas,
+            Self::AlterClientQuotas(_) => ApiKey::AlterClientQuotas,
             Self::DescribeUserScramCredentials(_) => ApiKey::DescribeUserScramCredentials,
+            Self::AlterUserScramCredentials(_) => ApiKey::AlterUserScramCredentials,
             Self::DescribeQuorum(_) => ApiKey::DescribeQuorum,
             Self::UpdateFeatures(_) => ApiKey::UpdateFeatures,
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
+            Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
         }
     }
@@ -792,6 +985,7 @@ impl ResponseBody {
             Self::SyncGroup(body) => w.put(body),
             Self::DescribeGroups(body) => w.put(body),
             Self::ListGroups(body) => w.put(body),
+            Self::SaslHandshake(body) => w.put(body),
             Self::ApiVersions(body) => w.put(body),
             Self::CreateTopics(body) => w.put(body),
             Self::DeleteTopics(body) => w.put(body),
@@ -799,20 +993,29 @@ impl ResponseBody {
             Self::InitProducerId(body) => w.put(body),
             Self::OffsetForLeaderEpoch(body) => w.put(body),
             Self::DescribeAcls(body) => w.put(body),
+            Self::CreateAcls(body) => w.put(body),
+            Self::DeleteAcls(body) => w.put(body),
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
             Self::DeleteGroups(body) => w.put(body),
+            Self::ElectLeaders(body) => w.put(body),
             Self::IncrementalAlterConfigs(body) => w.put(body),
+            Self::AlterPartitionReassignments(body) => w.put(body),
             Self::ListPartitionReassignments(body) => w.put(body),
             Self::OffsetDelete(body) => w.put(body),
             Self::DescribeClientQuotas(body) => w.put(body),
+            Self::AlterClientQuotas(body) => w.put(body),
             Self::DescribeUserScramCredentials(body) => w.put(body),
+            Self::AlterUserScramCredentials(body) => w.put(body),
             Self::DescribeQuorum(body) => w.put(body),
             Self::UpdateFeatures(body) => w.put(body),
             Self::DescribeCluster(body) => w.put(body),
+            Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::ConsumerGroupHeartbeat(body) => w.put(body),
+            Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
         }
     }
@@ -832,6 +1035,7 @@ impl ResponseBody {
             ApiKey::SyncGroup => r.get().map(Self::SyncGroup),
             ApiKey::DescribeGroups => r.get().map(Self::DescribeGroups),
             ApiKey::ListGroups => r.get().map(Self::ListGroups),
+            ApiKey::SaslHandshake => r.get().map(Self::SaslHandshake),
             ApiKey::ApiVersions => r.get().map(Self::ApiVersions),
             ApiKey::CreateTopics => r.get().map(Self::CreateTopics),
             ApiKey::DeleteTopics => r.get().map(Self::DeleteTopics),
@@ -839,20 +1043,28 @@ impl ResponseBody {
             ApiKey::InitProducerId => r.get().map(Self::InitProducerId),
             ApiKey::OffsetForLeaderEpoch => r.get().map(Self::OffsetForLeaderEpoch),
             ApiKey::DescribeAcls => r.get().map(Self::DescribeAcls),
+            ApiKey::CreateAcls => r.get().map(Self::CreateAcls),
+            ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
             ApiKey::DeleteGroups => r.get().map(Self::DeleteGroups),
+            ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
             ApiKey::IncrementalAlterConfigs => r.get().map(Self::IncrementalAlterConfigs),
+            ApiKey::AlterPartitionReassignments => r.get().map(Self::AlterPartitionReassignments),
             ApiKey::ListPartitionReassignments => r.get().map(Self::ListPartitionReassignments),
             ApiKey::OffsetDelete => r.get().map(Self::OffsetDelete),
             ApiKey::DescribeClientQuotas => r.get().map(Self::DescribeClientQuotas),
+            ApiKey::AlterClientQuotas => r.get().map(Self::AlterClientQuotas),
             ApiKey::DescribeUserScramCredentials => r.get().map(Self::DescribeUserScramCredentials),
+            ApiKey::AlterUserScramCredentials => r.get().map(Self::AlterUserScramCredentials),
             ApiKey::DescribeQuorum => r.get().map(Self::DescribeQuorum),
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
-            ApiKey::DescribeCluster => r.get().map(Self::DescribeCluster),
+            ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
+            ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
         }
     }
@@ -936,6 +1148,12 @@ impl From<ListGroupsResponse> for ResponseBody {
     }
 }
 
+impl From<SaslHandshakeResponse> for ResponseBody {
+    fn from(body: SaslHandshakeResponse) -> Self {
+        Self::SaslHandshake(body)
+    }
+}
+
 impl From<ApiVersionsResponse> for ResponseBody {
     fn from(body: ApiVersionsResponse) -> Self {
         Self::ApiVersions(body)
@@ -978,6 +1196,18 @@ impl From<DescribeAclsResponse> for ResponseBody {
     }
 }
 
+impl From<CreateAclsResponse> for ResponseBody {
+    fn from(body: CreateAclsResponse) -> Self {
+        Self::CreateAcls(body)
+    }
+}
+
+impl From<DeleteAclsResponse> for ResponseBody {
+    fn from(body: DeleteAclsResponse) -> Self {
+        Self::DeleteAcls(body)
+    }
+}
+
 impl From<DescribeConfigsResponse> for ResponseBody {
     fn from(body: DescribeConfigsResponse) -> Self {
         Self::DescribeConfigs(body)
@@ -1008,9 +1238,21 @@ impl From<DeleteGroupsResponse> for ResponseBody {
     }
 }
 
+impl From<ElectLeadersResponse> for ResponseBody {
+    fn from(body: ElectLeadersResponse) -> Self {
+        Self::ElectLeaders(body)
+    }
+}
+
 impl From<IncrementalAlterConfigsResponse> for ResponseBody {
     fn from(body: IncrementalAlterConfigsResponse) -> Self {
         Self::IncrementalAlterConfigs(body)
+    }
+}
+
+impl From<AlterPartitionReassignmentsResponse> for ResponseBody {
+    fn from(body: AlterPartitionReassignmentsResponse) -> Self {
+        Self::AlterPartitionReassignments(body)
     }
 }
 
@@ -1032,9 +1274,21 @@ impl From<DescribeClientQuotasResponse> for ResponseBody {
     }
 }
 
+impl From<AlterClientQuotasResponse> for ResponseBody {
+    fn from(body: AlterClientQuotasResponse) -> Self {
+        Self::AlterClientQuotas(body)
+    }
+}
+
 impl From<DescribeUserScramCredentialsResponse> for ResponseBody {
     fn from(body: DescribeUserScramCredentialsResponse) -> Self {
         Self::DescribeUserScramCredentials(body)
+    }
+}
+
+impl From<AlterUserScramCredentialsResponse> for ResponseBody {
+    fn from(body: AlterUserScramCredentialsResponse) -> Self {
+        Self::AlterUserScramCredentials(body)
     }
 }
 
@@ -1056,9 +1310,27 @@ impl From<DescribeClusterResponse> for ResponseBody {
     }
 }
 
+impl From<DescribeClusterV2Response> for ResponseBody {
+    fn from(body: DescribeClusterV2Response) -> Self {
+        Self::DescribeClusterV2(body)
+    }
+}
+
 impl From<DescribeProducersResponse> for ResponseBody {
     fn from(body: DescribeProducersResponse) -> Self {
         Self::DescribeProducers(body)
+    }
+}
+
+impl From<ConsumerGroupHeartbeatResponse> for ResponseBody {
+    fn from(body: ConsumerGroupHeartbeatResponse) -> Self {
+        Self::ConsumerGroupHeartbeat(body)
+    }
+}
+
+impl From<ShareGroupHeartbeatResponse> for ResponseBody {
+    fn from(body: ShareGroupHeartbeatResponse) -> Self {
+        Self::ShareGroupHeartbeat(body)
     }
 }
 

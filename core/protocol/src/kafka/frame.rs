@@ -11,6 +11,7 @@ use crate::kafka::api::{ApiKey, RequestBody, ResponseBody, SUPPORTED};
 use crate::kafka::batch::{self, Batch, Compression};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{ApiVersion, ApiVersionsResponse, ProduceRequest};
+use crate::kafka::narrow;
 use crate::kafka::wire::{Flaw, Reader, Records, Writer};
 use crate::limits;
 
@@ -88,9 +89,13 @@ impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Malformed::Header(flaw) => write!(f, "malformed header: {flaw}"),
-            Malformed::UnknownKey { api_key, api_version } => write!(f, "unknown API {api_key} version {api_version}"),
+            Malformed::UnknownKey { api_key, api_version } => match missing_feature(*api_key) {
+                Some(feature) => write!(f, "tidelog does not support {feature} (API {api_key} version {api_version})"),
+                None => write!(f, "unknown API {api_key} version {api_version}"),
+            },
             Malformed::Version { api_key, api_version } => {
-                write!(f, "{api_key:?} version {api_version} is not supported")
+                let (min, max) = api_key.served().into_inner();
+                write!(f, "{api_key:?} version {api_version} is not supported: the client must use {min} to {max}")
             }
             Malformed::Body { api_key, api_version, flaw } => {
                 write!(f, "malformed {api_key:?} version {api_version}: {flaw}")
@@ -100,6 +105,22 @@ impl fmt::Display for Malformed {
 }
 
 impl std::error::Error for Malformed {}
+
+/// Names the Kafka feature that an unsupported API key belongs to.
+const fn missing_feature(api_key: i16) -> Option<&'static str> {
+    Some(match api_key {
+        24..=28 | 65 | 66 => "transactions",
+        34 => "moving replicas between log directories",
+        36 => "SASL authentication",
+        38..=41 => "delegation tokens",
+        64 | 81 => "removing brokers or voters",
+        69 => "the consumer group protocol of KIP-848",
+        71 | 72 => "client telemetry",
+        77..=79 | 83..=87 | 90..=92 => "share groups",
+        88 | 89 => "the Streams group protocol",
+        _ => return None,
+    })
+}
 
 impl ApiKey {
     /// The number on the wire.
@@ -146,7 +167,7 @@ pub fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     r.set_version(api_version, api_key.is_flexible(api_version));
     r.no_tags().map_err(Malformed::Header)?;
     let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let mut body = RequestBody::read(api_key, &mut r).map_err(malformed)?;
+    let mut body = RequestBody::read(api_key, &mut r).map(narrow::request).map_err(malformed)?;
     normalise(&mut body, api_version);
     let batches = match &body {
         RequestBody::Produce(produce) => validate_batches(produce, api_version),
@@ -247,7 +268,7 @@ pub fn decode_response(frame: Bytes, api_key: ApiKey, api_version: i16) -> Resul
     }
     r.set_version(api_version, api_key.is_flexible(api_version));
     let malformed = |flaw| Malformed::Body { api_key, api_version, flaw };
-    let body = ResponseBody::read(api_key, &mut r).map_err(malformed)?;
+    let body = ResponseBody::read(api_key, &mut r).map(narrow::response).map_err(malformed)?;
     r.finish().map_err(malformed)?;
     Ok(Response { api_key, api_version, correlation_id, body })
 }
@@ -273,9 +294,24 @@ pub struct FrameTooLarge {
     pub length: i32,
 }
 
+impl FrameTooLarge {
+    /// Whether the length prefix is really the start of a TLS handshake record (RFC 8446, section 5.1).
+    pub const fn is_tls(self) -> bool {
+        matches!(self.length.to_be_bytes(), [22, 3, ..])
+    }
+}
+
 impl fmt::Display for FrameTooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid frame length {}: must be 0 to {} bytes", self.length, limits::REQUEST_BYTES_MAX)
+        match &self.length.to_be_bytes() {
+            _ if self.is_tls() => {
+                f.write_str("received a TLS handshake, but tidelog supports only security.protocol=PLAINTEXT")
+            }
+            b"GET " | b"POST" | b"PUT " | b"HEAD" | b"HTTP" => {
+                f.write_str("received HTTP instead of the Kafka protocol: check the port")
+            }
+            _ => write!(f, "invalid frame length {}: must be 0 to {} bytes", self.length, limits::REQUEST_BYTES_MAX),
+        }
     }
 }
 

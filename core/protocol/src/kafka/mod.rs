@@ -13,6 +13,7 @@ pub mod errors;
 mod frame;
 #[rustfmt::skip]
 pub mod messages;
+mod narrow;
 #[doc(hidden)]
 pub mod wire;
 

@@ -13,7 +13,7 @@ use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::requests::handler::Handler;
 use crate::requests::pending::{Key, Table, Wait};
-use crate::requests::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::requests::{Action, Caller, Cx, Kind, Outcome, Waiter, unsupported};
 use crate::time::{Duration, Instant};
 
 /// How long a request waits for the topic to be created or a leader to be elected. Some clients retry without backoff,
@@ -119,8 +119,7 @@ impl Finds {
         let keys = if caller.header.api_version <= 3 { vec![request.key] } else { request.coordinator_keys };
         let rejected = match request.key_type {
             GROUP => None,
-            // Transactions are not supported yet. Every client treats this error as fatal.
-            TRANSACTION => Some((ErrorCode::TransactionalIdAuthorizationFailed, "Transactions are not supported yet.")),
+            TRANSACTION => Some(unsupported::reject_transaction(cx, caller.header.api_version)),
             _ => Some((ErrorCode::InvalidRequest, "Unknown coordinator key type: only groups (type 0) are supported.")),
         };
         if let Some(rejected) = rejected {

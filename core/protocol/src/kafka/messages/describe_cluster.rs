@@ -29,6 +29,9 @@ impl Wire for DescribeClusterRequest {
         if v >= 1 {
             w.put(&self.endpoint_type);
         }
+        if v >= 2 {
+            w.put(&false);
+        }
         w.no_tags();
     }
 
@@ -38,6 +41,7 @@ impl Wire for DescribeClusterRequest {
             include_cluster_authorized_operations: r.get()?,
             endpoint_type: r.get_if(v >= 1, 1)?,
         };
+        r.get_if(v >= 2, false)?;
         r.no_tags()?;
         Ok(this)
     }
@@ -127,19 +131,185 @@ pub struct DescribeClusterBroker {
 
 impl Wire for DescribeClusterBroker {
     fn write(&self, w: &mut Writer) {
+        let v = w.version();
         w.put(&self.broker_id);
         w.put(&self.host);
         w.put(&self.port);
         w.put(&self.rack);
+        if v >= 2 {
+            w.put(&false);
+        }
         w.no_tags();
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
         let this = Self {
             broker_id: r.get()?,
             host: r.get()?,
             port: r.get()?,
             rack: r.get()?,
+        };
+        r.get_if(v >= 2, false)?;
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// A [`DescribeClusterRequest`] that can include fenced brokers.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DescribeClusterV2Request {
+    /// Whether to return the client's authorized operations on the cluster.
+    pub include_cluster_authorized_operations: bool,
+    /// The endpoint type: 1 for brokers, 2 for controllers. From version 1.
+    pub endpoint_type: i8,
+    /// Whether to list fenced brokers too (KIP-1073). From version 2.
+    pub include_fenced_brokers: bool,
+}
+
+impl Default for DescribeClusterV2Request {
+    fn default() -> Self {
+        Self {
+            include_cluster_authorized_operations: false,
+            endpoint_type: 1,
+            include_fenced_brokers: false,
+        }
+    }
+}
+
+impl Wire for DescribeClusterV2Request {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        w.put(&self.include_cluster_authorized_operations);
+        if v >= 1 {
+            w.put(&self.endpoint_type);
+        }
+        if v >= 2 {
+            w.put(&self.include_fenced_brokers);
+        }
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            include_cluster_authorized_operations: r.get()?,
+            endpoint_type: r.get_if(v >= 1, 1)?,
+            include_fenced_brokers: r.get_if(v >= 2, false)?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The response to [`DescribeClusterV2Request`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DescribeClusterV2Response {
+    /// How long the client is throttled, in milliseconds.
+    pub throttle_time_ms: i32,
+    /// The error code, or 0 on success.
+    pub error_code: i16,
+    /// The error message, if any.
+    pub error_message: Option<String>,
+    /// The endpoint type: 1 for brokers, 2 for controllers. From version 1.
+    pub endpoint_type: i8,
+    /// The cluster id.
+    pub cluster_id: String,
+    /// The broker id of the controller, or -1.
+    pub controller_id: i32,
+    /// The brokers.
+    pub brokers: Vec<DescribeClusterV2Broker>,
+    /// A bit set of the authorized operations, or `i32::MIN` if they were not requested.
+    pub cluster_authorized_operations: i32,
+}
+
+impl Default for DescribeClusterV2Response {
+    fn default() -> Self {
+        Self {
+            throttle_time_ms: 0,
+            error_code: 0,
+            error_message: None,
+            endpoint_type: 1,
+            cluster_id: String::new(),
+            controller_id: -1,
+            brokers: Vec::new(),
+            cluster_authorized_operations: i32::MIN,
+        }
+    }
+}
+
+impl Wire for DescribeClusterV2Response {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        w.put(&self.throttle_time_ms);
+        w.put(&self.error_code);
+        w.put(&self.error_message);
+        if v >= 1 {
+            w.put(&self.endpoint_type);
+        }
+        w.put(&self.cluster_id);
+        w.put(&self.controller_id);
+        w.put(&self.brokers);
+        w.put(&self.cluster_authorized_operations);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            throttle_time_ms: r.get()?,
+            error_code: r.get()?,
+            error_message: r.get()?,
+            endpoint_type: r.get_if(v >= 1, 1)?,
+            cluster_id: r.get()?,
+            controller_id: r.get()?,
+            brokers: r.get()?,
+            cluster_authorized_operations: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// A broker that may be fenced.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct DescribeClusterV2Broker {
+    /// The broker id.
+    pub broker_id: i32,
+    /// The host name.
+    pub host: String,
+    /// The port.
+    pub port: i32,
+    /// The broker's rack, if any.
+    pub rack: Option<String>,
+    /// Whether the broker is fenced. From version 2.
+    pub is_fenced: bool,
+}
+
+impl Wire for DescribeClusterV2Broker {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        w.put(&self.broker_id);
+        w.put(&self.host);
+        w.put(&self.port);
+        w.put(&self.rack);
+        if v >= 2 {
+            w.put(&self.is_fenced);
+        }
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            broker_id: r.get()?,
+            host: r.get()?,
+            port: r.get()?,
+            rack: r.get()?,
+            is_fenced: r.get_if(v >= 2, false)?,
         };
         r.no_tags()?;
         Ok(this)

@@ -1,0 +1,39 @@
+//! DescribeCluster with `include_fenced_brokers` (KIP-1073).
+
+use super::unsupported::build;
+use super::view::ViewRoutes;
+use super::{Caller, Cx};
+use crate::controller::image::BrokerInfo;
+use crate::controller::responses;
+use crate::id::{NodeId, RaftGroupId};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::{
+    DescribeClusterRequest, DescribeClusterV2Broker, DescribeClusterV2Request, DescribeClusterV2Response,
+};
+
+/// Lists all registered brokers, and marks those that Metadata omits as fenced.
+pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClusterV2Request) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let DescribeClusterV2Request { include_cluster_authorized_operations, endpoint_type, .. } = *request;
+    let request = DescribeClusterRequest { include_cluster_authorized_operations, endpoint_type };
+    let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
+    let live = responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, &request);
+    if live.error_code != ErrorCode::None.code() || live.brokers.len() == image.brokers().len() {
+        return cx.respond(caller, live);
+    }
+    let broker = |(node, info): (&NodeId, &BrokerInfo)| {
+        build::<DescribeClusterV2Broker>(|it| {
+            it.broker_id = i32::try_from(node.0).unwrap_or(-1);
+            (it.host, it.port, it.rack) = (info.host.clone(), info.port.into(), info.rack.clone());
+            it.is_fenced = live.brokers.iter().all(|listed| listed.broker_id != it.broker_id);
+        })
+    };
+    let mut response = DescribeClusterV2Response::default();
+    response.brokers = image.brokers().iter().map(broker).collect();
+    response.cluster_id = live.cluster_id;
+    response.controller_id = live.controller_id;
+    response.cluster_authorized_operations = live.cluster_authorized_operations;
+    cx.respond(caller, response);
+}

@@ -1,0 +1,170 @@
+//! The ElectLeaders request and response, and their nested types.
+//!
+//! Generated from `schema.txt` by `cargo run -p tidelog-core --example generate_codec`. Do not edit.
+
+use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
+
+/// Starts leader elections (KIP-183, KIP-460).
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ElectLeadersRequest {
+    /// 0 to elect the preferred replica, 1 for an unclean election. From version 1.
+    pub election_type: i8,
+    /// The requested partitions by topic, or null for all.
+    pub topic_partitions: Option<Vec<ElectLeadersTopic>>,
+    /// How long the broker may take to complete the request, in milliseconds.
+    pub timeout_ms: i32,
+}
+
+impl Default for ElectLeadersRequest {
+    fn default() -> Self {
+        Self {
+            election_type: 0,
+            topic_partitions: None,
+            timeout_ms: 60000,
+        }
+    }
+}
+
+impl Wire for ElectLeadersRequest {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        if v >= 1 {
+            w.put(&self.election_type);
+        }
+        w.put(&self.topic_partitions);
+        w.put(&self.timeout_ms);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            election_type: r.get_if(v >= 1, 0)?,
+            topic_partitions: r.get()?,
+            timeout_ms: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The requested partitions of one topic.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct ElectLeadersTopic {
+    /// The topic name.
+    pub topic: String,
+    /// The partition indexes.
+    pub partitions: Vec<i32>,
+}
+
+impl Wire for ElectLeadersTopic {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.topic);
+        w.put(&self.partitions);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            topic: r.get()?,
+            partitions: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The response to [`ElectLeadersRequest`].
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct ElectLeadersResponse {
+    /// How long the client is throttled, in milliseconds.
+    pub throttle_time_ms: i32,
+    /// The top-level error code, or 0 on success. From version 1.
+    pub error_code: i16,
+    /// The results, by topic.
+    pub replica_election_results: Vec<ElectLeadersTopicResult>,
+}
+
+impl Wire for ElectLeadersResponse {
+    fn write(&self, w: &mut Writer) {
+        let v = w.version();
+        w.put(&self.throttle_time_ms);
+        if v >= 1 {
+            w.put(&self.error_code);
+        }
+        w.put(&self.replica_election_results);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let this = Self {
+            throttle_time_ms: r.get()?,
+            error_code: r.get_if(v >= 1, 0)?,
+            replica_election_results: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The result for one topic.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct ElectLeadersTopicResult {
+    /// The topic name.
+    pub topic: String,
+    /// The results, by partition.
+    pub partition_result: Vec<ElectLeadersPartitionResult>,
+}
+
+impl Wire for ElectLeadersTopicResult {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.topic);
+        w.put(&self.partition_result);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            topic: r.get()?,
+            partition_result: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The result for one partition.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct ElectLeadersPartitionResult {
+    /// The partition index.
+    pub partition_id: i32,
+    /// The error code, or 0 on success.
+    pub error_code: i16,
+    /// The error message, if any.
+    pub error_message: Option<String>,
+}
+
+impl Wire for ElectLeadersPartitionResult {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.partition_id);
+        w.put(&self.error_code);
+        w.put(&self.error_message);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            partition_id: r.get()?,
+            error_code: r.get()?,
+            error_message: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}

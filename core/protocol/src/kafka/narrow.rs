@@ -1,0 +1,45 @@
+//! Converts decoded messages from their extended structs to the released ones, where that loses nothing.
+//!
+//! A released struct cannot gain fields, so the fields of a later version go into a second struct. Programs that do not
+//! use those fields keep receiving the released struct in every version.
+
+use crate::kafka::api::{RequestBody, ResponseBody};
+use crate::kafka::messages::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, DescribeClusterV2Broker,
+};
+
+pub(super) fn request(body: RequestBody) -> RequestBody {
+    match body {
+        RequestBody::DescribeClusterV2(request) if !request.include_fenced_brokers => DescribeClusterRequest {
+            include_cluster_authorized_operations: request.include_cluster_authorized_operations,
+            endpoint_type: request.endpoint_type,
+        }
+        .into(),
+        body => body,
+    }
+}
+
+pub(super) fn response(body: ResponseBody) -> ResponseBody {
+    match body {
+        ResponseBody::DescribeClusterV2(response) if !response.brokers.iter().any(|broker| broker.is_fenced) => {
+            let broker = |DescribeClusterV2Broker { broker_id, host, port, rack, .. }| DescribeClusterBroker {
+                broker_id,
+                host,
+                port,
+                rack,
+            };
+            DescribeClusterResponse {
+                throttle_time_ms: response.throttle_time_ms,
+                error_code: response.error_code,
+                error_message: response.error_message,
+                endpoint_type: response.endpoint_type,
+                cluster_id: response.cluster_id,
+                controller_id: response.controller_id,
+                brokers: response.brokers.into_iter().map(broker).collect(),
+                cluster_authorized_operations: response.cluster_authorized_operations,
+            }
+            .into()
+        }
+        body => body,
+    }
+}
