@@ -50,7 +50,11 @@ fn given(answer: ResponseBody) -> Vec<(ErrorCode, usize)> {
 #[test]
 fn a_fetch_of_a_session_or_of_nothing_does_not_wait() {
     let mut client = Client::of_one();
-    let request = FetchRequest { session_id: 7, ..client.reading(&[(T0, 0)]) };
+    for (session_id, session_epoch) in [(-1, -1), (7, -1), (7, 0)] {
+        let request = FetchRequest { session_id, session_epoch, min_bytes: 0, ..client.reading(&[(T0, 0)]) };
+        assert_eq!(given(client.ask(BY_NAME, request)), [(FINE, 0)], "a full fetch needs no session");
+    }
+    let request = FetchRequest { session_id: 7, session_epoch: 1, ..client.reading(&[(T0, 0)]) };
     assert_eq!(error(told!(Fetch, client.ask(BY_NAME, request)).error_code), ErrorCode::FetchSessionIdNotFound);
     assert_eq!(told!(Fetch, client.ask(BY_NAME, client.reading(&[]))), FetchResponse::default());
 }

@@ -59,7 +59,10 @@ fn every_kind_of_timestamp_finds_its_offset_and_its_epoch() {
         let it = &response.topics[0].partitions[0];
         assert_eq!((it.error_code, (it.offset, it.timestamp, it.leader_epoch)), (0, expected), "{timestamp}");
     }
-    assert_eq!(found(client.ask(VERSION, listing(&[(T0, -6)]))), [Err(ErrorCode::InvalidRequest)]);
+    assert_eq!(found(client.ask(VERSION, listing(&[(T0, 0), (T0, 1)]))), [Err(ErrorCode::InvalidRequest); 2]);
+    for (version, timestamp) in [(6, MAX_TIMESTAMP), (7, EARLIEST_LOCAL), (8, LATEST_TIERED), (9, -6)] {
+        assert_eq!(found(client.ask(version, listing(&[(T0, timestamp)]))), [Err(ErrorCode::UnsupportedVersion)]);
+    }
     assert_eq!(found(client.ask(VERSION, listing(&[(("t", 2), 0)]))), [Err(ErrorCode::UnknownTopicOrPartition)]);
 }
 
@@ -80,23 +83,24 @@ fn the_time_of_a_deleted_record_misleads_no_search() {
         client.write(place, of_times(&[second]));
         client.write(place, of_times(&[third]));
         client.trim(place, 1);
-        let answer = client.ask(VERSION, listing(&[(place, since), (place, MAX_TIMESTAMP), (place, EARLIEST)]));
-        assert_eq!(found(answer), [Ok(at_or_after), Ok(largest), Ok((1, -1))], "{name}");
+        let results = [since, MAX_TIMESTAMP, EARLIEST].map(|at| found(client.ask(VERSION, listing(&[(place, at)])))[0]);
+        assert_eq!(results, [Ok(at_or_after), Ok(largest), Ok((1, -1))], "{name}");
     }
 }
 
 #[test]
 fn a_search_goes_to_the_disk_and_ends_with_its_topic() {
     let mut client = Client::with_old_records();
-    let request = listing(&[(T0, 3), (T0, MAX_TIMESTAMP), (T1, LATEST)]);
-    assert_eq!(found(client.ask(VERSION, request.clone())), [Ok((3, 3)), Ok((7, 7)), Ok((0, -1))]);
+    assert_eq!(found(client.ask(VERSION, listing(&[(T0, MAX_TIMESTAMP)]))), [Ok((7, 7))]);
+    let request = listing(&[(T0, 3), (T1, LATEST)]);
+    assert_eq!(found(client.ask(VERSION, request.clone())), [Ok((3, 3)), Ok((0, -1))]);
     client.hold_reads();
     client.send(VERSION, request);
     client.send(VERSION, listing(&[(T0, LATEST)]));
     client.waits();
     client.delete_t();
     let gone = Err(ErrorCode::UnknownTopicOrPartition);
-    assert_eq!(found(client.answer()), [gone, gone, Ok((0, -1))]);
+    assert_eq!(found(client.answer()), [gone, Ok((0, -1))]);
     assert_eq!(found(client.answer()), [Ok((8, -1))], "it was ready, and waited for its turn");
 }
 

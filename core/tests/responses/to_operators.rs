@@ -320,3 +320,27 @@ fn fenced_broker_is_described_only_on_request() {
     let fenced: Vec<_> = brokers.iter().filter(|it| it.is_fenced).map(|it| it.broker_id.cast_unsigned()).collect();
     assert_eq!((brokers.len(), fenced), (3, vec![lost.0]));
 }
+
+#[test]
+fn malformed_admin_requests_get_the_error_codes_of_kafka() {
+    let mut client = Client::of_one();
+    let created = client.house.create(client.node, super::ASIDE, ("__cluster_metadata", 1, 1), &[]);
+    assert_eq!(error(created), ErrorCode::InvalidRequest);
+
+    let topics = vec![TopicRequest { name: "a name".into(), partition_indexes: vec![0] }];
+    let response = told!(DescribeProducers, client.ask(0, DescribeProducersRequest { topics }));
+    assert_eq!(error(response.topics[0].partitions[0].error_code), ErrorCode::InvalidTopicException);
+
+    let users = Some(vec![UserName { name: "ann".into() }; 2]);
+    let results =
+        told!(DescribeUserScramCredentials, client.ask(0, DescribeUserScramCredentialsRequest { users })).results;
+    assert_eq!(results.iter().map(|it| error(it.error_code)).collect::<Vec<_>>(), [ErrorCode::DuplicateResource]);
+
+    for request in [
+        InitProducerIdRequest { producer_id: 5, ..Default::default() },
+        InitProducerIdRequest { producer_epoch: 5, ..Default::default() },
+        InitProducerIdRequest { transactional_id: Some(String::new()), ..Default::default() },
+    ] {
+        assert_eq!(error(told!(InitProducerId, client.ask(4, request)).error_code), ErrorCode::InvalidRequest);
+    }
+}

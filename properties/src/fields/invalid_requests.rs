@@ -150,6 +150,7 @@ fn creations() -> Vec<Case> {
         (named(".."), ErrorCode::InvalidTopicException),
         (named("a name"), ErrorCode::InvalidTopicException),
         (named(&"n".repeat(250)), ErrorCode::InvalidTopicException),
+        (named(METADATA_LOG), ErrorCode::InvalidRequest),
         (sized(0, 1), ErrorCode::InvalidPartitions),
         (sized(-2, 1), ErrorCode::InvalidPartitions),
         (sized(i32::MAX, 1), ErrorCode::PolicyViolation),
@@ -312,6 +313,7 @@ fn cluster_requests() -> Vec<Case> {
         (update(vec![feature("no.such.feature", 1)]), ErrorCode::InvalidUpdateVersion),
         (update(vec![feature(level, -1)]), ErrorCode::InvalidUpdateVersion),
         (update(vec![feature(level, i16::MAX)]), ErrorCode::InvalidUpdateVersion),
+        (InitProducerIdRequest { producer_id: 5, ..Default::default() }.into(), ErrorCode::InvalidRequest),
         (
             InitProducerIdRequest { transactional_id: Some("t".into()), ..Default::default() }.into(),
             ErrorCode::TransactionalIdAuthorizationFailed,

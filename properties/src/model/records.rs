@@ -9,7 +9,7 @@ use tidelog_core::kafka::{ErrorCode, Records};
 use tidelog_core::time::Timestamp;
 
 use super::configs::{Set, number, text};
-use super::{ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, message_for};
+use super::{ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, is_legal, message_for};
 
 /// A broker does not follow a wall clock that jumps by more than about this many milliseconds.
 const CLOCK_JUMP_MS: u64 = 59 * 60 * 1_000;
@@ -51,7 +51,7 @@ impl Log {
             -2 | -4 => Ok(Some((self.start, -1))),
             -3 => Ok(first(records().map(|(_, time)| time).fold(0, i64::max))),
             -5 => Ok(None),
-            _ => Err(ErrorCode::InvalidRequest),
+            _ => Err(ErrorCode::UnsupportedVersion),
         }
     }
 
@@ -235,7 +235,7 @@ impl Model {
 
     /// A broker may return fewer batches than fit, and may choose which partition gets the first batch.
     pub(super) fn fetch(&self, cx: &mut Context<'_>, request: &FetchRequest, actual: &FetchResponse) -> FetchResponse {
-        if request.session_id != 0 {
+        if ![-1, 0].contains(&request.session_epoch) {
             return FetchResponse { error_code: ErrorCode::FetchSessionIdNotFound.code(), ..Default::default() };
         }
         let mut returned = actual.responses.iter().flat_map(|it| &it.partitions).map(|it| it.records.clone());
@@ -292,7 +292,13 @@ impl Model {
     pub(super) fn list_offsets(&self, cx: &Context<'_>, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let partition = |topic: &str, wanted: &ListOffsetsPartition| {
             let partition_index = wanted.partition_index;
-            let led = self.led(cx.node, (topic, partition_index), wanted.current_leader_epoch);
+            let same = request.topics.iter().filter(|it| it.name == topic).flat_map(|it| &it.partitions);
+            let repeated = same.filter(|it| it.partition_index == partition_index).count() > 1;
+            // Versions 7, 8 and 9 each added one special timestamp.
+            let lowest = -2 - i64::from((cx.version - 6).max(0));
+            let led = fail_if(repeated, ErrorCode::InvalidRequest)
+                .and(fail_if(wanted.timestamp < lowest, ErrorCode::UnsupportedVersion))
+                .and(self.led(cx.node, (topic, partition_index), wanted.current_leader_epoch));
             let found = led.and_then(|(log, epoch)| Ok(log.find(wanted.timestamp)?.map(|found| (found, epoch))));
             let ((offset, timestamp), leader_epoch) = found.ok().flatten().unwrap_or(((-1, -1), -1));
             ListOffsetsPartitionResponse { partition_index, error_code: code(&found), timestamp, offset, leader_epoch }
@@ -380,7 +386,8 @@ impl Model {
         request: &DescribeProducersRequest,
     ) -> DescribeProducersResponse {
         let partition = |topic: &str, partition_index: i32| {
-            let led = self.led(cx.node, (topic, partition_index), -1);
+            let legal = fail_if(!is_legal(topic), ErrorCode::InvalidTopicException);
+            let led = legal.and(self.led(cx.node, (topic, partition_index), -1));
             let producers = led.iter().flat_map(|(log, _)| &log.producers);
             let producers = producers.map(|(&producer_id, &(epoch, last_sequence))| ProducerState {
                 producer_id,

@@ -221,4 +221,13 @@ fn of_offset_for_leader_epoch() {
         &[("an end that is not committed", |response| result_of(response).end_offset = 21)],
     );
     assert_checked(&at(4), &right(-1, -1), body, &[]);
+    assert_checked(
+        &at(0),
+        &right(0, 20),
+        body,
+        &[
+            ("the log start", |response| result_of(response).end_offset = 5),
+            ("an end that is not committed", |response| result_of(response).end_offset = 21),
+        ],
+    );
 }

@@ -67,6 +67,9 @@ const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 /// The value of an authorized-operations field that the client did not request.
 const OPERATIONS_OMITTED: i32 = i32::MIN;
 
+/// Kafka's name for the controller's log. No topic can be created with it.
+pub(super) const METADATA_LOG: &str = "__cluster_metadata";
+
 /// Returns whether `name` is reserved for an internal topic.
 pub fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
@@ -156,7 +159,7 @@ fn look_up_topic(
     if names::validate(name).is_err() {
         return topic_error(name.clone(), ErrorCode::InvalidTopicException);
     }
-    if image.collision(name).is_none() && !is_internal(name) {
+    if image.collision(name).is_none() && !is_internal(name) && name != METADATA_LOG {
         missing.push(name.clone());
     }
     topic_error(name.clone(), unknown_topic_name().error)

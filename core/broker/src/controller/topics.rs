@@ -10,7 +10,7 @@ use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
 use super::configs::Overrides;
 use super::image::{Applied, Image, Rejection};
-use super::responses::is_internal;
+use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
 use crate::id::TopicId;
 use crate::kafka::errors::ErrorCode;
@@ -88,6 +88,10 @@ fn create_step(
 ) -> Result<CreateStep, Rejection> {
     names::validate(&topic.name)
         .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
+    if topic.name == METADATA_LOG {
+        let message = "This name is reserved for the controller's log. Choose another name.";
+        return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+    }
     if is_internal(&topic.name) {
         let message =
             "This name is reserved for an internal topic, which the brokers create on demand. Choose another name.";

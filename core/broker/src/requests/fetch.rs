@@ -133,7 +133,7 @@ pub(super) struct Fetches {
 impl Fetches {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: FetchRequest) {
         // Fetch sessions (KIP-227) are never created, so every request must be a full fetch.
-        if request.session_id != 0 {
+        if !is_full_fetch(&request) {
             let error_code = ErrorCode::FetchSessionIdNotFound.code();
             return cx.respond(&caller, FetchResponse { error_code, ..FetchResponse::default() });
         }
@@ -411,6 +411,12 @@ impl Handler for Fetches {
             assert!(fetch.groups().all(watched), "waiting fetch {key:?} must watch all its partitions");
         }
     }
+}
+
+/// Whether the request lists all its partitions. Epoch 0 asks for a new session and -1 for none, whatever the session id
+/// is. kafka-go sends -1 as the id too.
+fn is_full_fetch(request: &FetchRequest) -> bool {
+    matches!(request.session_epoch, 0 | -1)
 }
 
 /// Resolves the requested partitions of one topic.

@@ -1,6 +1,8 @@
 //! ListOffsets and OffsetForLeaderEpoch. Each partition is read after a read barrier, so a stale leader never returns
 //! an offset.
 
+use std::collections::BTreeMap;
+
 use super::fetch::read_error;
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
@@ -107,24 +109,42 @@ struct PartitionQuery {
     partition: i32,
     epoch: i32,
     query: Query,
+    /// The error of a lookup that is invalid in any state of the partition.
+    invalid: Option<ErrorCode>,
+}
+
+/// Whether this version of ListOffsets defines the timestamp.
+fn is_supported(timestamp: i64, version: i16) -> bool {
+    match timestamp {
+        EARLIEST.. => true,
+        MAX_TIMESTAMP => version >= 7,
+        EARLIEST_LOCAL => version >= 8,
+        LATEST_TIERED => version >= 9,
+        _ => false,
+    }
 }
 
 impl OffsetLookups {
     pub(super) fn list(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: ListOffsetsRequest) {
-        let isolation_level = request.isolation_level;
-        let requested = request.topics.into_iter().flat_map(|topic| {
-            let name = topic.name;
-            topic.partitions.into_iter().map(move |partition| PartitionQuery {
-                topic: name.clone(),
-                partition: partition.partition_index,
-                epoch: partition.current_leader_epoch,
-                query: match partition.timestamp {
-                    LATEST => Query::Latest(isolation_level),
-                    timestamp => Query::At(timestamp),
-                },
-            })
+        let partitions = || request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
+        let mut occurrences: BTreeMap<(&String, i32), usize> = BTreeMap::new();
+        partitions().for_each(|(topic, it)| *occurrences.entry((topic, it.partition_index)).or_default() += 1);
+        let requested = partitions().map(|(topic, partition)| PartitionQuery {
+            topic: topic.clone(),
+            partition: partition.partition_index,
+            epoch: partition.current_leader_epoch,
+            query: match partition.timestamp {
+                LATEST => Query::Latest(request.isolation_level),
+                timestamp => Query::At(timestamp),
+            },
+            invalid: match occurrences[&(topic, partition.partition_index)] {
+                1 if is_supported(partition.timestamp, caller.header.api_version) => None,
+                1 => Some(ErrorCode::UnsupportedVersion),
+                _ => Some(ErrorCode::InvalidRequest),
+            },
         });
-        self.start(cx, key, OffsetLookup { caller, epochs: false, parts: Vec::new(), open: 0 }, requested.collect());
+        let requested = requested.collect();
+        self.start(cx, key, OffsetLookup { caller, epochs: false, parts: Vec::new(), open: 0 }, requested);
     }
 
     pub(super) fn epoch_ends(
@@ -141,16 +161,17 @@ impl OffsetLookups {
                 partition: partition.partition,
                 epoch: partition.current_leader_epoch,
                 query: Query::EpochEnd(partition.leader_epoch),
+                invalid: None,
             })
         });
         self.start(cx, key, OffsetLookup { caller, epochs: true, parts: Vec::new(), open: 0 }, requested.collect());
     }
 
     fn start(&mut self, cx: &mut Cx<'_>, key: Key, mut lookup: OffsetLookup, requested: Vec<PartitionQuery>) {
-        for PartitionQuery { topic, partition, epoch, query } in requested {
+        for PartitionQuery { topic, partition, epoch, query, invalid } in requested {
             let group = cx.view.group_of(&topic, partition);
             let waiter = Waiter::new(Kind::ListOffsets, key, lookup.parts.len());
-            let state = match validate_partition(cx, group, epoch) {
+            let state = match invalid.map_or_else(|| validate_partition(cx, group, epoch), Err) {
                 Ok(group) if matches!(query, Query::Latest(_)) && cx.planted(Mutant::LatestGoesBack) => {
                     look_up(cx, waiter, group, query)
                 }
@@ -357,7 +378,6 @@ fn look_up(cx: &mut Cx<'_>, waiter: Waiter, group: RaftGroupId, query: Query) ->
         Query::Latest(isolation_level) => return found(partition.bound(isolation_level)),
         Query::At(EARLIEST | EARLIEST_LOCAL) => return found(partition.log_start),
         Query::At(MAX_TIMESTAMP) => Search::MaxTimestamp(partition.log_start),
-        Query::At(timestamp) if timestamp < 0 => return State::Done(Err(ErrorCode::InvalidRequest)),
         Query::At(timestamp) => Search::Since(partition.log_start, Timestamp(timestamp)),
     };
     cx.actions.push(Action::Find { group, waiter, search });

@@ -41,6 +41,10 @@ fn error_response(error: ErrorCode) -> InitProducerIdResponse {
 
 impl ProducerIds {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, caller: Caller, request: &InitProducerIdRequest) {
+        let half_set = (request.producer_id == -1) != (request.producer_epoch == -1);
+        if half_set || request.transactional_id.as_deref() == Some("") {
+            return cx.respond(&caller, error_response(ErrorCode::InvalidRequest));
+        }
         if request.transactional_id.is_some() {
             // Transactions are not supported yet. Every client treats this error as fatal.
             return cx.respond(&caller, error_response(ErrorCode::TransactionalIdAuthorizationFailed));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Caller, Cx};
+use crate::controller::names;
 use crate::id::{ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
@@ -54,7 +55,10 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
 /// Reports the producer state of partitions that this broker leads.
 pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: DescribeProducersRequest) {
     let partition = |topic: &str, index: i32| {
-        let group = cx.view.group_of(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition);
+        let group = cx.view.group_of(topic, index).ok_or_else(|| match names::validate(topic) {
+            Ok(_) => ErrorCode::UnknownTopicOrPartition,
+            Err(_) => ErrorCode::InvalidTopicException,
+        });
         let served = group.and_then(|group| cx.view.partition(group)?.serving_term.map(|_| group));
         let state = |(id, epoch, sequence, time): (ProducerId, i16, i32, Timestamp)| ProducerState {
             producer_id: id.0,

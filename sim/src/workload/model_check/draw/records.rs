@@ -119,7 +119,8 @@ fn fetch(draw: &mut Draw<'_>) -> RequestBody {
         min_bytes: draw.one(&[0, 1, 1, least]),
         max_bytes: draw.one(&[0, most - 1, most, i32::MAX, i32::MAX]),
         isolation_level: draw.one(&[0, 1]),
-        session_id: draw.one_in(25).into(),
+        session_id: draw.mostly(0, &[-1, 1]),
+        session_epoch: draw.mostly(-1, &[0, 0, 1]),
         topics: by_topic
             .into_iter()
             .map(|(topic, topic_id, partitions)| FetchTopic { topic, topic_id, partitions })
