@@ -11,8 +11,8 @@ use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, CreatableTopic, CreatableTopicConfig,
     CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeConfigsResponse, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
-    DescribeQuorumRequest, DescribeQuorumTopic, FeatureUpdateKey, ListOffsetsPartition, ListOffsetsRequest,
-    ListOffsetsResponse, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, DescribeQuorumTopic, FeatureUpdateKey, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
@@ -39,6 +39,7 @@ pub(super) enum AdminRequest {
     Describe { topics: Option<Vec<String>>, may_create: bool },
     Configs { resource: Resource },
     Quorum,
+    RegisteredBrokers,
     Admit { node: NodeId, directory: DirectoryId },
     Features,
     Upgrade { level: FeatureLevel },
@@ -78,6 +79,7 @@ impl AdminRequest {
             Operation::DeleteGroup { group } => Self::Group(GroupRequest::Delete { group }),
             Operation::DescribeConfigs { resource } => Self::Configs { resource },
             Operation::DescribeQuorum => Self::Quorum,
+            Operation::DescribeRegisteredBrokers => Self::RegisteredBrokers,
             Operation::Admit { node, directory } => Self::Admit { node, directory },
             Operation::DescribeFeatures => Self::Features,
             Operation::Upgrade { level } => Self::Upgrade { level },
@@ -101,13 +103,18 @@ impl AdminRequest {
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
             Self::Topic(request) => request.is_mutation(),
-            Self::Offset { .. } | Self::Describe { .. } | Self::Configs { .. } | Self::Quorum | Self::Features => false,
+            Self::Offset { .. }
+            | Self::Describe { .. }
+            | Self::Configs { .. }
+            | Self::Quorum
+            | Self::RegisteredBrokers
+            | Self::Features => false,
         }
     }
 
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
-        (self.is_mutation() || *self == Self::Quorum) && self.group().is_none()
+        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers)) && self.group().is_none()
     }
 
     /// The partition whose leader must receive the request.
@@ -164,7 +171,7 @@ pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Durati
             ..MetadataRequest::default()
         }
         .into(),
-        AdminRequest::Quorum => DescribeQuorumRequest {
+        AdminRequest::Quorum | AdminRequest::RegisteredBrokers => DescribeQuorumRequest {
             topics: vec![DescribeQuorumTopic {
                 topic_name: CONTROLLER_TOPIC.to_owned(),
                 partitions: vec![DescribeQuorumPartition { partition_index: 0 }],
@@ -311,6 +318,10 @@ pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminRep
             classify_error(partition.error_code, partition.error_message.as_ref(), "the controller", false)
                 .unwrap_or_else(|| AdminReply::Done(quorum(partition)))
         }
+        (AdminRequest::RegisteredBrokers, ResponseBody::DescribeQuorum(response)) => {
+            classify_error(response.error_code, response.error_message.as_ref(), "the controller", false)
+                .unwrap_or_else(|| AdminReply::Done(registered_brokers(response)))
+        }
         (AdminRequest::Admit { node, .. }, ResponseBody::AddRaftVoter(response)) => {
             classify_error(response.error_code, response.error_message.as_ref(), &format!("broker {node}"), true)
                 .unwrap_or(AdminReply::Done(Outcome::Admitted))
@@ -356,6 +367,24 @@ fn interpret_configs(resource: &Resource, response: &DescribeConfigsResponse) ->
         });
         AdminReply::Done(Outcome::Configs { entries: entries.collect() })
     })
+}
+
+fn registered_brokers(response: &DescribeQuorumResponse) -> Outcome {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let members = partitions.flat_map(|partition| partition.current_voters.iter().chain(&partition.observers));
+    let contacts = members.filter(|member| member.last_fetch_timestamp >= 0);
+    let contacts: BTreeMap<i32, i64> = contacts.map(|it| (it.replica_id, it.last_fetch_timestamp)).collect();
+    // The responding broker reports its own clock for itself, so the client's clock does not matter.
+    let now = contacts.values().copied().max().unwrap_or(0);
+    let brokers = response.nodes.iter().filter_map(|node| {
+        let listener = node.listeners.first()?;
+        let broker =
+            Broker { id: node.node_id, host: listener.host.clone(), port: listener.port.cast_unsigned().into() };
+        Some((broker, contacts.get(&node.node_id).map(|at| Duration::from_millis(now.abs_diff(*at)))))
+    });
+    let mut brokers: Vec<_> = brokers.collect();
+    brokers.sort_by_key(|(broker, _)| broker.id);
+    Outcome::RegisteredBrokers { brokers }
 }
 
 fn quorum(partition: &DescribeQuorumPartitionState) -> Outcome {

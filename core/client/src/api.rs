@@ -211,6 +211,8 @@ pub enum Operation {
     },
     /// Describes the controller quorum and each member's replication progress. Returns [`Outcome::Quorum`].
     DescribeQuorum,
+    /// Lists all registered brokers, fenced ones included. Returns [`Outcome::RegisteredBrokers`].
+    DescribeRegisteredBrokers,
     /// Admits a broker with this data directory to the cluster, under new replica ids. It replaces any earlier
     /// directory of the same broker id. Returns [`Outcome::Admitted`].
     Admit {
@@ -503,6 +505,12 @@ pub enum Outcome {
         brokers: Vec<Broker>,
         /// The topics, sorted by name.
         topics: Vec<Topic>,
+    },
+    /// The registered brokers, sorted by id.
+    RegisteredBrokers {
+        /// Each broker, with the time since the responding broker last received a message from it, if it ever has. The
+        /// responding broker is the controller leader if there is one.
+        brokers: Vec<(Broker, Option<Duration>)>,
     },
     /// The state of the controller quorum.
     Quorum {

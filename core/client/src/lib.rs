@@ -343,6 +343,7 @@ fn validate(operation: &Operation) -> Option<Failure> {
         | Operation::DeleteTopicById { .. }
         | Operation::DescribeSizes { .. }
         | Operation::DescribeQuorum
+        | Operation::DescribeRegisteredBrokers
         | Operation::Admit { .. }
         | Operation::DescribeFeatures
         | Operation::Upgrade { .. }

@@ -4,9 +4,10 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Operation, Outcome, QuorumMember};
+use tidelog_core::client::{Broker, Operation, Outcome, Partition, QuorumMember, Topic};
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
+use tidelog_core::time::Duration;
 
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
@@ -23,7 +24,7 @@ pub struct ClusterArgs {
 /// Subcommands of `tidelog cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the brokers, the controller quorum, the feature level, and any brokers waiting for admission
+    /// Show the state of each broker, the partition counts, the controller quorum and the feature level
     Status {
         /// Connection and output flags.
         #[command(flatten)]
@@ -66,10 +67,47 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
     }
 }
 
+/// A broker that has been silent for this long is shown as unreachable. A healthy one sends several messages a second.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// A registered broker.
+struct BrokerState {
+    node: i32,
+    address: String,
+    /// `up`, `unreachable` or `fenced`.
+    state: &'static str,
+    /// The time since the controller leader last received a message from it, if known.
+    silent: Option<Duration>,
+}
+
+/// Combines the registered brokers with those that Metadata lists, which omits the fenced ones.
+fn broker_states(registered: Vec<(Broker, Option<Duration>)>, listed: &[Broker]) -> Vec<BrokerState> {
+    // Brokers of release 0.1.0 do not report contact times.
+    let reports_contact = registered.iter().any(|(_, silent)| silent.is_some());
+    let describe = |(broker, silent): (Broker, Option<Duration>)| {
+        let state = if listed.iter().all(|other| other.id != broker.id) {
+            "fenced"
+        } else if reports_contact && silent.is_none_or(|silent| silent >= UNREACHABLE_AFTER) {
+            "unreachable"
+        } else {
+            "up"
+        };
+        BrokerState { node: broker.id, address: format!("{}:{}", broker.host, broker.port), state, silent }
+    };
+    registered.into_iter().map(describe).collect()
+}
+
+/// Returns the number of partitions, of under-replicated ones, and of those without a leader.
+fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
+    let count = |counts: fn(&&Partition) -> bool| topics.iter().flat_map(|it| &it.partitions).filter(counts).count();
+    (count(|_| true), count(|it| it.in_sync.len() < it.replicas.len()), count(|it| it.leader.is_none()))
+}
+
 /// The combined results of Metadata, DescribeQuorum and the feature query.
 struct ClusterState {
     id: Option<String>,
-    brokers: Vec<(i32, String)>,
+    brokers: Vec<BrokerState>,
+    topics: Vec<Topic>,
     leader: Option<i32>,
     epoch: i32,
     committed: i64,
@@ -110,9 +148,11 @@ fn no_leader_hint(members: &[QuorumMember]) -> Result<String, String> {
 }
 
 async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
-    let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await;
+    let outcome = driver.run(Operation::Describe { topics: None }).await;
     let outcome = outcome.map_err(|failure| operation_error("describe the cluster", &failure))?;
-    let Outcome::Cluster { cluster_id, brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let Outcome::Cluster { cluster_id, brokers: listed, topics, .. } = outcome else {
+        unreachable!("unexpected outcome of Describe")
+    };
     let outcome = driver.run(Operation::DescribeQuorum).await;
     let outcome = outcome.map_err(|failure| operation_error("describe the controller quorum", &failure))?;
     let Outcome::Quorum { leader, epoch, committed, members } = outcome else {
@@ -121,12 +161,19 @@ async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> 
     let outcome = driver.run(Operation::DescribeFeatures).await;
     let outcome = outcome.map_err(|failure| operation_error("describe the feature level", &failure))?;
     let Outcome::Features { level, newest } = outcome else { unreachable!("unexpected outcome of DescribeFeatures") };
-    let brokers = brokers.into_iter().map(|broker| (broker.id, format!("{}:{}", broker.host, broker.port))).collect();
-    Ok(ClusterState { id: cluster_id, brokers, leader, epoch, committed, members, level, newest })
+    let outcome = driver.run(Operation::DescribeRegisteredBrokers).await;
+    let outcome = outcome.map_err(|failure| operation_error("list the registered brokers", &failure))?;
+    let Outcome::RegisteredBrokers { brokers } = outcome else {
+        unreachable!("unexpected outcome of DescribeRegisteredBrokers")
+    };
+    let brokers = broker_states(brokers, &listed);
+    Ok(ClusterState { id: cluster_id, brokers, topics, leader, epoch, committed, members, level, newest })
 }
 
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let ClusterState { id, brokers, leader, epoch, committed, members, level, newest } = fetch_state(driver).await?;
+    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest } =
+        fetch_state(driver).await?;
+    let (partitions, under_replicated, offline) = partition_counts(&topics);
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
         let members = members.iter().map(|member| {
@@ -138,7 +185,9 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
                 "end": member.end,
             })
         });
-        let brokers = brokers.iter().map(|(node, address)| json!({"node": node, "address": address}));
+        let brokers = brokers.iter().map(|BrokerState { node, address, state, silent }| {
+            json!({"node": node, "address": address, "state": state, "silent_ms": silent.map(Duration::as_millis)})
+        });
         let value = json!({
             "cluster": id,
             "leader": leader,
@@ -146,15 +195,19 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
             "committed": committed,
             "feature_level": level.0,
             "brokers": brokers.collect::<Vec<_>>(),
+            "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
             "controller": members.collect::<Vec<_>>(),
         });
         print_json(&mut out, &value)?;
         return Ok(out.flush()?);
     }
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
-    for (node, address) in &brokers {
-        writeln!(out, "broker {node}  {address}")?;
+    for BrokerState { node, address, state, silent } in &brokers {
+        let silent = silent.filter(|_| *state != "up");
+        let silent = silent.map_or_else(String::new, |silent| format!(", silent for {} s", silent.as_millis() / 1_000));
+        writeln!(out, "broker {node}  {address}  {state}{silent}")?;
     }
+    writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
     let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
     writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
     for member in &members {
@@ -163,10 +216,13 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
             (false, false) => "observer",
             (false, true) => "waiting for admission",
         };
-        let behind = member.end.map_or_else(String::new, |end| match committed - end {
-            ..=0 => "  up to date".to_owned(),
-            behind => format!("  {behind} entries behind"),
-        });
+        let down = brokers.iter().find(|broker| broker.node == member.node && broker.state != "up");
+        let behind = match (member.end.map(|end| committed - end), down) {
+            (None, _) => String::new(),
+            (Some(_), Some(broker)) => format!("  {}", broker.state),
+            (Some(..=0), None) => "  up to date".to_owned(),
+            (Some(behind), None) => format!("  {behind} entries behind"),
+        };
         writeln!(out, "  broker {} on directory {}  {role}{behind}", member.node, member.directory)?;
     }
     if leader.is_none() {
@@ -206,11 +262,26 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
     }
     let operation = Operation::Admit { node, directory: pending.directory };
     driver.run(operation).await.map_err(|failure| operation_error(&format!("admit broker {node}"), &failure))?;
+    let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
+    let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));
+    let lost: Vec<&str> = lost.map(|topic| topic.name.as_str()).collect();
     let mut out = io::stdout().lock();
     if json {
-        print_json(&mut out, &json!({"node": node.0, "directory": pending.directory.to_string(), "admitted": true}))?;
+        let directory = pending.directory.to_string();
+        print_json(
+            &mut out,
+            &json!({"node": node.0, "directory": directory, "admitted": true, "offline_topics": lost}),
+        )?;
     } else {
         writeln!(out, "admitted broker {node} on directory {}", pending.directory)?;
+        if !lost.is_empty() {
+            writeln!(
+                out,
+                "these topics have partitions that stay offline, because they had fewer than three replicas and one \
+                 was on the old disk: {}; delete and recreate them",
+                lost.join(", ")
+            )?;
+        }
     }
     Ok(out.flush()?)
 }
@@ -236,6 +307,17 @@ mod tests {
 
     fn member(node: i32, voter: bool) -> QuorumMember {
         QuorumMember { node, directory: DirectoryId([node as u8; 16]), voter, end: voter.then_some(7) }
+    }
+
+    #[test]
+    fn broker_is_fenced_if_metadata_omits_it_and_unreachable_if_it_is_silent() {
+        let broker = |id| Broker { id, host: "host".into(), port: 9092 };
+        let states = |silences: [Option<u64>; 4]| {
+            let registered = (1..).map(broker).zip(silences.map(|silent| silent.map(Duration::from_millis)));
+            broker_states(registered.collect(), &[1, 2, 3].map(broker)).iter().map(|it| it.state).collect::<Vec<_>>()
+        };
+        assert_eq!(states([Some(0), Some(2_000), None, Some(9_000)]), ["up", "unreachable", "unreachable", "fenced"]);
+        assert_eq!(states([None; 4]), ["up", "up", "up", "fenced"]);
     }
 
     #[test]
