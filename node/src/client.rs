@@ -5,6 +5,7 @@
 //! sans-IO client, not here.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
@@ -135,6 +136,41 @@ impl Driver {
         }
     }
 
+    /// Runs admin operations concurrently, and returns their results in order. Discards the results of any other
+    /// pending operations.
+    ///
+    /// After `wait`, it keeps waiting only for requests that a broker is working on. The result of the others is `None`:
+    /// their broker is unreachable, or their partition has no leader.
+    pub(crate) async fn run_all(&mut self, operations: Vec<Operation>, wait: Duration) -> Vec<Option<OperationResult>> {
+        let mut results = vec![None; operations.len()];
+        let calls: Vec<_> = (self.last_call + 1..).map(CallId).zip(operations).collect();
+        let mut pending: BTreeMap<CallId, usize> = calls.iter().map(|(call, _)| *call).zip(0..).collect();
+        self.last_call += calls.len() as u64;
+        self.step(Input::Calls(calls));
+        let mut check = std::pin::pin!(tokio::time::sleep(wait));
+        while !pending.is_empty() {
+            tokio::select! {
+                biased;
+                (call, result) = self.next() => {
+                    if let Some(index) = pending.remove(&call) {
+                        results[index] = Some(result);
+                    }
+                }
+                () = &mut check => {
+                    let in_flight = self.client.admin_calls_in_flight();
+                    pending.retain(|call, _| in_flight.contains(call));
+                    check.set(tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE));
+                }
+            }
+        }
+        results
+    }
+
+    /// How long an operation may take, including retries.
+    pub(crate) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.client.config().delivery_timeout.as_millis())
+    }
+
     /// Waits for the next operation to complete, forever if none is pending. Cancel safe.
     pub async fn next(&mut self) -> (CallId, OperationResult) {
         loop {
@@ -181,7 +217,7 @@ impl Driver {
 }
 
 /// Sleeps for `wait`, or forever if it is `None`.
-pub(crate) async fn sleep(wait: Option<std::time::Duration>) {
+pub(crate) async fn sleep(wait: Option<Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,
         None => std::future::pending().await,

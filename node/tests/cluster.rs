@@ -336,3 +336,46 @@ fn a_name_that_is_not_resolved_keeps_nobody_from_serving() {
     nodes.check();
     nodes.stop();
 }
+
+#[test]
+fn commands_work_while_the_first_bootstrap_server_is_down() {
+    let mut nodes = Nodes::new();
+    (1..=3).for_each(|node| nodes.start(node));
+    let servers = nodes.options.iter().map(|options| options.listen.as_str()).collect::<Vec<_>>().join(",");
+    let run = |command: &str| {
+        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_tidelog"));
+        let output = program.args(command.split(' ')).args(["-b", &servers]).output().expect("the command runs");
+        let text = |bytes| String::from_utf8(bytes).expect("the output is text");
+        (output.status.success(), text(output.stdout), text(output.stderr))
+    };
+    let ok = |command: &str| {
+        let (success, stdout, stderr) = run(command);
+        assert!(success, "{command}: {stderr}");
+        stdout
+    };
+    until("a topic on all brokers", || run("topic create all --replication-factor 3 --if-not-exists").0.then_some(()));
+    ok("topic create single --partitions 3 --replication-factor 1");
+    ok("group reset-offsets readers --topic single --to-earliest --execute");
+
+    nodes.kill(1);
+    let unavailable = until("an offline partition", || {
+        Some(ok("topic describe single --unavailable-partitions")).filter(|text| text.contains("offline"))
+    });
+    assert_eq!(unavailable.lines().count(), 2, "{unavailable}");
+    assert!(unavailable.contains("leader none  replicas 1  in sync none  offline 1\n"), "{unavailable}");
+    until("a smaller ISR", || {
+        ok("topic describe all --under-replicated-partitions").contains("offline 1").then_some(())
+    });
+    assert_eq!(ok("topic describe single --sizes").matches("no leader").count(), 1);
+    assert_eq!(ok("group describe readers").matches("(no leader)").count(), 1);
+    assert_eq!(ok("group list"), "readers  Empty\n");
+    assert_eq!(ok("consume all --from-beginning --exit-at-end"), "");
+    for incomplete in
+        ["consume single --exit-at-end", "consume single --table", "group reset-offsets readers --to-latest"]
+    {
+        let (success, _, stderr) = run(incomplete);
+        assert!(!success && stderr.contains("no leader for single-"), "{incomplete}: {stderr}");
+    }
+    nodes.kill(2);
+    nodes.kill(3);
+}

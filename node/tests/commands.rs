@@ -121,6 +121,12 @@ fn topics_are_listed_described_and_deleted() {
     let text = cluster.ok(&["topic", "describe", "b"], "");
     assert!(text.contains("partitions 2") && text.contains("partition 1  leader 1"), "{text}");
     assert!(text.contains("config max.message.bytes=500000\n"), "{text}");
+    assert!(!text.contains("(default)"), "{text}");
+    assert!(cluster.ok(&["topic", "describe", "b", "--all"], "").contains("config cleanup.policy=delete  (default)\n"));
+    assert!(cluster.ok(&["topic", "describe", "b", "--json"], "").contains("cleanup.policy"));
+    assert_eq!(cluster.ok(&["topic", "describe"], ""), cluster.ok(&["topic", "describe", "a"], "") + &text);
+    assert_eq!(cluster.ok(&["topic", "describe", "--topics-with-overrides"], ""), text);
+    assert_eq!(cluster.ok(&["topic", "describe", "--under-replicated-partitions"], ""), "");
     assert_eq!(cluster.ok(&["topic", "delete", "a"], ""), "deleted topic a\n");
     assert_eq!(cluster.ok(&["topic", "list"], ""), "b\n");
 }
@@ -191,4 +197,34 @@ fn a_reader_that_goes_away_ends_a_command_quietly() {
     let output = child.wait_with_output().expect("it ends");
     assert_eq!(output.status.code(), Some(141));
     assert_eq!(output.stderr, b"");
+}
+
+#[test]
+fn conditional_changes_succeed_without_an_effect() {
+    let cluster = Cluster::start();
+    assert_eq!(cluster.ok(&["topic", "create", "t", "--if-not-exists"], ""), "created topic t\n");
+    assert_eq!(cluster.ok(&["topic", "create", "t", "--if-not-exists"], ""), "topic t already exists\n");
+    let error = cluster.refused(&["topic", "create", "t"]);
+    assert!(error.starts_with("could not create topic t: ") && !error.contains("t: t:"), "{error}");
+    for change in ["--partitions=2", "--config=retention.ms=1"] {
+        assert_eq!(cluster.ok(&["topic", "alter", "u", change, "--if-exists"], ""), "topic u does not exist\n");
+        assert_eq!(cluster.ok(&["topic", "alter", "t", change, "--if-exists"], ""), "changed topic t\n");
+    }
+    assert_eq!(cluster.ok(&["topic", "delete", "t", "--if-exists"], ""), "deleted topic t\n");
+    assert_eq!(cluster.ok(&["topic", "delete", "t", "--if-exists"], ""), "topic t does not exist\n");
+}
+
+#[test]
+fn max_messages_counts_only_printed_records() {
+    let cluster = Cluster::start();
+    cluster.ok(&["topic", "create", "t", "--partitions", "2"], "");
+    // Enough to fill the pipe, which stops the consumer after it has looked up the end offsets.
+    let lines = format!("{}\n", "x".repeat(1_000)).repeat(3_000);
+    cluster.ok(&["produce", "t", "--partition", "0"], &lines);
+    let mut child = cluster.spawn(&["consume", "t", "--from-beginning", "--exit-at-end", "--max-messages", "3000"]);
+    let mut printed = BufReader::new(child.stdout.take().expect("stdout is a pipe")).lines();
+    printed.next().expect("the first record is printed").expect("it is text");
+    cluster.ok(&["produce", "t", "--partition", "1"], "late\nlater\n");
+    assert_eq!(printed.count(), 2_999);
+    assert!(child.wait().expect("the command exits").success());
 }

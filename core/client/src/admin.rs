@@ -24,6 +24,8 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+/// The DescribeConfigs source of a value that is set on the topic.
+const TOPIC_CONFIG: i8 = 1;
 /// The DescribeConfigs source of a value that was never set.
 const DEFAULT_CONFIG: i8 = 5;
 /// Kafka's name for the controller's log.
@@ -36,8 +38,8 @@ pub(super) enum AdminRequest {
     Create { name: String, partitions: i32, replication_factor: i16, configs: Vec<(String, String)> },
     Delete { name: String },
     DeleteById { id: TopicId },
-    Describe { topics: Option<Vec<String>>, may_create: bool },
-    Configs { resource: Resource },
+    Describe { topics: Option<Vec<String>>, may_create: bool, with_offline: bool },
+    Configs { resource: Resource, with_overrides: bool },
     Quorum,
     RegisteredBrokers,
     Admit { node: NodeId, directory: DirectoryId },
@@ -66,7 +68,8 @@ impl AdminRequest {
                 Self::Topic(TopicRequest::DeleteRecords { topic, partition, before })
             }
             Operation::DescribeSizes { broker } => Self::Topic(TopicRequest::Sizes { broker }),
-            Operation::Describe { topics } => Self::Describe { topics, may_create },
+            Operation::Describe { topics } => Self::Describe { topics, may_create, with_offline: false },
+            Operation::DescribeTopics { topics } => Self::Describe { topics, may_create, with_offline: true },
             Operation::ListGroups { broker } => Self::Group(GroupRequest::List { broker }),
             Operation::DescribeGroup { group } => Self::Group(GroupRequest::Describe { group }),
             Operation::GroupPositions { group } => Self::Group(GroupRequest::FetchOffsets { group }),
@@ -77,7 +80,10 @@ impl AdminRequest {
                 Self::Group(GroupRequest::DeleteOffsets { group, places })
             }
             Operation::DeleteGroup { group } => Self::Group(GroupRequest::Delete { group }),
-            Operation::DescribeConfigs { resource } => Self::Configs { resource },
+            Operation::DescribeConfigs { resource } => Self::Configs { resource, with_overrides: false },
+            Operation::DescribeTopicConfigs { name } => {
+                Self::Configs { resource: Resource::Topic(name), with_overrides: true }
+            }
             Operation::DescribeQuorum => Self::Quorum,
             Operation::DescribeRegisteredBrokers => Self::RegisteredBrokers,
             Operation::Admit { node, directory } => Self::Admit { node, directory },
@@ -85,6 +91,7 @@ impl AdminRequest {
             Operation::Upgrade { level } => Self::Upgrade { level },
             Operation::Produce { .. }
             | Operation::Assign { .. }
+            | Operation::AssignEach { .. }
             | Operation::Seek { .. }
             | Operation::Poll { .. }
             | Operation::Subscribe { .. }
@@ -160,7 +167,7 @@ pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Durati
             timeout_ms,
         }
         .into(),
-        AdminRequest::Describe { topics, may_create } => MetadataRequest {
+        AdminRequest::Describe { topics, may_create, .. } => MetadataRequest {
             topics: topics.as_ref().map(|topics| {
                 let named = topics
                     .iter()
@@ -185,7 +192,7 @@ pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Durati
             ..AddRaftVoterRequest::default()
         }
         .into(),
-        AdminRequest::Configs { resource } => configs_request(resource).into(),
+        AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::Features => ApiVersionsRequest {
@@ -302,12 +309,13 @@ pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminRep
             classify_error(result.error_code, result.error_message.as_ref(), &format!("topic {id}"), true)
                 .unwrap_or(AdminReply::Done(Outcome::Deleted))
         }
-        (AdminRequest::Describe { .. }, ResponseBody::Metadata(response)) => {
-            classify_error(response.error_code, None, "the cluster", false)
-                .unwrap_or_else(|| AdminReply::Done(cluster(response)))
+        (AdminRequest::Describe { with_offline, .. }, ResponseBody::Metadata(response)) => {
+            classify_error(response.error_code, None, "the cluster", false).unwrap_or_else(|| {
+                AdminReply::Done(if *with_offline { topics_with_offline(response) } else { cluster(response) })
+            })
         }
-        (AdminRequest::Configs { resource }, ResponseBody::DescribeConfigs(response)) => {
-            interpret_configs(resource, response)
+        (AdminRequest::Configs { resource, with_overrides }, ResponseBody::DescribeConfigs(response)) => {
+            interpret_configs(resource, *with_overrides, response)
         }
         (AdminRequest::Quorum, ResponseBody::DescribeQuorum(response)) => {
             let partition = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -350,7 +358,7 @@ fn interpret_offset(topic: &str, partition: i32, at: OffsetSpec, response: &List
     })
 }
 
-fn interpret_configs(resource: &Resource, response: &DescribeConfigsResponse) -> AdminReply {
+fn interpret_configs(resource: &Resource, with_overrides: bool, response: &DescribeConfigsResponse) -> AdminReply {
     let Some(result) = response.results.first() else {
         return incomplete_response();
     };
@@ -365,7 +373,12 @@ fn interpret_configs(resource: &Resource, response: &DescribeConfigsResponse) ->
             value: config.value.clone(),
             is_default: config.config_source == DEFAULT_CONFIG,
         });
-        AdminReply::Done(Outcome::Configs { entries: entries.collect() })
+        let entries = entries.collect();
+        let overrides = result.configs.iter().filter(|it| it.config_source == TOPIC_CONFIG).map(|it| it.name.clone());
+        AdminReply::Done(match with_overrides {
+            true => Outcome::TopicConfigs { entries, overrides: overrides.collect() },
+            false => Outcome::Configs { entries },
+        })
     })
 }
 
@@ -428,6 +441,26 @@ fn cluster(response: &MetadataResponse) -> Outcome {
     let brokers: BTreeMap<i32, Broker> = (response.brokers.iter())
         .map(|broker| (broker.node_id, Broker { id: broker.node_id, host: broker.host.clone(), port: broker.port }))
         .collect();
+    Outcome::Cluster {
+        cluster_id: response.cluster_id.clone(),
+        controller: Some(response.controller_id).filter(|id| *id >= 0),
+        brokers: brokers.into_values().collect(),
+        topics: sorted_topics(response),
+    }
+}
+
+fn topics_with_offline(response: &MetadataResponse) -> Outcome {
+    let mut offline = BTreeMap::new();
+    for topic in &response.topics {
+        for partition in topic.partitions.iter().filter(|partition| !partition.offline_replicas.is_empty()) {
+            let key = (topic.name.clone().unwrap_or_default(), partition.partition_index);
+            offline.insert(key, partition.offline_replicas.clone());
+        }
+    }
+    Outcome::Topics { topics: sorted_topics(response), offline }
+}
+
+fn sorted_topics(response: &MetadataResponse) -> Vec<Topic> {
     let mut topics: Vec<Topic> = (response.topics.iter())
         .map(|topic| {
             let mut partitions: Vec<Partition> = (topic.partitions.iter())
@@ -449,10 +482,5 @@ fn cluster(response: &MetadataResponse) -> Outcome {
         })
         .collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    Outcome::Cluster {
-        cluster_id: response.cluster_id.clone(),
-        controller: Some(response.controller_id).filter(|id| *id >= 0),
-        brokers: brokers.into_values().collect(),
-        topics,
-    }
+    topics
 }

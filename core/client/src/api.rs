@@ -5,6 +5,7 @@
 
 mod config;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
@@ -267,6 +268,22 @@ pub enum Operation {
     DescribeConfigs {
         /// The topic or broker.
         resource: Resource,
+    },
+    /// Like [`Operation::Describe`], but also reports offline replicas. Returns [`Outcome::Topics`].
+    DescribeTopics {
+        /// The topics to describe. `None` means all topics.
+        topics: Option<Vec<String>>,
+    },
+    /// Reads the configs of a topic, and which of them it overrides. Returns [`Outcome::TopicConfigs`].
+    DescribeTopicConfigs {
+        /// The topic name.
+        name: String,
+    },
+    /// Like [`Operation::Assign`], but returns [`Outcome::Assigned`] at once. Each partition is consumed as soon as its
+    /// own start offset is resolved, so one without a leader does not delay the others.
+    AssignEach {
+        /// The partitions and their start offsets.
+        partitions: Vec<Assignment>,
     },
 }
 
@@ -563,6 +580,20 @@ pub enum Outcome {
     Configs {
         /// The configs, in the order that the broker returned them.
         entries: Vec<ConfigEntry>,
+    },
+    /// The configs of a topic.
+    TopicConfigs {
+        /// The configs, in the order that the broker returned them.
+        entries: Vec<ConfigEntry>,
+        /// The names of the configs that are set on the topic itself, not by a broker or cluster default.
+        overrides: BTreeSet<String>,
+    },
+    /// The metadata of topics.
+    Topics {
+        /// The topics, sorted by name.
+        topics: Vec<Topic>,
+        /// The brokers whose replicas are offline, by topic name and partition. Other partitions are omitted.
+        offline: BTreeMap<(String, i32), Vec<i32>>,
     },
 }
 

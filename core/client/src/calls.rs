@@ -120,7 +120,7 @@ impl Calls {
                     None
                 }
                 _ if target.is_some() => target.filter(|node| metadata.reach(now, net, *node, Channel::Main, out)),
-                (AdminRequest::Configs { resource: Resource::Broker(id) }, None)
+                (AdminRequest::Configs { resource: Resource::Broker(id), .. }, None)
                     if metadata.knows_broker(id.0 as Node) =>
                 {
                     Some(id.0 as Node).filter(|node| net.ready(now, *node, Channel::Main, out))
@@ -210,6 +210,14 @@ impl Calls {
         if let Some(call) = self.calls.remove(&number) {
             done.push((call.owner, outcome));
         }
+    }
+
+    /// Returns the caller's calls whose request has been sent and awaits its response.
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = CallId> {
+        self.calls.values().filter(|call| call.in_flight).filter_map(|call| match call.owner {
+            Owner::Caller(id) => Some(id),
+            Owner::Consumer(_) => None,
+        })
     }
 
     /// Returns the last error of each call that is being retried.

@@ -120,6 +120,17 @@ impl Client {
         self.open.len()
     }
 
+    /// Returns the client's settings.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Returns the admin calls that a broker is working on. The other pending ones are waiting for a leader, a
+    /// connection or a retry.
+    pub fn admin_calls_in_flight(&self) -> BTreeSet<CallId> {
+        self.calls.in_flight().collect()
+    }
+
     /// Returns the latest retriable error of each partition and call that has made no progress since. A caller can show
     /// these to explain a delay.
     pub fn retriable_errors(&self) -> Vec<RetriableError> {
@@ -215,6 +226,10 @@ impl Client {
                 None => done.push((call, Err(no_group()))),
             },
             Operation::Assign { partitions } => self.consumer.assign(mono, call, partitions, done),
+            Operation::AssignEach { partitions } => {
+                self.consumer.assign_for_group(mono, partitions, done);
+                done.push((call, Ok(Outcome::Assigned { progress: self.consumer.progress() })));
+            }
             Operation::Seek { to } => self.consumer.seek(mono, call, to, done),
             Operation::Poll { max_records, max_wait } => self.consumer.poll(mono, call, max_records, max_wait, done),
             operation => {
@@ -329,15 +344,19 @@ fn validate(operation: &Operation) -> Option<Failure> {
                 format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
             Some(Failure::definite(ErrorCode::InvalidConfig, message))
         }),
-        Operation::DeleteTopic { name } => check_name(name),
-        Operation::Assign { partitions } => partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
-            let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
-            let message = "a partition is assigned twice";
-            (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
-        }),
+        Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),
+        Operation::Assign { partitions } | Operation::AssignEach { partitions } => {
+            partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
+                let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
+                let message = "a partition is assigned twice";
+                (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
+            })
+        }
         Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
         Operation::Seek { to } => check_name(&to.topic),
-        Operation::Describe { topics } => topics.iter().flatten().find_map(|topic| check_name(topic)),
+        Operation::Describe { topics } | Operation::DescribeTopics { topics } => {
+            topics.iter().flatten().find_map(|topic| check_name(topic))
+        }
         Operation::DescribeConfigs { resource: Resource::Topic(topic) } => check_name(topic),
         Operation::DescribeConfigs { resource: Resource::Broker(_) }
         | Operation::DeleteTopicById { .. }

@@ -214,3 +214,19 @@ fn whoever_waits_can_ask_why() {
     assert_eq!(poll_all(&mut world, 100).len(), 1);
     assert_eq!(world.client.retriable_errors(), []);
 }
+
+#[test]
+fn partition_without_a_leader_does_not_delay_the_others() {
+    let mut world = world(6);
+    let down = world.cluster.partition("t", 0).leader;
+    world.kill(down);
+    let Operation::Assign { partitions } = assign(OffsetSpec::Earliest) else { unreachable!() };
+    world.run(Operation::AssignEach { partitions }).unwrap();
+    let records = poll_all(&mut world, 100);
+    assert_eq!([0, 1, 2].map(|partition| numbers(&records, partition)), [vec![], vec![1, 4], vec![2, 5]]);
+
+    world.cluster.partition("t", 0).leader = world.cluster.partition("t", 1).leader;
+    world.cluster.partition("t", 0).epoch += 1;
+    world.run_for(Duration::from_secs(2));
+    assert_eq!(numbers(&poll_all(&mut world, 100), 0), [0, 3]);
+}

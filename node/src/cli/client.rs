@@ -1,12 +1,16 @@
 //! Shared parts of the commands that connect to a cluster: connection flags, output and error messages.
 
+pub(super) mod lookup;
+
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::mpsc;
 
 use clap::Args;
 use serde_json::Value;
-use tidelog_core::client::{Config, Failure, Operation, Outcome, Topic};
+use tidelog_core::client::{Config, Failure};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
@@ -14,12 +18,14 @@ use super::error::CommandError;
 use crate::advertise::Advertise;
 use crate::client::Driver;
 use crate::limits;
+pub(super) use lookup::find_topic;
 
 /// Connection and output flags of every command that connects to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct ClientArgs {
     /// Connect to these brokers to discover the cluster
     #[arg(
+        short,
         long,
         value_name = "HOST:PORT,...",
         default_value = "127.0.0.1:9092",
@@ -87,27 +93,26 @@ pub(super) fn wait_for_broker(
     }
 }
 
-/// Tries each address once. If all fail, returns the last error.
+/// Tries all servers once, in parallel, so that one that drops packets does not delay the others. If all fail, returns
+/// the error of the last in the list.
 fn probe_brokers(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorKind, String)> {
-    let mut last = None;
-    for (host, port) in servers {
-        let resolved = (host.as_str(), *port).to_socket_addrs();
-        let result = resolved.and_then(|addresses| {
-            let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
-            for address in addresses {
-                match TcpStream::connect_timeout(&address, limits::CLIENT_REACH_MAX) {
-                    Ok(_) => return Ok(()),
-                    Err(error) => failure = error,
-                }
-            }
-            Err(failure)
-        });
-        match result {
-            Ok(()) => return Ok(()),
-            Err(error) => last = Some((host, port, error)),
-        }
+    let (sender, results) = mpsc::channel();
+    for (index, server) in servers.iter().cloned().enumerate() {
+        let sender = sender.clone();
+        // Sending fails once another server has accepted a connection.
+        let probe = move || drop(sender.send((index, connect(&server))));
+        std::thread::Builder::new().spawn(probe).map_err(|error| {
+            (error.kind(), format!("could not start a thread ({error}): check the limits on memory and processes"))
+        })?;
     }
-    let Some((host, port, error)) = last else {
+    drop(sender);
+    let mut errors = BTreeMap::new();
+    for (index, result) in results {
+        let Err(error) = result else { return Ok(()) };
+        errors.insert(index, error);
+    }
+    let last = errors.pop_last().map(|(index, error)| (&servers[index], error));
+    let Some(((host, port), error)) = last else {
         return Err((io::ErrorKind::InvalidInput, format!("no broker address was given: set {setting}")));
     };
     let message = format!(
@@ -117,15 +122,34 @@ fn probe_brokers(servers: &[(String, u16)], setting: &str) -> Result<(), (io::Er
     Err((error.kind(), message))
 }
 
+fn connect((host, port): &(String, u16)) -> io::Result<()> {
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
+    for address in (host.as_str(), *port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, limits::CLIENT_REACH_MAX) {
+            Ok(_) => return Ok(()),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Removes the `subject: ` that starts a client error message if `action` already names that subject.
+fn without_subject<'a>(action: &str, message: &'a str) -> &'a str {
+    match message.split_once(": ") {
+        Some((subject, rest)) if format!(" {action} ").contains(&format!(" {subject} ")) => rest,
+        _ => message,
+    }
+}
+
 /// Formats a failed operation for the user, with a hint where there is one. `action` completes "could not ...".
 pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
     let text = match failure {
         // The generic hint for the error code would mislead when the feature level is the cause.
         Failure::Definite { message, .. } if message.contains("`tidelog cluster upgrade`") => {
-            format!("could not {action}: {message}")
+            format!("could not {action}: {}", without_subject(action, message))
         }
         Failure::Definite { error, message } => {
-            format!("could not {action}: {}{}", message.trim_end_matches('.'), hint(*error))
+            format!("could not {action}: {}{}", without_subject(action, message).trim_end_matches('.'), hint(*error))
         }
         Failure::Unknown { why } => {
             format!("the request to {action} may or may not have succeeded ({why}); check the result before you retry")
@@ -145,7 +169,7 @@ fn hint(error: ErrorCode) -> &'static str {
         }
         ErrorCode::InvalidReplicationFactor => "; --replication-factor cannot exceed the number of brokers",
         ErrorCode::InvalidPartitions => "; choose another value for --partitions",
-        ErrorCode::InvalidConfig => "; `tidelog topic describe` lists the configs of a topic",
+        ErrorCode::InvalidConfig => "; `tidelog topic describe TOPIC --all` lists the configs of a topic",
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             "; send smaller records, or raise the topic's max.message.bytes"
         }
@@ -181,33 +205,4 @@ pub(super) fn print_result(json: bool, value: &Value, text: &str) -> Result<(), 
 /// Prints one line of JSON.
 pub(super) fn print_json(out: &mut impl Write, value: &Value) -> io::Result<()> {
     writeln!(out, "{value}")
-}
-
-/// Fetches a topic's metadata. Waits up to [`limits::CLIENT_TOPIC_MAX`] for the topic to exist and for every partition
-/// to have a leader.
-pub(super) async fn find_topic(driver: &mut Driver, name: &str) -> Result<Topic, CommandError> {
-    let action = format!("find topic {name}");
-    let start = tokio::time::Instant::now();
-    loop {
-        let operation = Operation::Describe { topics: Some(vec![name.to_owned()]) };
-        let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
-        let Outcome::Cluster { topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
-        let topic = topics.into_iter().find(|topic| topic.name == name);
-        let error = topic.as_ref().map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
-        match topic {
-            Some(topic) if error == ErrorCode::None && topic.partitions.iter().all(|it| it.leader.is_some()) => {
-                return Ok(topic);
-            }
-            _ if (error != ErrorCode::None && !error.is_retriable()) || start.elapsed() > limits::CLIENT_TOPIC_MAX => {
-                let message = match error {
-                    ErrorCode::None => "some of its partitions have no leader".to_owned(),
-                    ErrorCode::UnknownTopicOrPartition => "no such topic".to_owned(),
-                    error => format!("the broker returned {}", error.name()),
-                };
-                let error = if error == ErrorCode::None { ErrorCode::LeaderNotAvailable } else { error };
-                return Err(operation_error(&action, &Failure::Definite { error, message }));
-            }
-            _ => tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE).await,
-        }
-    }
 }

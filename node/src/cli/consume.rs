@@ -11,8 +11,10 @@ use tidelog_core::client::{
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::{Duration, Timestamp};
+use tokio::time::Instant;
 
-use super::client::{ClientArgs, find_topic, operation_error, print_json};
+use super::client::lookup::{TopicPartition, find_topic, list_offsets, require_leaders};
+use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
 use super::format::Format;
 use super::signals::Signals;
@@ -81,55 +83,113 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
         (None, None) if args.from_beginning => OffsetSpec::Earliest,
         (None, None) => OffsetSpec::Latest,
     };
-    let name = || args.topic.clone();
-    let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
-    let assigned = driver.run(Operation::Assign { partitions: assignments.collect() }).await.map_err(failed)?;
-    let Outcome::Assigned { progress } = assigned else { unreachable!("unexpected outcome of Assign") };
-    let mut unreached_ends: BTreeMap<i32, i64> = BTreeMap::new();
+    let assignment = |partition| Assignment { topic: args.topic.clone(), partition, from };
+    let mut ends = Ends::default();
     if args.exit_at_end {
-        for at in &progress {
-            let (partition, at_end) = (at.partition, OffsetSpec::Latest);
-            let operation = Operation::ListOffsets { topic: name(), partition, at: at_end };
-            let outcome = driver.run(operation).await.map_err(failed)?;
-            let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };
-            let end = offset.ok_or_else(|| {
-                let (error, message) = (ErrorCode::OffsetNotAvailable, "the leader returned no end offset".to_owned());
-                failed(Failure::Definite { error, message })
-            })?;
-            if end < at.position {
-                let (error, topic) = (ErrorCode::OffsetOutOfRange, &args.topic);
-                let message =
-                    format!("{topic}-{partition} ends at offset {end}, before the requested offset {}", at.position);
-                return Err(failed(Failure::Definite { error, message }));
-            }
-            if end > at.position {
-                unreached_ends.insert(partition, end.0);
-            }
+        ends = Ends::look_up(driver, &args.topic, &partitions).await?;
+        if let Some(offset) = args.offset
+            && let Some((partition, end)) = ends.unreached.iter().find(|(_, end)| **end < offset)
+        {
+            let message =
+                format!("{}-{partition} ends at offset {end}, before the requested offset {offset}", args.topic);
+            return Err(failed(Failure::Definite { error: ErrorCode::OffsetOutOfRange, message }));
         }
+        let partitions = ends.unreached.keys().copied().map(assignment).collect();
+        let assigned = driver.run(Operation::Assign { partitions }).await.map_err(failed)?;
+        let Outcome::Assigned { progress } = assigned else { unreachable!("unexpected outcome of Assign") };
+        ends.advance(&args.topic, &progress, driver.timeout())?;
+    } else {
+        warn_of_leaderless(&topic, &partitions);
+        let partitions = partitions.into_iter().map(assignment).collect();
+        driver.run(Operation::AssignEach { partitions }).await.map_err(failed)?;
     }
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
-    while left > 0 && !(args.exit_at_end && unreached_ends.is_empty()) {
+    while left > 0 {
+        if args.exit_at_end && ends.unreached.is_empty() {
+            return ends.require_all(&args.topic);
+        }
         let max_records = left.min(limits::CLIENT_POLL_RECORDS);
         let operation = Operation::Poll { max_records, max_wait: Duration::from_millis(limits::CLIENT_POLL_MS) };
         let outcome = driver.run(operation).await.map_err(failed)?;
         let Outcome::Polled { records, progress } = outcome else { unreachable!("unexpected outcome of Poll") };
-        left -= records.len();
-        for record in &records {
-            // Skip records that were produced after the command started.
-            if args.exit_at_end && unreached_ends.get(&record.partition).is_none_or(|end| record.offset.0 >= *end) {
-                continue;
-            }
+        // Records that were produced after the command started are neither printed nor counted.
+        for record in records.iter().filter(|record| !args.exit_at_end || ends.includes(record)) {
             print(&mut out, args, record)?;
-        }
-        for at in progress {
-            if unreached_ends.get(&at.partition).is_some_and(|end| at.position.0 >= *end) {
-                unreached_ends.remove(&at.partition);
-            }
+            left -= 1;
         }
         out.flush()?;
+        ends.advance(&args.topic, &progress, driver.timeout())?;
     }
-    Ok(out.flush()?)
+    Ok(())
+}
+
+fn warn_of_leaderless(topic: &Topic, selected: &[i32]) {
+    let leaderless = topic.partitions.iter().filter(|it| it.leader.is_none() && selected.contains(&it.partition));
+    let names: Vec<String> = leaderless.map(|it| format!("{}-{}", topic.name, it.partition)).collect();
+    if !names.is_empty() {
+        tracing::warn!("no leader for {}; reading starts there once one is elected", names.join(", "));
+    }
+}
+
+/// The end offsets that a read must reach.
+#[derive(Default)]
+pub(super) struct Ends {
+    /// The end offset of each partition that has not been read that far.
+    pub(super) unreached: BTreeMap<i32, i64>,
+    /// The partitions whose end offset is unknown because they have no leader.
+    leaderless: Vec<TopicPartition>,
+    /// The positions in the unreached partitions, and when one of them last changed.
+    last_progress: Option<(Vec<Offset>, Instant)>,
+}
+
+impl Ends {
+    pub(super) async fn look_up(driver: &mut Driver, topic: &str, partitions: &[i32]) -> Result<Self, CommandError> {
+        let mut all: Vec<_> = partitions.iter().map(|partition| (topic.to_owned(), *partition)).collect();
+        let offsets = list_offsets(driver, &all, OffsetSpec::Latest, limits::CLIENT_TOPIC_MAX).await?;
+        let unreached: BTreeMap<_, _> = offsets.into_iter().filter_map(|(key, end)| Some((key.1, end?))).collect();
+        all.retain(|(_, partition)| !unreached.contains_key(partition));
+        Ok(Self { unreached, leaderless: all, last_progress: None })
+    }
+
+    /// Whether the record was in its partition when the end offsets were looked up.
+    fn includes(&self, record: &Consumed) -> bool {
+        self.unreached.get(&record.partition).is_some_and(|end| record.offset.0 < *end)
+    }
+
+    /// Removes the partitions that have reached their end. Fails if the others have not moved for `timeout`, as when
+    /// they lose their leader during the read.
+    pub(super) fn advance(
+        &mut self,
+        topic: &str,
+        progress: &[Progress],
+        timeout: std::time::Duration,
+    ) -> Result<(), CommandError> {
+        let mut positions = Vec::new();
+        for at in progress {
+            match self.unreached.get(&at.partition) {
+                Some(end) if at.position.0 >= *end => _ = self.unreached.remove(&at.partition),
+                Some(_) => positions.push(at.position),
+                None => {}
+            }
+        }
+        match &self.last_progress {
+            Some((before, since)) if *before == positions && !positions.is_empty() => {
+                let stalled = self.unreached.keys().filter(|_| since.elapsed() > timeout);
+                let stalled: Vec<_> = stalled.map(|partition| (topic.to_owned(), *partition)).collect();
+                require_leaders(&format!("read all of topic {topic}"), &stalled)
+            }
+            _ => {
+                self.last_progress = Some((positions, Instant::now()));
+                Ok(())
+            }
+        }
+    }
+
+    /// Fails if a partition was left out, so that a script cannot mistake the output for the whole topic.
+    pub(super) fn require_all(&self, topic: &str) -> Result<(), CommandError> {
+        require_leaders(&format!("read all of topic {topic}"), &self.leaderless)
+    }
 }
 
 /// Consumes as a group member. Leaves the group on a signal or an error too, so that its partitions are reassigned at
@@ -163,17 +223,16 @@ async fn poll_group(
     signals: &mut Signals,
     failed: &impl Fn(Failure) -> CommandError,
 ) -> Result<(), CommandError> {
-    let mut ends: BTreeMap<i32, i64> = BTreeMap::new();
-    for partition in topic.partitions.iter().filter(|_| args.exit_at_end) {
-        let (topic, partition, at) = (args.topic.clone(), partition.partition, OffsetSpec::Latest);
-        let request = driver.run(Operation::ListOffsets { topic, partition, at });
-        let outcome = signals.run_to_completion(request).await.map_err(failed)?;
-        let Outcome::Offset { offset, .. } = outcome else { unreachable!("unexpected outcome of ListOffsets") };
-        ends.extend(offset.map(|end| (partition, end.0)));
+    let (partitions, mut ends) = (selected_partitions(args, topic)?, Ends::default());
+    if args.exit_at_end {
+        ends = signals.run_to_completion(Ends::look_up(driver, &args.topic, &partitions)).await?;
+    } else {
+        warn_of_leaderless(topic, &partitions);
     }
+    let mut result = Ok(());
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
-    let (mut committed, mut last_assigned) = (tokio::time::Instant::now(), tokio::time::Instant::now());
+    let (mut committed, mut last_assigned) = (Instant::now(), Instant::now());
     while left > 0 && !signals.received() {
         let max_records = left.min(limits::CLIENT_POLL_RECORDS);
         let poll = Operation::Poll { max_records, max_wait: Duration::from_millis(limits::CLIENT_POLL_MS) };
@@ -186,9 +245,9 @@ async fn poll_group(
         }
         out.flush()?;
         if !progress.is_empty() {
-            last_assigned = tokio::time::Instant::now();
+            last_assigned = Instant::now();
         }
-        let at_end = |at: &Progress| ends.get(&at.partition).is_none_or(|end| at.position.0 >= *end);
+        let at_end = |at: &Progress| ends.unreached.get(&at.partition).is_none_or(|end| at.position.0 >= *end);
         // This member may never be assigned a partition, so stop waiting after a while.
         let done = if progress.is_empty() {
             last_assigned.elapsed() > limits::CLIENT_IDLE_MAX
@@ -196,15 +255,18 @@ async fn poll_group(
             progress.iter().all(at_end)
         };
         if args.exit_at_end && done {
+            // The other members report the partitions that are assigned to them.
+            ends.leaderless.retain(|(_, partition)| progress.iter().any(|at| at.partition == *partition));
+            result = ends.require_all(&args.topic);
             break;
         }
         if committed.elapsed() > limits::CLIENT_COMMIT_EVERY {
-            committed = tokio::time::Instant::now();
+            committed = Instant::now();
             signals.run_to_completion(commit(driver)).await;
         }
     }
     signals.run_to_completion(commit(driver)).await;
-    Ok(())
+    result
 }
 
 /// Commits the offsets of the printed records. If the commit fails, another member may print them again.

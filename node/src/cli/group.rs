@@ -1,5 +1,6 @@
 //! `tidelog group`: lists, describes and deletes consumer groups, and resets their offsets.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
@@ -8,7 +9,8 @@ use tidelog_core::client::{GroupMember, OffsetSpec, Operation, Outcome};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
-use super::client::{ClientArgs, find_topic, operation_error, print_json, print_result};
+use super::client::lookup::{TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, require_leaders};
+use super::client::{ClientArgs, operation_error, print_json, print_result};
 use super::error::CommandError;
 use crate::client::Driver;
 use crate::limits;
@@ -122,12 +124,13 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
     let mut all = Vec::new();
     let mut unresponsive = Vec::new();
-    for broker in &brokers {
-        let request = driver.run(Operation::ListGroups { broker: broker.id });
-        match tokio::time::timeout(limits::CLIENT_BROKER_MAX, request).await {
-            Ok(Ok(Outcome::Groups { groups })) => all.extend(groups),
-            Ok(Ok(_)) => unreachable!("unexpected outcome of ListGroups"),
-            Ok(Err(_)) | Err(_) => unresponsive.push(broker.id.to_string()),
+    let operations = brokers.iter().map(|broker| Operation::ListGroups { broker: broker.id });
+    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
+    for (broker, result) in brokers.iter().zip(results) {
+        match result {
+            Some(Ok(Outcome::Groups { groups })) => all.extend(groups),
+            Some(Ok(_)) => unreachable!("unexpected outcome of ListGroups"),
+            Some(Err(_)) | None => unresponsive.push(broker.id.to_string()),
         }
     }
     if unresponsive.len() == brokers.len() {
@@ -156,7 +159,7 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     Ok(out.flush()?)
 }
 
-/// A group's committed offset (`position`) in one partition, and the partition's end offset.
+/// A group's committed offset (`position`) in one partition, and its end offset unless it has no leader.
 struct PartitionLag {
     topic: String,
     partition: i32,
@@ -170,23 +173,19 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     let Outcome::Group { state, kind, protocol, coordinator, members } = outcome else {
         unreachable!("unexpected outcome of DescribeGroup")
     };
-    let mut rows = Vec::new();
-    for (topic, partition, position) in committed_offsets(driver, name).await? {
-        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?;
-        rows.push(PartitionLag { topic, partition, position: Some(position.0), end });
-    }
-    let has_commit =
-        |topic: &String, partition: i32| rows.iter().any(|row| row.topic == *topic && row.partition == partition);
-    let assigned = members.iter().flat_map(|member| &member.partitions).filter(|(topic, at)| !has_commit(topic, *at));
-    let new: Vec<(String, i32)> = assigned.cloned().collect();
-    for (topic, partition) in new {
-        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?;
-        rows.push(PartitionLag { topic, partition, position: None, end });
-    }
-    rows.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let assignee = |row: &PartitionLag| {
-        members.iter().find(|it| it.partitions.iter().any(|at| (&at.0, at.1) == (&row.topic, row.partition)))
+    let assignees: BTreeMap<&TopicPartition, &GroupMember> =
+        members.iter().flat_map(|member| member.partitions.iter().map(move |partition| (partition, member))).collect();
+    let committed = committed_offsets(driver, name).await?;
+    let mut partitions: Vec<_> = committed.keys().chain(assignees.keys().copied()).cloned().collect();
+    partitions.sort_unstable();
+    partitions.dedup();
+    let ends = list_offsets(driver, &partitions, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
+    let row = |key: TopicPartition| {
+        let (position, end) = (committed.get(&key).copied(), ends.get(&key).copied().flatten());
+        PartitionLag { topic: key.0, partition: key.1, position, end }
     };
+    let rows: Vec<PartitionLag> = partitions.into_iter().map(row).collect();
+    let assignee = |row: &PartitionLag| assignees.get(&(row.topic.clone(), row.partition)).copied();
     let lag = |row: &PartitionLag| row.position.zip(row.end).map(|(position, end)| (end - position).max(0));
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
@@ -219,9 +218,10 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for row in &rows {
         let PartitionLag { topic, partition, position, end } = row;
+        let note = if end.is_none() { "  (no leader)" } else { "" };
         let (position, end, lag) = (number(*position), number(*end), number(lag(row)));
         let assignee = assignee(row).map_or_else(|| "-".to_owned(), member_label);
-        writeln!(out, "{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}")?;
+        writeln!(out, "{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}{note}")?;
     }
     for idle in members.iter().filter(|member| member.partitions.is_empty()) {
         writeln!(out, "no partitions assigned to {}", member_label(idle))?;
@@ -233,21 +233,25 @@ fn member_label(member: &GroupMember) -> String {
     format!("{} at {}", member.instance.as_ref().unwrap_or(&member.id), member.host.trim_start_matches('/'))
 }
 
-async fn committed_offsets(driver: &mut Driver, group: &str) -> Result<Vec<(String, i32, Offset)>, CommandError> {
+async fn committed_offsets(driver: &mut Driver, group: &str) -> Result<BTreeMap<TopicPartition, i64>, CommandError> {
     let outcome = driver.run(Operation::GroupPositions { group: group.to_owned() }).await;
     let outcome = outcome
         .map_err(|failure| operation_error(&format!("read the committed offsets of group {group}"), &failure))?;
     let Outcome::Positions { positions } = outcome else { unreachable!("unexpected outcome of GroupPositions") };
-    Ok(positions)
+    Ok(positions.into_iter().map(|(topic, partition, offset)| ((topic, partition), offset.0)).collect())
 }
 
-async fn offset(driver: &mut Driver, topic: &str, partition: i32, at: OffsetSpec) -> Result<Option<i64>, CommandError> {
-    let outcome = driver.run(Operation::ListOffsets { topic: topic.to_owned(), partition, at }).await;
-    let action = format!("list the offsets of {topic}-{partition}");
-    let Outcome::Offset { offset, .. } = outcome.map_err(|failure| operation_error(&action, &failure))? else {
-        unreachable!("unexpected outcome of ListOffsets")
-    };
-    Ok(offset.map(|offset| offset.0))
+/// Looks up an offset in each partition for a reset, which must not skip any of them.
+async fn list_all_offsets(
+    driver: &mut Driver,
+    group: &str,
+    partitions: &[TopicPartition],
+    at: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, CommandError> {
+    let offsets = list_offsets(driver, partitions, at, limits::CLIENT_TOPIC_MAX).await?;
+    let leaderless = partitions.iter().filter(|partition| !offsets.contains_key(partition));
+    require_leaders(&format!("reset the offsets of group {group}"), leaderless)?;
+    Ok(offsets)
 }
 
 async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
@@ -277,28 +281,30 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
         }
     }
     if args.topics.is_empty() {
-        rows.extend(committed.iter().map(|(topic, partition, _)| (topic.clone(), *partition)));
+        rows.extend(committed.keys().cloned());
     }
     if rows.is_empty() {
         let why = format!("group {name} has no committed offsets: choose the topics to reset with --topic TOPIC");
         return Err(CommandError::Failed(why));
     }
+    let starts = list_all_offsets(driver, name, &rows, OffsetSpec::Earliest).await?;
+    let ends = list_all_offsets(driver, name, &rows, OffsetSpec::Latest).await?;
+    let by_time = match args.to_datetime {
+        Some(at) => Some(list_all_offsets(driver, name, &rows, OffsetSpec::Timestamp(Timestamp(at))).await?),
+        None => None,
+    };
     let (mut plan, mut max_end) = (Vec::new(), 0);
-    for (topic, partition) in rows {
-        let first = offset(driver, &topic, partition, OffsetSpec::Earliest).await?.unwrap_or(0);
-        let end = offset(driver, &topic, partition, OffsetSpec::Latest).await?.unwrap_or(0);
-        let now = committed.iter().find(|it| (&it.0, it.1) == (&topic, partition)).map(|it| it.2.0);
-        let to = match (args.to_offset, args.to_datetime, args.shift_by) {
+    for key in rows {
+        let (first, end, now) = (starts[&key].unwrap_or(0), ends[&key].unwrap_or(0), committed.get(&key).copied());
+        let to = match (args.to_offset, &by_time, args.shift_by) {
             (Some(offset), ..) => offset,
-            (_, Some(at), _) => {
-                offset(driver, &topic, partition, OffsetSpec::Timestamp(Timestamp(at))).await?.unwrap_or(end)
-            }
+            (_, Some(by_time), _) => by_time[&key].unwrap_or(end),
             (.., Some(by)) => now.unwrap_or(end).saturating_add(by),
             _ if args.to_earliest => first,
             _ => end,
         };
         max_end = max_end.max(end);
-        plan.push((topic, partition, now, to.clamp(first, end)));
+        plan.push((key.0, key.1, now, to.min(end).max(first)));
     }
     if let Some(offset) = args.to_offset.filter(|offset| *offset > max_end) {
         return Err(CommandError::Failed(format!(

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::time::Duration;
 
-use super::client::{find_topic, operation_error};
-use super::consume::{ConsumeArgs, print, selected_partitions};
+use super::client::lookup::find_topic;
+use super::client::operation_error;
+use super::consume::{ConsumeArgs, Ends, print, selected_partitions};
 use super::error::CommandError;
 use crate::client::Driver;
 use crate::limits;
@@ -60,32 +61,30 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     let failed = |failure: Failure| operation_error(&format!("read topic {}", args.topic), &failure);
     let topic = find_topic(driver, &args.topic).await?;
     let partitions = selected_partitions(args, &topic)?;
+    // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
+    Ends::look_up(driver, &args.topic, &partitions).await?.require_all(&args.topic)?;
     let name = || args.topic.clone();
     let from = OffsetSpec::Earliest;
     let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
     let assigned = driver.run(Operation::Assign { partitions: assignments.collect() }).await.map_err(failed)?;
-    let Outcome::Assigned { progress } = assigned else { unreachable!("unexpected outcome of Assign") };
-    let mut positions: BTreeMap<i32, i64> = progress.iter().map(|at| (at.partition, at.position.0)).collect();
+    let Outcome::Assigned { mut progress } = assigned else { unreachable!("unexpected outcome of Assign") };
     let mut table = Table::default();
     // Compaction may remove a record during the read, and the record that replaced it may be past the end offset seen
     // earlier. So fetch the end offsets again until the consumer has caught up.
     loop {
-        let mut ends = BTreeMap::new();
-        for (partition, position) in &positions {
-            let operation = Operation::ListOffsets { topic: name(), partition: *partition, at: OffsetSpec::Latest };
-            let Outcome::Offset { offset, .. } = driver.run(operation).await.map_err(failed)? else {
-                unreachable!("unexpected outcome of ListOffsets")
-            };
-            ends.extend(offset.filter(|end| end.0 > *position).map(|end| (*partition, end.0)));
-        }
-        if ends.is_empty() {
+        let mut ends = Ends::look_up(driver, &args.topic, &partitions).await?;
+        ends.require_all(&args.topic)?;
+        ends.advance(&args.topic, &progress, driver.timeout())?;
+        if ends.unreached.is_empty() {
             break;
         }
-        while !ends.is_empty() {
+        while !ends.unreached.is_empty() {
             let max_wait = Duration::from_millis(limits::CLIENT_POLL_MS);
             let operation = Operation::Poll { max_records: limits::CLIENT_POLL_RECORDS, max_wait };
             let outcome = driver.run(operation).await.map_err(failed)?;
-            let Outcome::Polled { records, progress } = outcome else { unreachable!("unexpected outcome of Poll") };
+            let Outcome::Polled { records, progress: polled } = outcome else {
+                unreachable!("unexpected outcome of Poll")
+            };
             records.into_iter().for_each(|record| table.insert(record));
             if table.bytes > args.table_bytes_max {
                 return Err(CommandError::Failed(format!(
@@ -94,8 +93,8 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
                     args.topic, args.table_bytes_max
                 )));
             }
-            positions.extend(progress.iter().map(|at| (at.partition, at.position.0)));
-            ends.retain(|partition, end| positions.get(partition).is_none_or(|position| position < end));
+            progress = polled;
+            ends.advance(&args.topic, &progress, driver.timeout())?;
         }
     }
     let mut out = io::BufWriter::new(io::stdout().lock());

@@ -1,0 +1,143 @@
+//! Looks up topics and offsets for the commands, without waiting long for brokers that are down.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidelog_core::client::{Failure, OffsetSpec, Operation, Outcome, Topic};
+use tidelog_core::kafka::ErrorCode;
+use tokio::time::Instant;
+
+use super::operation_error;
+use crate::cli::error::CommandError;
+use crate::client::Driver;
+use crate::limits;
+
+/// How long a command waits for a broker to learn of a new topic or leader.
+const METADATA_LAG_MAX: Duration = Duration::from_secs(1);
+/// How long a command that only shows state waits for a broker or partition leader that it cannot reach.
+pub(in crate::cli) const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
+
+/// A topic name and a partition index.
+pub(in crate::cli) type TopicPartition = (String, i32);
+
+/// The brokers whose replicas are offline, by partition. Partitions without such replicas are omitted.
+pub(in crate::cli) type OfflineReplicas = BTreeMap<TopicPartition, Vec<i32>>;
+
+/// Fetches the metadata of the given topics, or of all topics.
+async fn describe_topics(
+    driver: &mut Driver,
+    topics: Option<Vec<String>>,
+) -> Result<(Vec<Topic>, OfflineReplicas), Failure> {
+    let Outcome::Topics { topics, offline } = driver.run(Operation::DescribeTopics { topics }).await? else {
+        unreachable!("unexpected outcome of DescribeTopics")
+    };
+    Ok((topics, offline))
+}
+
+/// Fetches the metadata of one topic that must exist, or of all topics.
+pub(in crate::cli) async fn select_topics(
+    driver: &mut Driver,
+    name: Option<&str>,
+) -> Result<(Vec<Topic>, OfflineReplicas), CommandError> {
+    match name {
+        Some(name) => describe_topic(driver, name).await.map(|(topic, offline)| (vec![topic], offline)),
+        None => describe_topics(driver, None).await.map_err(|failure| operation_error("list the topics", &failure)),
+    }
+}
+
+/// Fetches a topic's metadata. Some of its partitions may have no leader.
+pub(in crate::cli) async fn find_topic(driver: &mut Driver, name: &str) -> Result<Topic, CommandError> {
+    Ok(describe_topic(driver, name).await?.0)
+}
+
+/// Like [`find_topic`], with the offline replicas.
+///
+/// A broker learns of a new topic or leader a moment after the controller does, so this waits up to
+/// [`METADATA_LAG_MAX`] for either, and up to [`limits::CLIENT_TOPIC_MAX`] for a topic that is being
+/// created.
+async fn describe_topic(driver: &mut Driver, name: &str) -> Result<(Topic, OfflineReplicas), CommandError> {
+    let failed = |failure| operation_error(&format!("find topic {name}"), &failure);
+    let start = Instant::now();
+    loop {
+        let (topics, offline) = describe_topics(driver, Some(vec![name.to_owned()])).await.map_err(failed)?;
+        let topic = topics.into_iter().find(|topic| topic.name == name);
+        let error = topic.as_ref().map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
+        let wait = match (&topic, error) {
+            (Some(topic), ErrorCode::None) if !awaits_election(topic, &offline) => Duration::ZERO,
+            (_, ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => METADATA_LAG_MAX,
+            _ if error.is_retriable() => limits::CLIENT_TOPIC_MAX,
+            _ => Duration::ZERO,
+        };
+        if start.elapsed() + limits::CLIENT_TOPIC_PAUSE < wait.min(driver.timeout()) {
+            tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE).await;
+            continue;
+        }
+        let message = match (topic, error) {
+            (Some(topic), ErrorCode::None) => return Ok((topic, offline)),
+            (_, ErrorCode::UnknownTopicOrPartition) => "no such topic".to_owned(),
+            _ => format!("the broker returned {}", error.name()),
+        };
+        return Err(failed(Failure::Definite { error, message }));
+    }
+}
+
+/// Whether some partition has no leader but can elect one.
+fn awaits_election(topic: &Topic, offline: &OfflineReplicas) -> bool {
+    topic.partitions.iter().filter(|it| it.leader.is_none()).count() > without_majority(topic, offline).count()
+}
+
+/// Returns the partitions that have no leader and too few live replicas to elect one.
+fn without_majority(topic: &Topic, offline: &OfflineReplicas) -> impl Iterator<Item = TopicPartition> {
+    topic.partitions.iter().filter(|partition| partition.leader.is_none()).filter_map(|partition| {
+        let key = (topic.name.clone(), partition.partition);
+        (2 * offline.get(&key).map_or(0, Vec::len) >= partition.replicas.len()).then_some(key)
+    })
+}
+
+/// Looks up an offset in each partition, and waits up to `wait` for partitions to get a leader. The result omits those
+/// that have none by then. An offset is `None` if no record matches.
+pub(in crate::cli) async fn list_offsets(
+    driver: &mut Driver,
+    partitions: &[TopicPartition],
+    at: OffsetSpec,
+    wait: Duration,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, CommandError> {
+    let names: BTreeSet<&String> = partitions.iter().map(|(topic, _)| topic).collect();
+    let described = describe_topics(driver, Some(names.into_iter().cloned().collect())).await;
+    let (topics, offline) = described.map_err(|failure| operation_error("find the partition leaders", &failure))?;
+    let skipped: BTreeSet<_> = topics.iter().flat_map(|topic| without_majority(topic, &offline)).collect();
+    let wanted: Vec<_> = partitions.iter().filter(|partition| !skipped.contains(partition)).cloned().collect();
+    let operations = wanted.iter().cloned().map(|(topic, partition)| Operation::ListOffsets { topic, partition, at });
+    let results = driver.run_all(operations.collect(), wait).await;
+    let mut offsets = BTreeMap::new();
+    for ((topic, partition), result) in wanted.into_iter().zip(results) {
+        match result {
+            Some(Ok(Outcome::Offset { offset, .. })) => {
+                offsets.insert((topic, partition), offset.map(|offset| offset.0));
+            }
+            Some(Ok(_)) => unreachable!("unexpected outcome of ListOffsets"),
+            None => {}
+            Some(Err(Failure::Definite { error, .. })) if error.is_retriable() => {}
+            Some(Err(failure)) => {
+                return Err(operation_error(&format!("list the offsets of {topic}-{partition}"), &failure));
+            }
+        }
+    }
+    Ok(offsets)
+}
+
+/// Fails if there are any `leaderless` partitions. `action` completes "could not ...".
+pub(in crate::cli) fn require_leaders<'a>(
+    action: &str,
+    leaderless: impl IntoIterator<Item = &'a TopicPartition>,
+) -> Result<(), CommandError> {
+    let names: Vec<String> = leaderless.into_iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::Failed(format!(
+        "could not {action}: no leader for {}; start the brokers that `tidelog topic describe \
+         --unavailable-partitions` shows as offline",
+        names.join(", ")
+    )))
+}
