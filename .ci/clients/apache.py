@@ -16,6 +16,7 @@ JAVA = ("java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 RECORDS = 300
 GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 CONSOLE = "org.apache.kafka.tools.consumer.ConsoleConsumer"
+CONFIGS = "kafka.admin.ConfigCommand"
 #: In seconds.
 PATIENCE = 60
 
@@ -80,6 +81,17 @@ def formatted(apache, formatter):
 def deleted(apache, _):
     apache.run(GROUPS, "--delete", "--group", "sailors")
     assert "sailors" not in apache.run(GROUPS, "--list")
+
+
+def defaults(apache, _):
+    """Sets the codec for all topics. The later steps read what the brokers recompress."""
+    cluster = ("--entity-type", "brokers", "--entity-default")
+    apache.run(CONFIGS, *cluster, "--alter", "--add-config", "compression.type=zstd,log.retention.ms=3600000")
+    apache.run(CONFIGS, *cluster, "--alter", "--delete-config", "log.retention.ms")
+    described = apache.run(CONFIGS, "--entity-type", "brokers", "--describe")
+    assert "compression.type=zstd" in described and "log.retention.ms" not in described, described
+    described = apache.run(CONFIGS, "--entity-type", "topics", "--entity-name", "tides", "--describe", "--all")
+    assert "DYNAMIC_DEFAULT_BROKER_CONFIG:compression.type=zstd" in described, described
 
 
 class Worker:
@@ -170,6 +182,7 @@ STEPS = {
     "ConsumerGroupCommand lists, describes, sets back, forgets positions": groups,
     "__consumer_offsets is what Kafka's own formatters read": exported,
     "ConsumerGroupCommand deletes": deleted,
+    "ConfigCommand changes the defaults of an existing topic": defaults,
     "ConnectStandalone, file to file; each node and the worker killed with -9 in turn: no line is lost": connected,
 }
 

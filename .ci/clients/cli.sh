@@ -22,7 +22,7 @@ assert {"name": "max.message.bytes", "value": "65536", "is_default": False} in t
 
 cli_topic_mistakes() {
     expect_failure 'a' cli topic create a
-    expect_failure 'compression.type' cli topic create c --config compression.type=zstd
+    expect_failure 'compression.type' cli topic create c --config compression.type=brotli
     expect_failure 'nonsense' cli topic create c --config nonsense=1
     expect_failure 'replication' cli topic create c --replication-factor 3
     expect_failure 'not there' cli topic describe 'not there'

@@ -116,7 +116,7 @@ def administration(node, checks):
         expect_equal(KafkaError.TOPIC_ALREADY_EXISTS, refused(client.create_topics([NewTopic("one", 1)])))
         expect_equal(KafkaError.INVALID_REPLICATION_FACTOR, refused(client.create_topics([NewTopic("new", 1, 3)])))
         expect_equal(KafkaError.TOPIC_EXCEPTION, refused(client.create_topics([NewTopic("no spaces", 1)])))
-        wrong = NewTopic("new", 1, config={"compression.type": "zstd"})
+        wrong = NewTopic("new", 1, config={"remote.storage.enable": "true"})
         expect_equal(KafkaError.INVALID_CONFIG, refused(client.create_topics([wrong])))
         expect_equal(KafkaError.UNKNOWN_TOPIC_OR_PART, refused(client.delete_topics(["new"])))
     with checks.check("python: AdminClient deletes a topic; it is gone after kill -9"):

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
+use tidelog_core::kafka::batch::Compressor;
 use tidelog_core::time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -115,6 +116,11 @@ impl Driver {
             done: VecDeque::new(),
             last_call: 0,
         }
+    }
+
+    /// See [`Client::set_compressor`].
+    pub fn set_compressor(&mut self, compressor: Compressor) {
+        self.client.set_compressor(compressor);
     }
 
     /// Starts an operation. [`Driver::next`] returns its result.

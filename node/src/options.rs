@@ -3,18 +3,20 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Settings};
+use tidelog_core::broker::{self, Boot, Config, Defaults, GroupSettings, Settings};
 use tidelog_core::controller::configs::Overrides;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Duration;
+use tracing::level_filters::LevelFilter;
 use tracing::warn;
 
 use crate::cluster::Cluster;
 #[doc(hidden)]
 pub use crate::compat::Advertise;
 use crate::error::StartError;
+use crate::kafka_settings::startup_setting;
 use crate::record::Recorder;
 
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
@@ -112,10 +114,28 @@ impl Options {
         }
     }
 
+    /// Adds what only the node knows to the broker's options, for DescribeConfigs: the log level, and the addresses
+    /// unless a startup setting has them. `clients` and `peers` are the addresses that were bound.
+    pub(crate) fn describe_to(&self, options: &mut broker::Options, clients: SocketAddr, peers: Option<SocketAddr>) {
+        let host = self.listen.rsplit_once(':').map_or("", |(host, _)| host);
+        let controller = peers.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
+        let listeners = ("listeners", format!("PLAINTEXT://{host}:{}{controller}", clients.port()));
+        let voters = self.cluster.as_ref().map(|cluster| ("controller.quorum.voters", cluster.to_string()));
+        for (name, value) in voters.into_iter().chain([listeners]) {
+            options.startup_settings.entry(name.to_owned()).or_insert_with(|| startup_setting(name, &value));
+        }
+        options.log_level = Some(LevelFilter::current().to_string().to_uppercase());
+    }
+
     /// Starts the recording, if one was requested. If its disk is full, the node starts without it.
-    pub(crate) fn recorder(&self, config: &Config, boot: &Boot) -> Result<Option<Recorder>, StartError> {
+    pub(crate) fn recorder(
+        &self,
+        config: &Config,
+        options: &broker::Options,
+        boot: &Boot,
+    ) -> Result<Option<Recorder>, StartError> {
         let Some(file) = self.record.as_deref() else { return Ok(None) };
-        match Recorder::create(file, config, boot) {
+        match Recorder::create(file, config, options, boot) {
             Ok(recorder) => Ok(Some(recorder)),
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
                 warn!(file = %file.display(), "recording is disabled, because its disk is full");

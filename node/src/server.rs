@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use rustix::process::Resource;
-use tidelog_core::broker::{Broker, Config, Status};
+use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -68,7 +68,16 @@ struct Running {
 /// Returns a [`StartError`] that describes the problem and how to fix it. The data directory is not touched until the
 /// ports are bound.
 pub fn start(options: &Options) -> Result<Server, StartError> {
-    start_with(options, |config, directory| Broker::new(config, directory.boot()))
+    start_with_broker_options(options, broker::Options::default())
+}
+
+/// Like [`start`], with other than the default options for the broker.
+///
+/// # Errors
+///
+/// The same as [`start`].
+pub fn start_with_broker_options(options: &Options, broker: broker::Options) -> Result<Server, StartError> {
+    start_machine(options, broker, |config, broker, directory| Broker::with_options(config, broker, directory.boot()))
 }
 
 /// Like [`start`], but runs the state machine that `machine` returns instead of a [`Broker`].
@@ -79,6 +88,14 @@ pub fn start(options: &Options) -> Result<Server, StartError> {
 pub fn start_with<M: Machine>(
     options: &Options,
     machine: impl FnOnce(Config, &DataDir) -> M,
+) -> Result<Server, StartError> {
+    start_machine(options, broker::Options::default(), |config, _, directory| machine(config, directory))
+}
+
+fn start_machine<M: Machine>(
+    options: &Options,
+    mut broker: broker::Options,
+    machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
     let fd_budget = FdBudget::of(raise_fd_limit())?;
     let clients = reserve("--listen", &options.listen)?;
@@ -98,8 +115,9 @@ pub fn start_with<M: Machine>(
     let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &advertised);
-    let recorder = options.recorder(&config, &directory.boot())?;
-    let machine = machine(config, &directory);
+    options.describe_to(&mut broker, address, peer_address);
+    let recorder = options.recorder(&config, &broker, &directory.boot())?;
+    let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, port_signal);

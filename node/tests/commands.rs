@@ -228,3 +228,19 @@ fn max_messages_counts_only_printed_records() {
     assert_eq!(printed.count(), 2_999);
     assert!(child.wait().expect("the command exits").success());
 }
+
+#[test]
+fn produce_compresses_and_adds_headers() {
+    let cluster = Cluster::start();
+    cluster.ok(&["topic", "create", "t", "--config", "max.message.bytes=2000"], "");
+    let line = format!("{}\n", "abc".repeat(3_000));
+    assert_eq!(cluster.run(&["produce", "t"], &line).status.code(), Some(1), "the uncompressed line is too large");
+    for codec in ["gzip", "snappy", "lz4", "zstd"] {
+        cluster.ok(&["produce", "t", "--compression", codec, "-H", "codec=a=b", "--header", "empty="], &line);
+    }
+    let consume = ["consume", "t", "--from-beginning", "--exit-at-end"];
+    assert_eq!(cluster.ok(&consume, ""), line.repeat(4));
+    let json = cluster.ok(&[&consume[..], &["--json"]].concat(), "");
+    assert_eq!((json.matches("\"a=b\"").count(), json.matches("\"empty\"").count()), (4, 4));
+    assert!(cluster.refused(&["produce", "t", "--compression-level", "1"]).contains("none has no levels"));
+}

@@ -159,6 +159,8 @@ struct Topic {
 pub struct Model {
     cluster: Cluster,
     topics: BTreeMap<String, Topic>,
+    /// The altered configs of the offsets topic, of each broker under its id, and of the cluster under the empty name.
+    other_configs: BTreeMap<String, configs::Set>,
     groups: BTreeMap<String, Group>,
     producers: Vec<i64>,
 }
@@ -231,9 +233,11 @@ impl Model {
             (Req::CreateTopics(body), _) => self.create_topics(cx, body).into(),
             (Req::DeleteTopics(body), _) => self.delete_topics(body).into(),
             (Req::CreatePartitions(body), _) => self.create_partitions(cx, body).into(),
-            (Req::AlterConfigs(body), _) => self.alter_configs(body).into(),
-            (Req::IncrementalAlterConfigs(body), _) => self.alter_incrementally(body).into(),
-            (Req::DescribeConfigs(body), _) => self.describe_configs(cx, body).into(),
+            (Req::AlterConfigs(body), _) => self.alter_configs(cx, body).into(),
+            (Req::IncrementalAlterConfigs(body), _) => self.alter_incrementally(cx, body).into(),
+            (Req::DescribeConfigs(body), Resp::DescribeConfigs(actual)) => {
+                self.describe_configs(cx, body, actual).into()
+            }
             (Req::Metadata(body), Resp::Metadata(actual)) => self.metadata(cx, body, actual).into(),
             (Req::DescribeCluster(body), _) => self.cluster.describe(cx, body).into(),
             (Req::DescribeQuorum(body), Resp::DescribeQuorum(actual)) => self.cluster.quorum(cx, body, actual).into(),

@@ -1,10 +1,11 @@
 //! Pure computations that are too slow for the thread that drives the broker: timestamp lookups, which decompress
-//! batches, and compaction.
+//! batches, compaction, and the recompression of produced batches.
 
 use bytes::Bytes;
 
 use crate::id::Offset;
-use crate::kafka::batch::{self, Damage, LastOffsets, Survivors};
+use crate::kafka::ErrorCode;
+use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
 use crate::time::Timestamp;
 
 /// A computation for the host to run on another thread.
@@ -40,6 +41,15 @@ pub enum Job {
         /// Selects the records to keep.
         survivors: Survivors,
     },
+    /// Converts a produced batch to its topic's `compression.type`.
+    Recompress {
+        /// The validated batch.
+        batch: Batch,
+        /// The topic's codec and level.
+        compressor: Compressor,
+        /// The topic's `max.message.bytes`.
+        bytes_max: usize,
+    },
 }
 
 /// The result of a [`Job`].
@@ -51,6 +61,8 @@ pub enum Output {
     LastOffsets(Result<LastOffsets, Damage>),
     /// The compacted batches, or the damage found in a batch.
     Compacted(Result<Bytes, Damage>),
+    /// The recompressed batch, or the error for its producer.
+    Recompressed(Result<Batch, ErrorCode>),
 }
 
 impl Job {
@@ -63,6 +75,9 @@ impl Job {
             Job::FindMaxTimestamp { batches, from } => Output::FoundTimestamp(batch::find_max_timestamp(batches, from)),
             Job::LastOffsets { batches, mut last } => Output::LastOffsets(last.scan(batches).map(|()| last)),
             Job::Compact { batches, survivors } => Output::Compacted(survivors.of(batches)),
+            Job::Recompress { batch, compressor, bytes_max } => {
+                Output::Recompressed(batch.recompressed(compressor, bytes_max))
+            }
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Broker configuration, fixed before the first step: the broker's identity, its settings, and the values that change
 //! on every start.
 
+use std::collections::BTreeMap;
+
 use crate::controller::command::Defaults;
 use crate::controller::configs::{Overrides, TopicConfig};
+use crate::controller::describe::StartupSetting;
 use crate::id::{DirectoryId, NodeId};
 use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
@@ -49,11 +52,24 @@ pub struct Options {
     /// How long a follower may take to catch up before its leader removes it from the ISR (Kafka:
     /// `replica.lag.time.max.ms`).
     pub replica_lag_time_max: Duration,
+    /// The `segment.bytes` with which `__consumer_offsets` is created (Kafka: `offsets.topic.segment.bytes`). A value
+    /// below the minimum of that config is raised to it.
+    pub offsets_segment_bytes: i32,
+    /// The settings that the broker was started with, by their Kafka names. Only DescribeConfigs uses them.
+    pub startup_settings: BTreeMap<String, StartupSetting>,
+    /// The level of the host's log, such as `INFO`. Only DescribeConfigs uses it.
+    pub log_level: Option<String>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { broker_session_timeout: Duration::from_secs(9), replica_lag_time_max: Duration::from_secs(30) }
+        Self {
+            broker_session_timeout: Duration::from_secs(9),
+            replica_lag_time_max: Duration::from_secs(30),
+            offsets_segment_bytes: 100 * 1024 * 1024,
+            startup_settings: BTreeMap::new(),
+            log_level: None,
+        }
     }
 }
 
@@ -195,6 +211,13 @@ impl Default for GroupSettings {
             offsets_look_every: Duration::from_secs(10 * 60),
             metadata_bytes_max: 4_096,
         }
+    }
+}
+
+impl GroupSettings {
+    /// Returns the initial rebalance delay in a cluster of so many brokers.
+    pub(crate) fn initial_delay_for(&self, brokers: usize) -> Duration {
+        self.initial_delay.unwrap_or(Duration::from_millis(if brokers < 2 { 0 } else { 500 }))
     }
 }
 

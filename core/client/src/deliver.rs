@@ -14,6 +14,7 @@ use super::metadata::{BrokerRotation, Metadata};
 use super::producer::{Completion, Hold, Identity, Producer, Ready, TopicPartition};
 use super::settle::Reply;
 use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::kafka::messages::{
     InitProducerIdRequest, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
@@ -63,6 +64,10 @@ impl Delivery {
             identity_wanted: None,
             rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_PRODUCER])),
         }
+    }
+
+    pub(super) fn set_compressor(&mut self, compressor: Compressor) {
+        self.producer.set_compressor(compressor);
     }
 
     pub(super) fn take(

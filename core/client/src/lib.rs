@@ -69,6 +69,7 @@ use producer::Completion;
 pub use producer::SEQUENCE_BROKEN;
 
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::time::{Instant, Now};
 
 // Labels of the independent random streams derived from the client's seed.
@@ -113,6 +114,11 @@ impl Client {
             wake_at: None,
             config,
         }
+    }
+
+    /// Sets the compression of the batches that have not been sent yet. By default they are not compressed.
+    pub fn set_compressor(&mut self, compressor: Compressor) {
+        self.delivery.set_compressor(compressor);
     }
 
     /// Returns the number of pending calls.

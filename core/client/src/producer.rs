@@ -20,7 +20,7 @@ use super::partitioner::Partitioner;
 use super::settle::{Disposition, Reply, classify};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
-use tidelog_protocol::kafka::batch::Builder;
+use tidelog_protocol::kafka::batch::{Builder, Compressor};
 use tidelog_protocol::time::{Instant, Timestamp};
 
 /// A topic name and partition index.
@@ -116,6 +116,7 @@ pub(super) enum Hold {
 #[derive(Debug)]
 pub(super) struct Producer {
     config: Config,
+    compressor: Compressor,
     in_flight_max: usize,
     queues: BTreeMap<TopicPartition, Queue>,
     /// Records waiting for their topic's partition count, each with the time of its call.
@@ -131,12 +132,17 @@ impl Producer {
         Self {
             in_flight_max: config.max_in_flight.clamp(1, window),
             config: config.clone(),
+            compressor: Compressor::default(),
             queues: BTreeMap::new(),
             unassigned: BTreeMap::new(),
             partitioner: Partitioner::new(config),
             last_batch: 0,
             buffered: 0,
         }
+    }
+
+    pub(super) fn set_compressor(&mut self, compressor: Compressor) {
+        self.compressor = compressor;
     }
 
     /// The maximum number of Produce requests in flight per connection.
@@ -311,7 +317,7 @@ impl Producer {
                 if sequence.is_some() {
                     queue.next_sequence = sequence_after(queue.next_sequence, batch.entries.len());
                 }
-                batch.sealed.insert(seal_batch(&batch.entries, sequence))
+                batch.sealed.insert(seal_batch(&batch.entries, sequence, self.compressor))
             }
         };
         if sealed.bytes.len() > budget {
@@ -496,7 +502,7 @@ fn sequence_after(sequence: i32, count: usize) -> i32 {
     ((i64::from(sequence) + count as i64) & i64::from(i32::MAX)) as i32
 }
 
-fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>) -> Sealed {
+fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>, compressor: Compressor) -> Sealed {
     let mut builder = Builder::new();
     if let Some((identity, base)) = sequence {
         builder = builder.producer(identity.id, identity.epoch, base);
@@ -504,7 +510,7 @@ fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>) -> Sealed {
     for Entry { record, timestamp, .. } in entries {
         builder.push(*timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }
-    Sealed { bytes: builder.build(), sequenced: sequence.is_some() }
+    Sealed { bytes: builder.build_with(compressor), sequenced: sequence.is_some() }
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 //! `producer.override.*` and `consumer.override.*` in a connector configuration (KIP-458).
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::settings::Settings;
 use crate::client::{self, OffsetSpec};
+use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
 
 /// The supported numeric settings, with their minimum and maximum.
@@ -20,11 +22,12 @@ const NUMBERS: [(&str, u64, u64); 8] = [
 ];
 /// Where a sink starts in a partition that has no committed offset.
 const RESET: &str = "consumer.auto.offset.reset";
+/// The codec of produced batches.
+const COMPRESSION: &str = "producer.compression.type";
 /// Settings that cannot be changed. The listed values are accepted because they match the client's behaviour; others
 /// are rejected.
-const FIXED: [(&str, &[&str]); 6] = [
+const FIXED: [(&str, &[&str]); 5] = [
     ("producer.acks", &["all", "-1"]),
-    ("producer.compression.type", &["none"]),
     ("producer.enable.idempotence", &["true"]),
     ("producer.security.protocol", &["PLAINTEXT"]),
     ("consumer.isolation.level", &["read_uncommitted"]),
@@ -36,6 +39,9 @@ const FIXED: [(&str, &[&str]); 6] = [
 pub struct Overrides {
     numbers: BTreeMap<&'static str, u64>,
     reset: Option<OffsetSpec>,
+    compression: Option<Compression>,
+    /// The codecs whose level is set, by codec name.
+    levels: BTreeMap<&'static str, Compressor>,
 }
 
 impl Overrides {
@@ -61,6 +67,14 @@ impl Overrides {
                     "latest" => OffsetSpec::Latest,
                     _ => return Err(format!("{key}={value} is invalid: must be earliest or latest")),
                 });
+            } else if name == COMPRESSION {
+                let invalid = || format!("{key}={value} is invalid: must be none, gzip, snappy, lz4 or zstd");
+                read.compression = Some(Compression::named(value).ok_or_else(invalid)?);
+            } else if let Some((compressor, levels)) = level_setting(&name) {
+                let (min, max) = levels.into_inner();
+                let invalid = || format!("{key}={value} is invalid: must be an integer between {min} and {max}");
+                let leveled = value.parse().ok().and_then(|level| compressor.with_level(level));
+                read.levels.insert(compressor.codec().name(), leveled.ok_or_else(invalid)?);
             } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {
                 if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
                     return Err(format!("{key}={value} is not supported: the only supported value is {}", allowed[0]));
@@ -78,6 +92,8 @@ impl Overrides {
             self.numbers.entry(name).or_insert(*number);
         });
         self.reset = self.reset.or(defaults.reset);
+        self.compression = self.compression.or(defaults.compression);
+        self.levels = defaults.levels.clone().into_iter().chain(self.levels).collect();
         self
     }
 
@@ -100,6 +116,12 @@ impl Overrides {
         self.set("consumer.max.partition.fetch.bytes", &mut client.fetch_partition_max_bytes);
     }
 
+    /// Returns the codec and level for produced batches.
+    pub(super) fn compressor(&self) -> Compressor {
+        let codec = self.compression.unwrap_or(Compression::None);
+        self.levels.get(codec.name()).copied().unwrap_or(Compressor::new(codec))
+    }
+
     /// Applies the overrides to a consumer group configuration.
     pub(super) fn apply_to_group(&self, group: &mut client::GroupConfig) {
         self.millis("consumer.session.timeout.ms", &mut group.session);
@@ -112,5 +134,33 @@ impl Overrides {
         let mut limit = connector_max;
         self.set("consumer.max.poll.records", &mut limit);
         limit.min(connector_max)
+    }
+}
+
+/// Returns the codec whose level `name` sets, such as zstd for `producer.compression.zstd.level`, and its valid levels.
+fn level_setting(name: &str) -> Option<(Compressor, RangeInclusive<i32>)> {
+    let codec = name.strip_prefix("producer.compression.")?.strip_suffix(".level")?;
+    let compressor = Compressor::new(Compression::named(codec)?);
+    Some((compressor, compressor.levels()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn compression(worker: &str, connector: &str) -> (Compression, i32) {
+        let read = |text, infix| Overrides::read(&Settings::read(text).expect("properties"), infix).expect("valid").0;
+        let compressor = read(connector, "override.").or(&read(worker, "")).compressor();
+        (compressor.codec(), compressor.level())
+    }
+
+    #[test]
+    fn connector_overrides_the_codec_and_the_level_separately() {
+        let worker = "producer.compression.type=gzip\nproducer.compression.gzip.level=1\nproducer.compression.zstd.level=-5";
+        assert_eq!(compression("producer.linger.ms=1", "name=a"), (Compression::None, 0));
+        assert_eq!(compression(worker, "name=a"), (Compression::Gzip, 1));
+        assert_eq!(compression(worker, "producer.override.compression.gzip.level=9"), (Compression::Gzip, 9));
+        assert_eq!(compression(worker, "producer.override.compression.type=ZSTD"), (Compression::Zstd, -5));
+        assert_eq!(compression(worker, "producer.override.compression.type=lz4"), (Compression::Lz4, 9));
     }
 }

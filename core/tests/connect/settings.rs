@@ -213,7 +213,9 @@ fn what_is_wanted_of_clients_is_heeded_or_refused() {
     let cases = [
         ("consumer.override.max.poll.records=0", "must be an integer between 1 and"),
         ("consumer.override.auto.offset.reset=none", "must be earliest or latest"),
-        ("producer.override.compression.type=lz4", "the only supported value is none"),
+        ("producer.override.acks=1", "the only supported value is all"),
+        ("producer.override.compression.type=brotli", "must be none, gzip, snappy, lz4 or zstd"),
+        ("producer.override.compression.lz4.level=18", "must be an integer between 1 and 17"),
         ("consumer.override.group.id=x", "is not supported yet"),
     ];
     for (more, told) in cases {

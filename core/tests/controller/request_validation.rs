@@ -88,16 +88,16 @@ fn no_client_makes_a_topic_of_the_brokers() {
 }
 
 #[test]
-fn no_client_changes_or_deletes_a_topic_of_the_brokers() {
+fn internal_topic_keeps_its_cleanup_policy_and_partitions_and_cannot_be_deleted() {
     let mut cluster = cluster();
     let offsets = CreateTopic { kind: Some(TopicKind::Offsets), ..cluster.topic(OFFSETS, 1, 1) };
     cluster.apply_create(offsets).expect("created");
     let before = cluster.image.topics().clone();
-    let changes = [("retention.ms".into(), Change::Set("1".into()))].into();
+    let changes = [("cleanup.policy".into(), Change::Append("delete".into()))].into();
     let alter = AlterConfigs { origin: cluster.origin(), topic: OFFSETS.into(), changes, replaces: false };
     let widen = CreatePartitions { origin: cluster.origin(), topic: OFFSETS.into(), count: 2, assignment: vec![] };
     let (says, topic) = ("internal topic", ErrorCode::InvalidTopicException);
-    assert_rejected(cluster.apply(Command::AlterConfigs(alter)), ErrorCode::InvalidRequest, says);
+    assert_rejected(cluster.apply(Command::AlterConfigs(alter)), ErrorCode::InvalidConfig, "must be compact");
     assert_rejected(cluster.apply(Command::CreatePartitions(widen)), topic, says);
     assert_rejected(cluster.delete(name(OFFSETS)), topic, says);
     assert_eq!(cluster.image.topics(), &before);
@@ -289,10 +289,9 @@ fn each_config_is_described_with_where_it_comes_from() {
     assert_eq!((answer.throttle_time_ms, all.error_code, all.configs.len()), (0, 0, 0));
     let set = topic.configs.iter().find(|config| config.name == "retention.ms").expect("it is described");
     assert_eq!((set.config_source, set.synonyms[0].source, set.synonyms[1].source), (STATIC, STATIC, DEFAULT));
-    let of_topics = |name: &str| configs::DEFINITIONS.iter().any(|config| config.broker_name == Some(name));
     for DescribeConfigsResourceResult { name, config_source, .. } in &broker.configs {
-        let default = name == "delete.topic.enable" || (of_topics(name) && name != "log.retention.ms");
-        assert_eq!(*config_source, if default { DEFAULT } else { STATIC }, "{name}");
+        let set = ["advertised.listeners", "broker.id", "listeners", "log.retention.ms", "node.id"].contains(&&**name);
+        assert_eq!(*config_source, if set { STATIC } else { DEFAULT }, "{name}");
     }
 }
 

@@ -2,5 +2,6 @@
 
 mod in_flight_batches;
 mod producer_state;
+mod recompression;
 pub(crate) mod recreated_topics;
 mod timestamps;

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::batch::{
-    Builder, Check, Compression, LastOffsets, Survivors, find_timestamp, validate, views,
+    Builder, Check, Compression, Compressor, LastOffsets, Survivors, find_timestamp, validate, views,
 };
 use tidelog_core::kafka::compress::{Error, decompress, decompress_strict};
 use tidelog_core::time::Timestamp;
@@ -235,6 +235,7 @@ fn what_compaction_leaves_of_a_compressed_batch_can_be_read() {
         let left = |to: i64| -> Vec<_> {
             let left = views(survivors(to).of(batches.clone()).unwrap(), Check::Crc).map(Result::unwrap);
             left.map(|batch| {
+                assert_eq!(batch.header().compression, codec, "compaction keeps the codec");
                 let records = batch.records().unwrap().into_iter().map(|it| (it.offset.0, it.timestamp.0));
                 (batch.base_offset().0, batch.last_offset().0, batch.max_timestamp().0, records.collect::<Vec<_>>())
             })
@@ -366,5 +367,69 @@ fn what_some_client_can_not_read_is_refused() {
     ] {
         let verdict = decompress_strict(codec, &payload, 1 << 20);
         assert!(matches!(verdict, Err(Error::Malformed(_))), "{what}: {verdict:?}");
+    }
+}
+
+#[test]
+fn every_encoder_passes_the_strict_decoder_at_its_extreme_levels() {
+    for compressor in CODECS.map(Compressor::new) {
+        let extremes = compressor.levels().into_iter().flat_map(|levels| [*levels.start(), *levels.end()]);
+        for compressor in extremes.filter_map(|level| compressor.with_level(level)).chain([compressor]) {
+            let mut builder = Builder::new();
+            builder.push(Timestamp(1), None, Some(&numbers().repeat(500)), &[]);
+            let batch = validate(Some(builder.clone().build_with(compressor))).expect("the batch is valid");
+            assert_eq!(batch.compression(), compressor.codec());
+            let plain = batch.recompressed(Compressor::default(), builder.bytes()).map(|batch| batch.bytes());
+            assert_eq!(plain, Ok(builder.build()), "{compressor:?}");
+        }
+    }
+}
+
+/// Compresses like a streaming producer, whose frames have a window descriptor in their sixth byte.
+fn zstd_stream(content: &[u8], level: i32, window_log: u32, flush_every: usize) -> Vec<u8> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), level).unwrap();
+    encoder.window_log(window_log).unwrap();
+    for chunk in content.chunks(flush_every) {
+        encoder.write_all(chunk).and_then(|()| encoder.flush()).unwrap();
+    }
+    encoder.finish().unwrap()
+}
+
+/// Random bytes, runs and copies of earlier content, with lengths of all magnitudes.
+fn mixed_content(seed: u64, len: usize) -> Vec<u8> {
+    let (mut rng, mut content) = (tidelog_core::rng::Rng::stream(seed, &[]), vec![0]);
+    let (scale, alphabet) = (rng.between(3, 15), rng.between(2, 256));
+    while content.len() < len {
+        let magnitude = rng.between(1, scale);
+        let (count, from) = (rng.below(1 << magnitude) as usize, rng.below(content.len() as u64) as usize);
+        match rng.below(5) {
+            0 => content.resize(content.len() + count, from as u8),
+            1 | 2 => content.extend((0..count).map(|_| rng.below(alphabet) as u8)),
+            _ => content.extend_from_within(from..content.len().min(from + count)),
+        }
+    }
+    content
+}
+
+#[test]
+fn zstd_content_may_be_longer_than_its_window() {
+    for seed in 0..120 {
+        let (level, window_log) = ([-5, 1, 3, 7, 16][seed % 5], 10 + seed as u32 % 7);
+        let content = mixed_content(seed as u64, 3 << window_log);
+        let frame = zstd_stream(&content, level, window_log, [300, 5_000, usize::MAX][seed % 3]);
+        assert!(decompress_strict(Compression::Zstd, &frame, content.len()) == Ok(content), "seed {seed}");
+    }
+}
+
+#[test]
+fn zstd_match_must_start_within_the_window() {
+    let mut rng = tidelog_core::rng::Rng::stream(1, &[]);
+    let noise: Vec<u8> = (0..4_200).map(|_| rng.below(256) as u8).collect();
+    for (distance, valid) in [(4_096, true), (4_097, false)] {
+        let content = [&noise[..distance], &noise[..50], &numbers()].concat();
+        let mut frame = zstd_stream(&content, 7, 13, 1_500);
+        // Declare a window of 4096 bytes instead of 8192.
+        frame[5] -= 1 << 3;
+        assert_eq!(decompress_strict(Compression::Zstd, &frame, 1 << 20).is_ok(), valid, "{distance}");
     }
 }

@@ -39,7 +39,6 @@ fn a_batch_that_its_topic_cannot_take_is_refused_and_the_others_are_written() {
     let transactional = transactional.build();
     for (acks, place, records, refusal) in [
         (ALL, ("small", 0), batch(None, &["ab"], 1), ErrorCode::MessageTooLarge),
-        (ALL, ("safe", 0), one(), ErrorCode::NotEnoughReplicas),
         (1, ("__consumer_offsets", 0), one(), ErrorCode::InvalidTopicException),
         (1, T0, transactional, ErrorCode::InvalidTxnState),
     ] {
@@ -47,7 +46,8 @@ fn a_batch_that_its_topic_cannot_take_is_refused_and_the_others_are_written() {
         assert_eq!((error(told[0].error_code), error(told[1].error_code)), (refusal, ErrorCode::None));
         assert_eq!([told[0].base_offset, told[0].log_append_time_ms, told[0].log_start_offset], [-1; 3]);
     }
-    assert_eq!(errors(client.ask(VERSION, writing(1, &[(("safe", 0), one())]))), [ErrorCode::None]);
+    let capped = errors(client.ask(VERSION, writing(ALL, &[(("safe", 0), one())])));
+    assert_eq!(capped, [ErrorCode::None], "min.insync.replicas is capped at the number of replicas");
     assert_eq!(errors(client.ask(VERSION, writing(2, &[(T0, one())]))), [ErrorCode::InvalidRequiredAcks]);
     let response = told!(Produce, client.ask(VERSION, writing(1, &[(T0, one()), (T1, one()), (("safe", 0), one())])));
     let topics: Vec<_> = response.responses.iter().map(|it| (it.name.as_str(), it.partition_responses.len())).collect();

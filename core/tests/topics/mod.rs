@@ -1,5 +1,6 @@
 //! Topic changes and retention.
 
 mod alter_requests;
+pub(crate) mod broker_configs;
 mod changes_under_load;
 mod config_limits;

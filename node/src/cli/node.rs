@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use tidelog_core::broker;
 use tidelog_core::id::NodeId;
 use tracing::info;
 
@@ -75,27 +76,54 @@ impl TryFrom<NodeArgs> for Options {
 
     /// Flags override `--config`, which overrides `--config-file`.
     fn try_from(args: NodeArgs) -> Result<Self, String> {
-        let mut settings = args.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
-        args.configs.iter().for_each(|(key, value)| settings.set(key, value));
+        let settings = args.settings()?;
+        args.into_options(&settings)
+    }
+}
+
+impl NodeArgs {
+    /// Returns the settings from `--config-file` and `--config`.
+    fn settings(&self) -> Result<KafkaSettings, String> {
+        let mut settings = self.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
+        self.configs.iter().for_each(|(key, value)| settings.set(key, value));
+        Ok(settings)
+    }
+
+    /// Returns the broker's options. Their startup settings reflect the flags too.
+    fn broker_options(&self, mut settings: KafkaSettings) -> Result<broker::Options, String> {
+        // The broker reports these from the values in effect, so it is enough to remove the overridden ones.
+        let overridden = [
+            ("listeners", self.listen.is_some() || self.peer_listen.is_some()),
+            ("advertised.listeners", self.advertise.is_some()),
+            ("controller.quorum.voters", self.cluster.is_some()),
+        ];
+        overridden.into_iter().filter(|(_, is_overridden)| *is_overridden).for_each(|(key, _)| settings.remove(key));
+        if let Some(auto_create) = self.auto_create {
+            settings.set("auto.create.topics.enable", &auto_create.to_string());
+        }
+        settings.broker_options()
+    }
+
+    fn into_options(self, settings: &KafkaSettings) -> Result<Options, String> {
         let ParsedSettings { options, unused } = settings.options()?;
         if !unused.is_empty() {
             info!("ignoring settings that tidelog does not use: {}", unused.join(", "));
         }
-        Ok(Self {
-            node: args.node_id.map_or(options.node, NodeId),
-            listen: args.listen.unwrap_or(options.listen),
-            advertise: args.advertise.or(options.advertise),
-            data_dir: args.data_dir.unwrap_or(options.data_dir),
-            auto_create: args.auto_create.unwrap_or(options.auto_create),
-            admin_listen: args.admin_listen,
-            cluster: args.cluster.or(options.cluster),
-            peer_listen: args.peer_listen.or(options.peer_listen),
-            rack: args.rack.or(options.rack),
+        Ok(Options {
+            node: self.node_id.map_or(options.node, NodeId),
+            listen: self.listen.unwrap_or(options.listen),
+            advertise: self.advertise.or(options.advertise),
+            data_dir: self.data_dir.unwrap_or(options.data_dir),
+            auto_create: self.auto_create.unwrap_or(options.auto_create),
+            admin_listen: self.admin_listen,
+            cluster: self.cluster.or(options.cluster),
+            peer_listen: self.peer_listen.or(options.peer_listen),
+            rack: self.rack.or(options.rack),
             defaults: options.defaults,
             topics: options.topics,
             retention_look_every: options.retention_look_every,
             groups: options.groups,
-            record: args.record,
+            record: self.record,
         })
     }
 }
@@ -104,8 +132,10 @@ impl TryFrom<NodeArgs> for Options {
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
-    let options = Options::try_from(args)?;
-    let server = server::start(&options).map_err(|error| error.to_string())?;
+    let settings = args.settings()?;
+    let broker = args.broker_options(settings.clone())?;
+    let options = args.into_options(&settings)?;
+    let server = server::start_with_broker_options(&options, broker).map_err(|error| error.to_string())?;
     let worker = connectors.map(|plan| start_worker(plan, &server)).transpose()?;
     let stop_worker = async {
         if let Some(worker) = worker {

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead, Read, Write};
 
 use bytes::Bytes;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::json;
 use tidelog_core::client::{CallId, Operation, Outcome, Record};
 use tidelog_core::id::Offset;
+use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
 use tokio::sync::mpsc;
 
@@ -24,6 +26,15 @@ pub struct ProduceArgs {
     /// Split each line into key and value at the first occurrence of this string; a line without it has no key
     #[arg(long, value_name = "SEPARATOR")]
     pub key_separator: Option<String>,
+    /// Add this header to every record; a KEY without `=` has a null value; can be repeated [default: none]
+    #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
+    pub headers: Vec<String>,
+    /// Compress batches with this codec
+    #[arg(long, short = 'z', alias = "compression-codec", value_name = "CODEC", default_value = "none", value_parser = codec_parser())]
+    pub compression: Compression,
+    /// Compress at this level, for gzip, lz4 and zstd [default: the codec's default in Kafka]
+    #[arg(long, value_name = "LEVEL", allow_negative_numbers = true)]
+    pub compression_level: Option<i32>,
     /// Write to this partition [default: chosen by the key's hash, or arbitrary for records without a key]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
@@ -52,7 +63,23 @@ pub enum Acks {
     All,
 }
 
+fn codec_parser() -> impl TypedValueParser<Value = Compression> {
+    PossibleValuesParser::new(Compression::ALL.map(Compression::name))
+        .map(|name| Compression::named(&name).expect("the possible values are codec names"))
+}
+
+/// Combines `--compression` and `--compression-level`.
+fn compressor(codec: Compression, level: Option<i32>) -> Result<Compressor, String> {
+    let compressor = Compressor::new(codec);
+    let Some(level) = level else { return Ok(compressor) };
+    compressor.with_level(level).ok_or_else(|| match compressor.levels().map(|levels| levels.into_inner()) {
+        Some((min, max)) => format!("{} has no level {level}: --compression-level must be from {min} to {max}", codec.name()),
+        None => format!("codec {} has no levels: use --compression-level with --compression gzip, lz4 or zstd", codec.name()),
+    })
+}
+
 pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
+    let compressor = compressor(args.compression, args.compression_level)?;
     let mut config = args.client.config();
     config.acks = match args.acks {
         Acks::None => 0,
@@ -62,13 +89,17 @@ pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     config.allow_auto_topic_creation = true;
     config.linger = Duration::from_millis(limits::CLIENT_LINGER_MS);
     config.batch_bytes = limits::CLIENT_BATCH_BYTES;
-    args.client.run(config, async |driver| LineProducer::new(&args, driver).run().await)
+    args.client.run(config, async |mut driver| {
+        driver.set_compressor(compressor);
+        LineProducer::new(&args, driver).run().await
+    })
 }
 
 /// Sends the lines of stdin with a bounded number in flight, and reports the results in input order.
 struct LineProducer<'a> {
     args: &'a ProduceArgs,
     driver: Driver,
+    headers: Vec<(String, Option<Bytes>)>,
     /// The unreported records in input order, with their sizes in bytes.
     in_flight: VecDeque<(CallId, usize)>,
     completed: BTreeMap<CallId, OperationResult>,
@@ -83,6 +114,7 @@ impl<'a> LineProducer<'a> {
         Self {
             args,
             driver,
+            headers: args.headers.iter().map(|header| to_header(header)).collect(),
             in_flight: VecDeque::new(),
             completed: BTreeMap::new(),
             in_flight_bytes: 0,
@@ -143,8 +175,9 @@ impl<'a> LineProducer<'a> {
     }
 
     fn send(&mut self, line: Vec<u8>) {
-        let size = line.len();
+        let size = line.len() + self.args.headers.iter().map(String::len).sum::<usize>();
         let record = to_record(line.into(), self.args.key_separator.as_deref());
+        let record = Record { headers: self.headers.clone(), ..record };
         let (topic, partition) = (self.args.topic.clone(), self.args.partition);
         let call = self.driver.call(Operation::Produce { topic, partition, record });
         self.in_flight.push_back((call, size));
@@ -187,6 +220,13 @@ impl<'a> LineProducer<'a> {
         } else {
             Ok(())
         }
+    }
+}
+
+fn to_header(text: &str) -> (String, Option<Bytes>) {
+    match text.split_once('=') {
+        Some((key, value)) => (key.to_owned(), Some(value.to_owned().into())),
+        None => (text.to_owned(), None),
     }
 }
 
@@ -236,6 +276,20 @@ fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn header_is_split_at_the_first_equals_sign() {
+        assert_eq!(to_header("a=b=c"), ("a".to_owned(), Some("b=c".into())));
+        assert_eq!(to_header("a="), ("a".to_owned(), Some("".into())));
+        assert_eq!(to_header("a"), ("a".to_owned(), None));
+    }
+
+    #[test]
+    fn compression_level_must_suit_the_codec() {
+        assert_eq!(compressor(Compression::Zstd, Some(-3)).map(Compressor::level), Ok(-3));
+        assert!(compressor(Compression::Gzip, Some(10)).is_err_and(|error| error.contains("from -1 to 9")));
+        assert!(compressor(Compression::Snappy, Some(1)).is_err_and(|error| error.contains("snappy has no levels")));
+    }
 
     #[test]
     fn line_is_split_at_the_first_separator() {

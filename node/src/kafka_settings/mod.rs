@@ -3,15 +3,18 @@
 //! Unknown settings are ignored, but security settings (TLS, SASL, ACLs) are always rejected. An operator who
 //! configured a secured broker must never get an open one.
 
+mod startup;
 pub(crate) mod table;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use tidelog_core::broker;
 use tidelog_core::connect::properties;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
 
+pub(crate) use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
@@ -69,6 +72,27 @@ impl KafkaSettings {
         self.0.insert(key.trim().to_owned(), value.trim().to_owned());
     }
 
+    /// Removes a key.
+    pub(crate) fn remove(&mut self, key: &str) {
+        self.0.remove(key);
+    }
+
+    /// Returns the broker options that the settings select. They include the settings themselves, for DescribeConfigs.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message for the user about the first of these options that is invalid.
+    pub fn broker_options(&self) -> Result<broker::Options, String> {
+        let mut options = broker::Options::default();
+        for (key, value) in &self.0 {
+            if let Some(Parser::BrokerInteger { min, max, set }) = setting(key).map(|setting| &setting.parser) {
+                set(&mut options, integer(value, *min, *max).map_err(|reason| invalid(key, value, &reason))?);
+            }
+            options.startup_settings.insert(key.clone(), startup_setting(key, value));
+        }
+        Ok(options)
+    }
+
     /// Validates the settings and applies them to the default options.
     ///
     /// # Errors
@@ -84,7 +108,7 @@ impl KafkaSettings {
                 let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
                 return Err(format!("cannot start with {setting}: {}", rejection.reason));
             }
-            if let Some(setting) = SETTINGS.iter().find(|setting| setting.name == key) {
+            if let Some(setting) = setting(key) {
                 self.apply(setting, value, &mut options).map_err(|reason| invalid(key, value, &reason))?;
             } else if let Some((config, factor)) = topic_config(key) {
                 let scaled =
@@ -110,10 +134,10 @@ impl KafkaSettings {
     fn apply(&self, setting: &Setting, value: &str, options: &mut Options) -> Result<(), String> {
         match setting.parser {
             Parser::Integer { min, max, set } => {
-                let number = value.parse::<i64>().ok().filter(|number| (min..=max).contains(number));
-                set(options, number.ok_or_else(|| format!("must be an integer from {min} to {max}"))?);
+                set(options, integer(value, min, max)?);
                 Ok(())
             }
+            Parser::BrokerInteger { min, max, .. } => integer(value, min, max).map(drop),
             Parser::Custom(parse) => parse(self, value, options),
             Parser::None => Ok(()),
         }
@@ -220,6 +244,15 @@ impl KafkaSettings {
     }
 }
 
+fn setting(key: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.name == key)
+}
+
+fn integer(value: &str, min: i64, max: i64) -> Result<i64, String> {
+    let number = value.parse().ok().filter(|number| (min..=max).contains(number));
+    number.ok_or_else(|| format!("must be an integer from {min} to {max}"))
+}
+
 fn invalid(key: &str, value: &str, reason: &str) -> String {
     format!("invalid value `{value}` for {key}: {reason}")
 }
@@ -238,13 +271,12 @@ fn topic_config(key: &str) -> Option<(&'static str, i64)> {
 
 /// Converts `value` to the unit of the topic config `config`, and validates it.
 fn parse_topic_default(config: &str, factor: i64, value: &str) -> Result<String, String> {
-    let value = match factor {
-        1 => value.to_owned(),
-        _ => match value.parse::<i64>() {
-            Ok(-1) => "-1".to_owned(),
-            Ok(number) => number.saturating_mul(factor).to_string(),
-            Err(_) => return Err("must be an integer".to_owned()),
-        },
+    let value = match value.parse::<i64>() {
+        // For a broker, Kafka takes every negative retention time to mean no limit.
+        Ok(..0) if config == "retention.ms" => "-1".to_owned(),
+        _ if factor == 1 => value.to_owned(),
+        Ok(number) => number.saturating_mul(factor).to_string(),
+        Err(_) => return Err("must be an integer".to_owned()),
     };
     if config == "retention.ms" && value == "0" {
         return Err("this would delete every record immediately; use -1 (no limit) or at least 1".to_owned());
@@ -309,8 +341,20 @@ log.retention.hours=168
         for Setting { name, default, .. } in SETTINGS {
             if let table::DefaultValue::Literal(value) = default {
                 assert_eq!(parse(&format!("{name}={value}")).expect(name).options, Options::default(), "{name}");
+                let mut broker = KafkaSettings::parse(&format!("{name}={value}")).broker_options().expect(name);
+                broker.startup_settings.clear();
+                assert_eq!(broker, broker::Options::default(), "{name}");
             }
         }
+    }
+
+    #[test]
+    fn broker_options_are_taken_from_their_settings() {
+        let text = "broker.session.timeout.ms=3000\nreplica.lag.time.max.ms=4000\noffsets.topic.segment.bytes=2000000";
+        let options = KafkaSettings::parse(text).broker_options().expect("the settings are valid");
+        let times = [options.broker_session_timeout, options.replica_lag_time_max].map(|time| time.as_millis());
+        assert_eq!((times, options.offsets_segment_bytes), ([3_000, 4_000], 2_000_000));
+        assert_eq!(parse(text).map(|parsed| parsed.unused), Ok(Vec::new()));
     }
 
     #[test]
@@ -373,7 +417,8 @@ log.retention.hours=168
             ("log.dirs=", "must not be empty"),
             ("log.retention.hours=long", "must be an integer"),
             ("log.segment.bytes=1", "must be at least 1048576"),
-            ("compression.type=zstd", "would have no effect yet"),
+            ("compression.type=none", "must be one of"),
+            ("broker.session.timeout.ms=0", "integer from 1"),
         ] {
             let error = parse(text).expect_err(text);
             assert!(error.contains(why), "{text}: {error}");

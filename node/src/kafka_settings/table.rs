@@ -1,6 +1,7 @@
 //! The tables of broker settings. They drive the parser, and `docs/reference/broker-settings.md` is generated from
 //! them. Settings that are defaults for topic configs come from the controller's table of topic configs instead.
 
+use tidelog_core::broker;
 use tidelog_core::id::NodeId;
 use tidelog_core::time::Duration;
 
@@ -34,6 +35,8 @@ pub(crate) enum DefaultValue {
 pub(crate) enum Parser {
     /// An integer in `min..=max`.
     Integer { min: i64, max: i64, set: fn(&mut Options, i64) },
+    /// An integer in `min..=max` that sets one of the broker's own options.
+    BrokerInteger { min: i64, max: i64, set: fn(&mut broker::Options, i64) },
     /// A function that can consult the other settings. Its error is the reason that the value is invalid.
     Custom(fn(&KafkaSettings, &str, &mut Options) -> Result<(), String>),
     /// The setting changes no option itself, but other settings and checks may read it.
@@ -132,6 +135,26 @@ pub(crate) const SETTINGS: &[Setting] = &[
         parser: Parser::Custom(|settings, value, _| settings.check_bootstrap_servers(value)),
     },
     Setting {
+        name: "broker.session.timeout.ms",
+        default: Literal("9000"),
+        doc: "How long a broker may be silent before the controller fences it and leaders remove it from the ISR.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.broker_session_timeout = millis(n),
+        },
+    },
+    Setting {
+        name: "replica.lag.time.max.ms",
+        default: Literal("30000"),
+        doc: "How long a follower may take to catch up before its leader removes it from the ISR.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: i64::MAX,
+            set: |options, n| options.replica_lag_time_max = millis(n),
+        },
+    },
+    Setting {
         name: "auto.create.topics.enable",
         default: Literal("true"),
         doc: "Whether a producer's request for a missing topic creates it. Same as `--auto-create`.",
@@ -203,6 +226,17 @@ pub(crate) const SETTINGS: &[Setting] = &[
             min: 1,
             max: SHORT_MAX,
             set: |options, n| options.groups.offsets_replicas = n as u16,
+        },
+    },
+    Setting {
+        name: "offsets.topic.segment.bytes",
+        default: Literal("104857600"),
+        doc: "The `segment.bytes` of `__consumer_offsets`, which is at least 1048576. Once that topic exists, alter \
+              its config instead.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.offsets_segment_bytes = n as i32,
         },
     },
     Setting {

@@ -1,9 +1,10 @@
-//! Encodes and decodes the first entry of a recording: the boot and the configuration.
+//! Encodes and decodes the first entry of a recording: the boot, the configuration and the options.
 //!
 //! Planted bugs are not recorded, because a node never enables them.
 
 use bytes::BufMut;
-use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Settings};
+use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Options, Settings};
+use tidelog_core::controller::describe::StartupSetting;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
@@ -11,7 +12,7 @@ use tidelog_core::time::Duration;
 
 use super::bytes::{Malformed, Reader, put_bytes};
 
-pub(super) fn put(out: &mut Vec<u8>, config: &Config, boot: &Boot) {
+pub(super) fn put(out: &mut Vec<u8>, config: &Config, options: &Options, boot: &Boot) {
     let Boot { counter, seed } = boot;
     out.put_u64_le(*counter);
     out.put_u64_le(*seed);
@@ -25,12 +26,49 @@ pub(super) fn put(out: &mut Vec<u8>, config: &Config, boot: &Boot) {
     }
     put_bytes(out, host.as_bytes());
     out.put_u16_le(*port);
-    out.put_u8(rack.is_some().into());
-    put_bytes(out, rack.as_deref().unwrap_or_default().as_bytes());
+    put_optional(out, rack.as_deref());
     put_bytes(out, log_dir.as_bytes());
     out.put_u8((*auto_create).into());
     out.put_u32_le(newest_level.0);
     put_settings(out, settings);
+    put_options(out, options);
+}
+
+fn put_optional(out: &mut Vec<u8>, text: Option<&str>) {
+    out.put_u8(text.is_some().into());
+    put_bytes(out, text.unwrap_or_default().as_bytes());
+}
+
+fn take_optional(r: &mut Reader) -> Result<Option<String>, Malformed> {
+    Ok(r.bool()?.then_some(r.string()?))
+}
+
+fn put_options(out: &mut Vec<u8>, options: &Options) {
+    out.put_u64_le(options.broker_session_timeout.0);
+    out.put_u64_le(options.replica_lag_time_max.0);
+    out.put_i32_le(options.offsets_segment_bytes);
+    put_optional(out, options.log_level.as_deref());
+    out.put_u64_le(options.startup_settings.len() as u64);
+    for (name, setting) in &options.startup_settings {
+        put_bytes(out, name.as_bytes());
+        put_optional(out, setting.value.as_deref());
+        out.put_i8(setting.type_code);
+    }
+}
+
+/// Returns the default options if the entry has none, as in recordings of earlier releases.
+fn take_options(r: &mut Reader) -> Result<Options, Malformed> {
+    let mut options = Options::default();
+    if r.0.is_empty() {
+        return Ok(options);
+    }
+    options.broker_session_timeout = Duration(r.u64()?);
+    options.replica_lag_time_max = Duration(r.u64()?);
+    options.offsets_segment_bytes = r.u32()?.cast_signed();
+    options.log_level = take_optional(r)?;
+    let setting = |r: &mut Reader| Ok((r.string()?, StartupSetting::new(take_optional(r)?, r.u8()?.cast_signed())));
+    options.startup_settings = r.list(setting)?.into_iter().collect();
+    Ok(options)
 }
 
 fn put_settings(out: &mut Vec<u8>, settings: &Settings) {
@@ -144,7 +182,7 @@ fn take_groups(r: &mut Reader) -> Result<GroupSettings, Malformed> {
     })
 }
 
-pub(super) fn take(r: &mut Reader) -> Result<(Config, Boot), Malformed> {
+pub(super) fn take(r: &mut Reader) -> Result<(Config, Options, Boot), Malformed> {
     let boot = Boot { counter: r.u64()?, seed: r.u64()? };
     let config = Config {
         node: NodeId(r.u32()?),
@@ -152,19 +190,16 @@ pub(super) fn take(r: &mut Reader) -> Result<(Config, Boot), Malformed> {
         voters: r.list(|r| Ok(NodeId(r.u32()?)))?,
         host: r.string()?,
         port: r.u16()?,
-        rack: {
-            let is_some = r.bool()?;
-            let rack = r.string()?;
-            is_some.then_some(rack)
-        },
+        rack: take_optional(r)?,
         log_dir: r.string()?,
         auto_create: r.bool()?,
         newest_level: FeatureLevel(r.u32()?),
         settings: take_settings(r)?,
         mutants: Mutants::default(),
     };
+    let options = take_options(r)?;
     r.end()?;
-    Ok((config, boot))
+    Ok((config, options, boot))
 }
 
 fn take_settings(r: &mut Reader) -> Result<Settings, Malformed> {
@@ -233,12 +268,19 @@ mod tests {
             mutants: Mutants::default(),
         };
         let boot = Boot { counter: 7, seed: 8 };
-        let mut bytes = Vec::new();
-        put(&mut bytes, &config, &boot);
-        let (taken, booted) = take(&mut Reader(bytes.clone().into())).expect("the encoded config decodes");
-        assert_eq!((format!("{taken:?}"), booted), (format!("{config:?}"), boot));
+        let mut options = Options::default();
+        (options.broker_session_timeout, options.replica_lag_time_max) = (Duration(1), Duration(2));
+        (options.offsets_segment_bytes, options.log_level) = (3, Some("WARN".to_owned()));
+        options.startup_settings.insert("shown".to_owned(), StartupSetting::new(Some("4".to_owned()), 3));
+        options.startup_settings.insert("hidden".to_owned(), StartupSetting::new(None, 0));
+        let (mut bytes, mut option_bytes) = (Vec::new(), Vec::new());
+        put(&mut bytes, &config, &options, &boot);
+        put_options(&mut option_bytes, &options);
+        let taken = take(&mut Reader(bytes.clone().into())).expect("the encoded config decodes");
+        assert_eq!(format!("{taken:?}"), format!("{:?}", (config, options, boot)));
         for cut in 0..bytes.len() {
-            assert!(take(&mut Reader(bytes[..cut].to_vec().into())).is_err(), "truncated at {cut}");
+            let options = take(&mut Reader(bytes[..cut].to_vec().into())).ok().map(|(_, options, _)| options);
+            assert_eq!(options, (cut == bytes.len() - option_bytes.len()).then(Options::default), "truncated at {cut}");
         }
     }
 }

@@ -13,7 +13,7 @@
 //!
 //! | Entry | Contents |
 //! |---|---|
-//! | first | The boot and the configuration. |
+//! | first | The boot and the configuration. The broker's options follow, unless an earlier release wrote the entry. |
 //! | input | Both clocks and the input. Requests and envelopes are in wire format; disk reads include their data. |
 //! | outcome | The number of effects and of events, and a digest of each list. |
 //!
@@ -31,7 +31,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use ::bytes::Bytes;
-use tidelog_core::broker::{Boot, Config};
+use tidelog_core::broker::{Boot, Config, Options};
 use tidelog_core::effect::{Effects, Input};
 use tidelog_core::time::Now;
 use tracing::warn;
@@ -59,10 +59,10 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Starts a recording in a new file. Fails if the file exists, to protect the recording of an earlier run.
-    pub(crate) fn create(path: &Path, config: &Config, boot: &Boot) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path, config: &Config, options: &Options, boot: &Boot) -> io::Result<Self> {
         let file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(path)?);
         let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new() };
-        config::put(&mut recorder.entry, config, boot);
+        config::put(&mut recorder.entry, config, options, boot);
         let file = recorder.file.as_mut().expect("the file was just created");
         header::Header::write(file)?;
         write(file, &recorder.entry)?;

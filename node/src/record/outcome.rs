@@ -118,6 +118,10 @@ fn effect(digest: &mut Digest, effect: &Effect) {
                     digest.words(&[3, survivors.tombstones_to.0 as u64, survivors.to.0 as u64]);
                     digest.bytes(batches);
                 }
+                Job::Recompress { batch, compressor, bytes_max } => {
+                    digest.words(&[4, compressor.codec() as u64, compressor.level() as u64, *bytes_max as u64]);
+                    digest.bytes(&batch.bytes());
+                }
             }
         }
         Effect::WakeAt(deadline) => digest.words(&[7, deadline.0]),

@@ -89,8 +89,9 @@ pub(crate) fn replay_entries(header: &Header, mut recording: impl Read) -> Resul
         return Err(ReplayError::Format);
     }
     let first = entry(&mut recording)?.ok_or(ReplayError::Format)?;
-    let (config, boot) = config::take(&mut Reader(first)).map_err(|Malformed| ReplayError::Malformed { step: 0 })?;
-    let mut broker = Broker::new(config, boot);
+    let (config, options, boot) =
+        config::take(&mut Reader(first)).map_err(|Malformed| ReplayError::Malformed { step: 0 })?;
+    let mut broker = Broker::with_options(config, options, boot);
     let mut out = Effects::default();
     let mut jobs = Jobs::new();
     let mut steps = 0;

@@ -11,7 +11,8 @@ fn broker_settings_page_is_current() {
     page.block(
         "`tidelog node` accepts broker settings under their Apache Kafka names, from a properties file or from the \
          command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides `--config-file`. Settings \
-         are read once, at startup.",
+         are read once, at startup. DescribeConfigs reports all of them, but hides the values of secrets and of \
+         settings that Kafka does not know.",
     );
     page.block("```sh\ntidelog node --config-file server.properties --config num.partitions=3\n```");
 
@@ -44,8 +45,10 @@ fn setting_row(setting: &Setting) -> [String; 3] {
         DefaultValue::Described(text) => text.to_owned(),
     };
     let range = match setting.parser {
-        Parser::Integer { min, max: i64::MAX, .. } => format!(" At least {min}."),
-        Parser::Integer { min, max, .. } => format!(" From {min} to {max}."),
+        Parser::Integer { min, max: i64::MAX, .. } | Parser::BrokerInteger { min, max: i64::MAX, .. } => {
+            format!(" At least {min}.")
+        }
+        Parser::Integer { min, max, .. } | Parser::BrokerInteger { min, max, .. } => format!(" From {min} to {max}."),
         Parser::Custom(_) | Parser::None => String::new(),
     };
     [code(setting.name), default, format!("{}{range}", setting.doc)]
@@ -56,7 +59,8 @@ fn render_topic_defaults(page: &mut Page) {
     page.block(
         "Each of these settings applies to the topics that do not set the corresponding topic config. An \
          **effective** setting works as in Kafka. An **accepted** setting takes any valid value but has no effect. A \
-         **default only** setting rejects every value except its default. A retention time of 0 is rejected.",
+         retention time of 0 is rejected. Except for the settings in hours and minutes, these defaults can also be \
+         [changed at runtime](../operations.md#change-topic-defaults-at-runtime).",
     );
     let mut rows: Vec<[String; 5]> = Vec::new();
     for config in DEFINITIONS {

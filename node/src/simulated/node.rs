@@ -59,7 +59,7 @@ pub async fn run<M: Machine>(
     let disk = Disk::start(dir, inbox.clone());
     let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
     let config = options.config(dir.directory(), &advertised);
-    let recorder = options.recorder(&config, &boot)?;
+    let recorder = options.recorder(&config, &Default::default(), &boot)?;
     let machine = machine(config, boot);
     let (peers, links) = peer::queues(options.node, dir.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();

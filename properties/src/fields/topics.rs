@@ -17,6 +17,8 @@ use super::{Fields, Groups, Topic, expect_eq};
 
 /// Config sources.
 const FROM_TOPIC: i8 = 1;
+const FROM_BROKER: i8 = 2;
+const FROM_CLUSTER: i8 = 3;
 const FROM_DEFAULT: i8 = 5;
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -33,6 +35,8 @@ pub(super) struct Topics {
     grown: BTreeMap<String, BTreeSet<usize>>,
     /// Whether the feature level may have been raised, which changes defaults.
     upgraded: bool,
+    /// Whether a dynamic broker config may have been set. The reference model checks their values.
+    brokers_altered: bool,
     /// The name, initial partition count and replication factor of each topic id. These never change.
     shapes: BTreeMap<TopicId, (String, usize, usize)>,
 }
@@ -44,9 +48,13 @@ impl Topics {
             RequestBody::CreateTopics(create) => self.record_creation(create),
             RequestBody::IncrementalAlterConfigs(alter) if !alter.validate_only => {
                 for resource in &alter.resources {
+                    self.brokers_altered |= resource.resource_type == BROKER;
                     let altered = self.altered.entry(resource.resource_name.clone()).or_default();
                     altered.extend(resource.configs.iter().map(|config| (config.name.clone(), config.value.clone())));
                 }
+            }
+            RequestBody::AlterConfigs(alter) if !alter.validate_only => {
+                self.brokers_altered |= alter.resources.iter().any(|resource| resource.resource_type == BROKER);
             }
             RequestBody::CreatePartitions(create) if !create.validate_only => {
                 for topic in &create.topics {
@@ -66,6 +74,7 @@ impl Topics {
         match source {
             FROM_TOPIC if self.upgraded && setting.name == "retention.ms" && value == Some("-1") => true,
             FROM_TOPIC => altered.into_iter().any(|(_, wanted)| wanted.as_deref() == value),
+            FROM_BROKER | FROM_CLUSTER => self.brokers_altered,
             // Defaults depend on the feature level.
             _ => source == FROM_DEFAULT && value.is_some_and(is_default),
         }

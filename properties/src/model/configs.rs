@@ -1,14 +1,17 @@
 //! Models topic configs: their valid values, and the requests that alter and describe them.
 //!
-//! Unlike in Kafka, a config for a feature that tidelog lacks accepts only its default, and broker configs are
-//! read-only.
+//! Unlike in Kafka, a config for a feature that tidelog lacks accepts only its default, and of the broker configs
+//! only the defaults for topic configs can be altered.
 
 use std::collections::BTreeMap;
 
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
-use super::{ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, is_legal, message_for, several};
+use super::{
+    ANY_TEXT, CHANGES_FROM, Context, Model, OFFSETS_TOPIC, PORT, code, distinct, fail_if, host, is_legal, message_for,
+    several,
+};
 use Values::{Boolean, Fraction, Int, List, Long, Word};
 
 /// A topic's config overrides.
@@ -19,6 +22,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// Config sources.
 const FROM_TOPIC: i8 = 1;
+const FROM_BROKER: i8 = 2;
+const FROM_CLUSTER: i8 = 3;
 const FROM_FILE: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
 /// Operations (KIP-339).
@@ -69,6 +74,9 @@ const fn setting(
     Setting { name, values, default, settable_from, synonym }
 }
 
+/// The first feature level with all of Kafka's values, dynamic broker configs and an alterable offsets topic.
+const DYNAMIC_FROM: i16 = 5;
+const CODECS: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const NEVER: i16 = i16::MAX;
 const FOREVER: &str = "9223372036854775807";
 
@@ -77,15 +85,15 @@ pub const SETTINGS: &[Setting] = &[
     setting("cleanup.policy", List(&["compact", "delete"]), "delete", 4, "log.cleanup.policy"),
     setting("compression.gzip.level", Int(-1, 9), "-1", 4, "compression.gzip.level"),
     setting("compression.lz4.level", Int(1, 17), "9", 4, "compression.lz4.level"),
-    setting("compression.type", Word(&["producer", "gzip"]), "producer", NEVER, "compression.type"),
+    setting("compression.type", Word(CODECS), "producer", 5, "compression.type"),
     setting("compression.zstd.level", Int(-131_072, 22), "3", 4, "compression.zstd.level"),
     setting("delete.retention.ms", Long(0), "86400000", 4, "log.cleaner.delete.retention.ms"),
     setting("file.delete.delay.ms", Long(0), "60000", 4, "log.segment.delete.delay.ms"),
     setting("flush.messages", Long(1), FOREVER, 0, "log.flush.interval.messages"),
-    setting("flush.ms", Long(0), FOREVER, 0, ""),
-    setting("follower.replication.throttled.replicas", List(&["0:1"]), "", NEVER, ""),
+    setting("flush.ms", Long(0), FOREVER, 0, "log.flush.interval.ms"),
+    setting("follower.replication.throttled.replicas", List(&["0:1"]), "", 5, ""),
     setting("index.interval.bytes", Int(0, i32::MAX), "4096", 4, "log.index.interval.bytes"),
-    setting("leader.replication.throttled.replicas", List(&["0:1"]), "", NEVER, ""),
+    setting("leader.replication.throttled.replicas", List(&["0:1"]), "", 5, ""),
     setting("local.retention.bytes", Long(-2), "-2", 4, "log.local.retention.bytes"),
     setting("local.retention.ms", Long(-2), "-2", 4, "log.local.retention.ms"),
     setting("max.compaction.lag.ms", Long(1), FOREVER, 4, "log.cleaner.max.compaction.lag.ms"),
@@ -103,8 +111,8 @@ pub const SETTINGS: &[Setting] = &[
     setting("min.compaction.lag.ms", Long(0), "0", 4, "log.cleaner.min.compaction.lag.ms"),
     setting("min.insync.replicas", Int(1, i32::MAX), "1", 0, "min.insync.replicas"),
     setting("preallocate", Boolean, "true", 4, "log.preallocate"),
-    setting("remote.log.copy.disable", Boolean, "false", NEVER, ""),
-    setting("remote.log.delete.on.disable", Boolean, "false", NEVER, ""),
+    setting("remote.log.copy.disable", Boolean, "false", 5, ""),
+    setting("remote.log.delete.on.disable", Boolean, "false", 5, ""),
     setting("remote.storage.enable", Boolean, "false", NEVER, ""),
     setting("retention.bytes", Long(i64::MIN), "-1", 4, "log.retention.bytes"),
     setting("retention.ms", Long(-1), "604800000", 4, "log.retention.ms"),
@@ -112,7 +120,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("segment.index.bytes", Int(4, i32::MAX), "10485760", 4, "log.index.size.max.bytes"),
     setting("segment.jitter.ms", Long(0), "0", 4, "log.roll.jitter.ms"),
     setting("segment.ms", Long(1), "604800000", 4, "log.roll.ms"),
-    setting("unclean.leader.election.enable", Boolean, "false", NEVER, "unclean.leader.election.enable"),
+    setting("unclean.leader.election.enable", Boolean, "false", 5, "unclean.leader.election.enable"),
 ];
 
 impl Values {
@@ -129,7 +137,7 @@ impl Values {
     }
 
     /// Maps equivalent spellings of a value to the same number. Returns `None` for an invalid value.
-    fn normalize(self, text: &str) -> Option<i64> {
+    fn normalize(self, text: &str, level: i16) -> Option<i64> {
         let text = text.trim();
         let nth = |choices: &[&str], word: &str| choices.iter().position(|it| *it == word).map(|at| at as i64);
         match self {
@@ -137,12 +145,31 @@ impl Values {
             Word(choices) => nth(choices, text),
             Int(least, most) => text.parse::<i32>().ok().filter(|it| (least..=most).contains(it)).map(i64::from),
             Long(least) => text.parse().ok().filter(|it| *it >= least),
+            Fraction if level >= DYNAMIC_FROM => {
+                text.parse::<f64>().ok().filter(|it| (0.0..=1.0).contains(it)).map(|it| it.to_bits().cast_signed())
+            }
             Fraction => {
                 let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
                 let billionths = format!("0{whole}{decimals:0<9}").parse().ok();
                 billionths.filter(|it| *it <= 1_000_000_000 && !["", "."].contains(&text))
             }
             List(choices) => items(text).try_fold(0, |bits, item| Some(bits | (1 << nth(choices, item)?))),
+        }
+    }
+
+    /// Returns a valid value as a broker reports it. A fraction must be 0 or at least 0.001.
+    fn reported(self, text: &str) -> String {
+        let text = text.trim();
+        match self {
+            Boolean => text.to_lowercase(),
+            Word(_) => text.to_owned(),
+            Int(..) | Long(_) => text.parse::<i64>().expect("the value was validated").to_string(),
+            Fraction => format!("{:?}", text.parse::<f64>().expect("the value was validated")),
+            List(_) => distinct(&items(text).collect::<Vec<_>>(), PartialEq::eq)
+                .into_iter()
+                .copied()
+                .collect::<Vec<_>>()
+                .join(","),
         }
     }
 }
@@ -159,20 +186,15 @@ impl Setting {
             _ => self.default,
         }
     }
-
-    /// Returns the config's effective value and its source.
-    fn of<'a>(&self, set: &'a Set, level: i16) -> (&'a str, i8) {
-        set.get(self.name).map_or((self.default_at(level), FROM_DEFAULT), |value| (value, FROM_TOPIC))
-    }
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// Returns the effective value of a topic config.
+/// Returns the effective value of a topic config whose default no broker config changes.
 pub(super) fn text<'a>(set: &'a Set, name: &str) -> &'a str {
-    Setting::named(name).expect("the config is defined").of(set, CHANGES_FROM).0.trim()
+    set.get(name).map_or(Setting::named(name).expect("the config is defined").default, |value| value.trim())
 }
 
 pub(super) fn number(set: &Set, name: &str) -> i64 {
@@ -183,26 +205,14 @@ pub(super) fn number(set: &Set, name: &str) -> i64 {
 pub(super) fn allowed(set: Set, level: i16) -> Result<Set, ErrorCode> {
     for (name, value) in &set {
         let setting = Setting::named(name)?;
-        let normalized = setting.values.normalize(value);
-        let fixed = level < setting.settable_from && normalized != setting.values.normalize(setting.default_at(level));
-        fail_if(normalized.is_none() || fixed || value.len() > 1_024, ErrorCode::InvalidConfig)?;
+        let normalized = setting.values.normalize(value, level);
+        let fixed =
+            level < setting.settable_from && normalized != setting.values.normalize(setting.default_at(level), level);
+        let bytes_max = if name.ends_with(".throttled.replicas") && level >= DYNAMIC_FROM { 32_767 } else { 1_024 };
+        fail_if(normalized.is_none() || fixed || value.len() > bytes_max, ErrorCode::InvalidConfig)?;
     }
     fail_if(number(&set, "min.compaction.lag.ms") > number(&set, "max.compaction.lag.ms"), ErrorCode::InvalidConfig)?;
     Ok(set)
-}
-
-/// Returns the configs as a CreateTopics response lists them.
-pub(super) fn created(set: &Set, level: i16) -> Vec<CreatableTopicConfigs> {
-    let entry = |setting: &Setting| {
-        let (value, config_source) = setting.of(set, level);
-        CreatableTopicConfigs {
-            name: setting.name.into(),
-            value: Some(value.into()),
-            config_source,
-            ..Default::default()
-        }
-    };
-    SETTINGS.iter().map(entry).collect()
 }
 
 fn change(set: &mut Set, config: &IncrementalAlterableConfig) -> Result<(), ErrorCode> {
@@ -227,8 +237,17 @@ fn change(set: &mut Set, config: &IncrementalAlterableConfig) -> Result<(), Erro
     Ok(())
 }
 
+/// Fails if a change has an unknown operation or lacks its value, or if a config is changed twice.
+fn well_formed(configs: &[IncrementalAlterableConfig]) -> Result<(), ErrorCode> {
+    configs.iter().try_for_each(|config| {
+        let whole =
+            matches!((config.config_operation, &config.value), (DELETE, _) | (SET | APPEND | SUBTRACT, Some(_)));
+        fail_if(!whole || several(configs, |other| other.name == config.name), ErrorCode::InvalidRequest)
+    })
+}
+
 impl Model {
-    pub(super) fn alter_configs(&mut self, request: &AlterConfigsRequest) -> AlterConfigsResponse {
+    pub(super) fn alter_configs(&mut self, cx: &Context<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
         let set = |AlterableConfig { name, value }| IncrementalAlterableConfig { name, config_operation: SET, value };
         let resources = request.resources.iter().cloned().map(|resource| IncrementalAlterConfigsResource {
             resource_type: resource.resource_type,
@@ -237,124 +256,197 @@ impl Model {
         });
         let request =
             IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: request.validate_only };
-        AlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(&request, true) }
+        AlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(cx.node, &request, true) }
     }
 
     pub(super) fn alter_incrementally(
         &mut self,
+        cx: &Context<'_>,
         request: &IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(request, false) }
+        IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses: self.alter(cx.node, request, false) }
     }
 
-    fn alter(&mut self, request: &IncrementalAlterConfigsRequest, replace: bool) -> Vec<AlterConfigsResourceResponse> {
+    fn alter(
+        &mut self,
+        node: i32,
+        request: &IncrementalAlterConfigsRequest,
+        replace: bool,
+    ) -> Vec<AlterConfigsResourceResponse> {
         let mut responses = Vec::new();
         for resource in &request.resources {
             let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
-            let twice =
-                several(&request.resources, |it| it.resource_type == TOPIC && it.resource_name == resource_name);
-            let result = fail_if(twice || resource_type != TOPIC, ErrorCode::InvalidRequest).and(self.altered(
-                &resource_name,
-                &resource.configs,
-                replace,
-            ));
+            let twice = several(&request.resources, |it| {
+                it.resource_type == resource_type && it.resource_name == resource_name
+            });
+            let result = match resource_type {
+                TOPIC if !twice => self.altered(&resource_name, &resource.configs, replace),
+                BROKER if !twice && [String::new(), node.to_string()].contains(&resource_name) => {
+                    self.altered_defaults(&resource_name, &resource.configs, replace)
+                }
+                _ => Err(ErrorCode::InvalidRequest),
+            };
             let (error_code, error_message) = (code(&result), message_for(&result));
-            if let (Ok(set), Some(topic), false) = (result, self.topics.get_mut(&resource_name), request.validate_only)
-            {
-                topic.configs = set;
+            if let (Ok(set), false) = (result, request.validate_only) {
+                match self.topics.get_mut(&resource_name) {
+                    Some(topic) => topic.configs = set,
+                    None => _ = self.other_configs.insert(resource_name.clone(), set),
+                }
             }
             responses.push(AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name });
         }
         responses
     }
 
-    fn altered(&self, topic: &str, configs: &[IncrementalAlterableConfig], replace: bool) -> Result<Set, ErrorCode> {
-        fail_if(!is_legal(topic), ErrorCode::InvalidTopicException)?;
-        for config in configs {
-            let whole =
-                matches!((config.config_operation, &config.value), (DELETE, _) | (SET | APPEND | SUBTRACT, Some(_)));
-            fail_if(!whole || several(configs, |other| other.name == config.name), ErrorCode::InvalidRequest)?;
+    fn altered(&self, name: &str, configs: &[IncrementalAlterableConfig], replace: bool) -> Result<Set, ErrorCode> {
+        fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
+        well_formed(configs)?;
+        fail_if(!self.cluster.topics.contains_key(name), ErrorCode::UnknownTopicOrPartition)?;
+        let (level, internal) = (self.cluster.level, name == OFFSETS_TOPIC);
+        fail_if(level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
+        fail_if(internal && level < DYNAMIC_FROM, ErrorCode::InvalidRequest)?;
+        let before = self.topics.get(name).map(|topic| &topic.configs).or(self.other_configs.get(name));
+        let mut set = before.filter(|_| !replace).cloned().unwrap_or_default();
+        if internal {
+            set.insert("cleanup.policy".into(), "compact".into());
         }
-        fail_if(!self.cluster.topics.contains_key(topic), ErrorCode::UnknownTopicOrPartition)?;
-        fail_if(self.cluster.level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
-        // A topic that exists but is not the model's is internal.
-        let topic = self.topics.get(topic).ok_or(ErrorCode::InvalidRequest)?;
-        let mut set = if replace { Set::new() } else { topic.configs.clone() };
         configs.iter().try_for_each(|config| change(&mut set, config))?;
-        allowed(set, self.cluster.level)
+        let compacts_only = |policy: &String| List(&[]).reported(policy) == "compact";
+        fail_if(internal && !set.get("cleanup.policy").is_none_or(compacts_only), ErrorCode::InvalidConfig)?;
+        allowed(set, level)
+    }
+
+    /// Returns the dynamic defaults of a broker, or of the cluster if `name` is empty, by topic config name.
+    fn altered_defaults(
+        &self,
+        name: &str,
+        configs: &[IncrementalAlterableConfig],
+        replace: bool,
+    ) -> Result<Set, ErrorCode> {
+        well_formed(configs)?;
+        fail_if(self.cluster.level < DYNAMIC_FROM, ErrorCode::UnsupportedVersion)?;
+        let mut set = self.other_configs.get(name).filter(|_| !replace).cloned().unwrap_or_default();
+        let changed =
+            configs.iter().try_for_each(|config| match SETTINGS.iter().find(|it| it.synonym == config.name) {
+                Some(it) => change(&mut set, &IncrementalAlterableConfig { name: it.name.into(), ..config.clone() }),
+                None => fail_if(config.config_operation != DELETE, ErrorCode::InvalidRequest),
+            });
+        changed.and_then(|()| allowed(set, self.cluster.level)).or(Err(ErrorCode::InvalidRequest))
+    }
+
+    /// Describes a config under `name`, as `node` sees it for a topic with the overrides in `set`.
+    fn described(&self, node: i32, name: &str, setting: &Setting, set: &Set) -> DescribeConfigsResourceResult {
+        let layers = [
+            (setting.name, Some(set), FROM_TOPIC),
+            (setting.synonym, self.other_configs.get(&node.to_string()), FROM_BROKER),
+            (setting.synonym, self.other_configs.get(""), FROM_CLUSTER),
+        ];
+        let set = layers.into_iter().filter_map(|(name, set, source)| {
+            Some(synonym(name, &setting.values.reported(set?.get(setting.name)?), source))
+        });
+        let default = synonym(setting.synonym, setting.default_at(self.cluster.level), FROM_DEFAULT);
+        entry(name, setting.values, set.chain([default]).collect())
+    }
+
+    /// Returns the configs of a new topic as a CreateTopics response from `node` lists them.
+    pub(super) fn created_configs(&self, node: i32, set: &Set) -> Vec<CreatableTopicConfigs> {
+        let created = |setting: &Setting| {
+            let DescribeConfigsResourceResult { name, value, config_source, .. } =
+                self.described(node, setting.name, setting, set);
+            CreatableTopicConfigs { name, value, config_source, ..Default::default() }
+        };
+        SETTINGS.iter().map(created).collect()
     }
 
     pub(super) fn describe_configs(
         &self,
         cx: &Context<'_>,
         request: &DescribeConfigsRequest,
+        actual: &DescribeConfigsResponse,
     ) -> DescribeConfigsResponse {
-        let result = |resource: &DescribeConfigsResource| {
+        let result = |(at, resource): (usize, &DescribeConfigsResource)| {
             let (resource_type, resource_name) = (resource.resource_type, resource.resource_name.clone());
+            let actual = actual.results.get(at).map_or(&[][..], |result| &result.configs);
             let result = match resource_type {
-                TOPIC => self.topic_configs(&resource_name),
-                BROKER if resource_name.is_empty() => Ok(Vec::new()),
-                BROKER if resource_name == cx.node.to_string() => Ok(self.broker_configs(cx.node)),
+                TOPIC => self.topic_configs(cx.node, &resource_name),
+                BROKER if resource_name.is_empty() => Ok(self.cluster_configs(cx.node)),
+                BROKER if resource_name == cx.node.to_string() => Ok(self.broker_configs(cx.node, actual)),
                 _ => Err(ErrorCode::InvalidRequest),
             };
             let (error_code, error_message, mut configs) =
                 (code(&result), message_for(&result), result.unwrap_or_default());
             let keys = resource.configuration_keys.as_deref().unwrap_or_default();
             configs.retain(|config| keys.is_empty() || keys.contains(&config.name));
+            configs.sort_by(|one, other| one.name.cmp(&other.name));
             for config in &mut configs {
-                config.synonyms.retain(|it| request.include_synonyms && it.value.is_some() && !it.name.is_empty());
+                config.synonyms.retain(|it| request.include_synonyms && !it.name.is_empty());
                 config.documentation = request.include_documentation.then(|| ANY_TEXT.to_owned());
-                config.read_only = resource_type == BROKER;
             }
             DescribeConfigsResult { error_code, error_message, resource_type, resource_name, configs }
         };
-        DescribeConfigsResponse { throttle_time_ms: 0, results: request.resources.iter().map(result).collect() }
+        let results = request.resources.iter().enumerate().map(result).collect();
+        DescribeConfigsResponse { throttle_time_ms: 0, results }
     }
 
-    fn topic_configs(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, ErrorCode> {
+    fn topic_configs(&self, node: i32, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, ErrorCode> {
         fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
-        let (topic, level) = (self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?, self.cluster.level);
-        let described = |setting: &Setting| {
-            let (value, source) = setting.of(&topic.configs, level);
-            let synonyms = vec![
-                synonym(setting.name, (source == FROM_TOPIC).then_some(value), source),
-                synonym(setting.synonym, Some(setting.default_at(level)), FROM_DEFAULT),
-            ];
-            DescribeConfigsResourceResult { synonyms, ..entry(setting.name, Some(value), setting.values, source) }
+        let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        Ok(SETTINGS.iter().map(|setting| self.described(node, setting.name, setting, &topic.configs)).collect())
+    }
+
+    fn cluster_configs(&self, node: i32) -> Vec<DescribeConfigsResourceResult> {
+        let of_cluster = |setting: &Setting| {
+            let synonyms = self.described(node, setting.synonym, setting, &Set::new()).synonyms;
+            let synonym = synonyms.into_iter().find(|it| it.source == FROM_CLUSTER)?;
+            Some(entry(setting.synonym, setting.values, vec![synonym]))
         };
-        Ok(SETTINGS.iter().map(described).collect())
+        SETTINGS.iter().filter_map(of_cluster).collect()
     }
 
-    fn broker_configs(&self, node: i32) -> Vec<DescribeConfigsResourceResult> {
+    /// The model does not know the brokers' intervals and limits. It takes them from `actual`, and requires only that
+    /// they are read-only.
+    fn broker_configs(
+        &self,
+        node: i32,
+        actual: &[DescribeConfigsResourceResult],
+    ) -> Vec<DescribeConfigsResourceResult> {
         let (id, listener, int) = (node.to_string(), format!("PLAINTEXT://{}:{PORT}", host(node)), Int(1, i32::MAX));
-        let mut entries = vec![
-            entry("advertised.listeners", Some(&listener), List(&[]), FROM_FILE),
-            entry("auto.create.topics.enable", Some(&self.cluster.auto_create.to_string()), Boolean, FROM_FILE),
-            entry("broker.id", Some(&id), int, FROM_FILE),
-            entry("broker.rack", None, Word(&[]), FROM_FILE),
-            entry("default.replication.factor", Some("3"), int, FROM_FILE),
-            entry("delete.topic.enable", Some("true"), Boolean, FROM_DEFAULT),
-            entry("node.id", Some(&id), int, FROM_FILE),
-            entry("num.partitions", Some("1"), int, FROM_FILE),
+        let factor = self.cluster.clocks.len().min(3).to_string();
+        let auto_create_off = (!self.cluster.auto_create).then_some("false");
+        let fixed = [
+            ("advertised.listeners", List(&[]), Some(listener.as_str()), None),
+            ("auto.create.topics.enable", Boolean, auto_create_off, Some("true")),
+            ("broker.id", int, Some(&id), None),
+            ("default.replication.factor", int, None, Some(factor.as_str())),
+            ("delete.topic.enable", Boolean, None, Some("true")),
+            ("listeners", List(&[]), Some(&listener), None),
+            ("node.id", int, Some(&id), None),
+            ("num.partitions", int, None, Some("1")),
         ];
-        let default =
-            |it: &Setting| entry(it.synonym, Some(it.default_at(self.cluster.level)), it.values, FROM_DEFAULT);
-        entries.extend(SETTINGS.iter().filter(|it| !it.synonym.is_empty()).map(default));
-        entries.sort_by(|one, other| one.name.cmp(&other.name));
-        entries
+        let fixed = fixed.map(|(name, values, set, default)| {
+            let synonyms = [(set, FROM_FILE), (default, FROM_DEFAULT)].into_iter();
+            entry(name, values, synonyms.filter_map(|(value, source)| Some(synonym(name, value?, source))).collect())
+        });
+        let fixed =
+            actual.iter().cloned().chain(fixed).map(|it| DescribeConfigsResourceResult { read_only: true, ..it });
+        let dynamic = SETTINGS.iter().filter(|it| !it.synonym.is_empty());
+        let dynamic = dynamic.map(|it| self.described(node, it.synonym, it, &Set::new()));
+        let by_name: BTreeMap<String, _> = fixed.chain(dynamic).map(|it| (it.name.clone(), it)).collect();
+        by_name.into_values().collect()
     }
 }
 
-fn synonym(name: &str, value: Option<&str>, source: i8) -> DescribeConfigsSynonym {
-    DescribeConfigsSynonym { name: name.into(), value: value.map(Into::into), source }
+fn synonym(name: &str, value: &str, source: i8) -> DescribeConfigsSynonym {
+    DescribeConfigsSynonym { name: name.into(), value: Some(value.into()), source }
 }
 
-fn entry(name: &str, value: Option<&str>, values: Values, source: i8) -> DescribeConfigsResourceResult {
+/// Describes a config whose first synonym is in effect.
+fn entry(name: &str, values: Values, synonyms: Vec<DescribeConfigsSynonym>) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult {
         name: name.into(),
-        value: value.map(Into::into),
-        config_source: source,
-        synonyms: vec![synonym(name, value, source)],
+        value: synonyms[0].value.clone(),
+        config_source: synonyms[0].source,
+        synonyms,
         config_type: values.kind(),
         ..Default::default()
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::id::Offset;
-use tidelog_core::kafka::batch::{Batch, Check, Record, views};
+use tidelog_core::kafka::batch::{Batch, Check, Compression, Compressor, Record, views};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, Records};
 use tidelog_core::time::Timestamp;
@@ -149,9 +149,8 @@ impl Model {
             let mut partition_responses = Vec::new();
             for (partition, batch) in topic.partition_data.iter().zip(&mut batches) {
                 let (tp, stamp) = ((named.as_deref().unwrap_or_default(), partition.index), stamps.next());
-                let accepted = request_check
-                    .and(batch.clone())
-                    .and_then(|batch| self.validate_batch(cx.node, tp, request.acks, batch));
+                let accepted =
+                    request_check.and(batch.clone()).and_then(|batch| self.validate_batch(cx.node, tp, batch));
                 let result = match accepted {
                     Ok(batch) => self.append(cx, tp, batch, stamp.unwrap_or(-1)),
                     Err(error) => PartitionProduceResponse {
@@ -169,14 +168,18 @@ impl Model {
         response
     }
 
-    fn validate_batch(&self, node: i32, tp: PartitionRef<'_>, acks: i16, batch: Batch) -> Result<Batch, ErrorCode> {
+    fn validate_batch(&self, node: i32, tp: PartitionRef<'_>, batch: Batch) -> Result<Batch, ErrorCode> {
         self.led(node, tp, -1)?;
         let set = &self.topics[tp.0].configs;
-        let replicas = self.cluster.placed(tp.0, tp.1).map_or(0, |it| it.replicas.len() as i64);
-        fail_if(batch.len() as i64 > number(set, "max.message.bytes"), ErrorCode::MessageTooLarge)?;
+        let bytes_max = number(set, "max.message.bytes") as usize;
+        fail_if(batch.len() > bytes_max, ErrorCode::MessageTooLarge)?;
         fail_if(batch.is_transactional(), ErrorCode::InvalidTxnState)?;
-        fail_if(acks == -1 && replicas < number(set, "min.insync.replicas"), ErrorCode::NotEnoughReplicas)?;
-        Ok(batch)
+        // All replicas are in sync, so min.insync.replicas is always met.
+        let codec = Compression::named(&text(set, "compression.type").replace("uncompressed", "none"));
+        match codec.filter(|codec| *codec != batch.compression()) {
+            Some(codec) => batch.recompressed(Compressor::new(codec), bytes_max),
+            None => Ok(batch),
+        }
     }
 
     /// Appends a batch unless one of its records is invalid. `stamp` is the log append time in the broker's response.

@@ -89,7 +89,7 @@ impl Model {
             };
             if let Ok((configs, shape)) = result {
                 (response.num_partitions, response.replication_factor) = (shape.partitions as i32, shape.factor as i16);
-                response.configs = Some(configs::created(&configs, self.cluster.level));
+                response.configs = Some(self.created_configs(cx.node, &configs));
                 if !request.validate_only {
                     response.topic_id = cx.after.topics.get(name).map_or(TopicId::ZERO, |(id, _)| *id);
                     self.topics.insert(name.clone(), Topic { configs, logs: Vec::new() });

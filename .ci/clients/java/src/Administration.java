@@ -4,7 +4,9 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.Config;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListOffsetsResult.ListOffsetsResultInfo;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
@@ -58,6 +60,17 @@ final class Administration {
                 Checks.equal("true", configs(admin, ConfigResource.Type.BROKER, "1").get("auto.create.topics.enable").value());
                 return null;
             });
+            checks.check("AdminClient sets and deletes a cluster-wide topic default", () -> {
+                ConfigResource cluster = new ConfigResource(ConfigResource.Type.BROKER, "");
+                ConfigEntry codec = new ConfigEntry("compression.type", "lz4");
+                get(admin.incrementalAlterConfigs(Map.of(cluster, List.of(new AlterConfigOp(codec, AlterConfigOp.OpType.SET)))).all());
+                ConfigEntry inherited = configs(admin, ConfigResource.Type.TOPIC, "one").get("compression.type");
+                Checks.equal("lz4", inherited.value());
+                Checks.equal(ConfigEntry.ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, inherited.source());
+                get(admin.incrementalAlterConfigs(Map.of(cluster, List.of(new AlterConfigOp(codec, AlterConfigOp.OpType.DELETE)))).all());
+                Checks.equal(0, configs(admin, ConfigResource.Type.BROKER, "").entries().size());
+                return null;
+            });
             checks.check("AdminClient describeCluster", () -> {
                 Checks.equal(1, get(admin.describeCluster().controller()).id());
                 Checks.equal(1, get(admin.describeCluster().nodes()).size());
@@ -73,10 +86,10 @@ final class Administration {
                 refused(InvalidPartitionsException.class, admin, new NewTopic("new", 0, (short) 1));
                 return null;
             });
-            checks.check("createTopics is refused: configs that are unknown, wrong or without effect", () -> {
+            checks.check("createTopics is refused: configs that are unknown, wrong or unsupported", () -> {
                 for (Map<String, String> configs : List.of(
                         Map.of("no.such.config", "1"), Map.of("max.message.bytes", "-5"), Map.of("retention.ms", "-5"),
-                        Map.of("compression.type", "zstd"))) {
+                        Map.of("remote.storage.enable", "true"))) {
                     NewTopic topic = new NewTopic("new", 1, (short) 1).configs(configs);
                     refused(InvalidConfigurationException.class, admin, topic);
                 }

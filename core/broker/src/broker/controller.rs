@@ -131,6 +131,7 @@ impl Broker {
                 | Applied::TopicAltered { .. }
                 | Applied::TopicDeleted { .. }
                 | Applied::BrokerFenced { .. }
+                | Applied::BrokerConfigsAltered { .. }
                 | Applied::ProducerIds { .. },
             )
             | Err(_) => {}

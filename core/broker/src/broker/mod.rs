@@ -457,7 +457,7 @@ impl Broker {
                     broker.is_none_or(|broker| broker.boot == 0)
                 }
                 Wait::Job(waiter) => self.jobs.values().any(|owner| *owner == JobOwner::Request(waiter)),
-                Wait::Replicas | Wait::Image => true,
+                Wait::Replicas | Wait::Recompression | Wait::Image => true,
             };
             assert!(known, "{wait:?} is registered with the component that completes it");
         }

@@ -253,8 +253,9 @@ impl Broker {
         }
         let mutants = self.config.mutants;
         let (mut wanted, mut configured) = (Vec::new(), Vec::new());
+        let defaults = image.topic_defaults(node, &self.config.settings.topics).merged();
         for topic in image.topics().values() {
-            let config = topic.config(&self.config.settings.topics);
+            let config = topic.config(&defaults);
             for (at, info) in topic.partitions.iter().enumerate() {
                 let own = info.replicas.iter().find(|replica| replica.0 == node);
                 if self.replicas.get(info.group).is_some_and(|replica| replica.config != config) {

@@ -2,15 +2,15 @@
 //! results into responses.
 //!
 //! Each requested resource gets one result, in request order. Errors that do not depend on the metadata image are
-//! returned without proposing a command. The changes to one resource are atomic. Only topics can be altered: broker
-//! settings are static.
+//! returned without proposing a command. The changes to one resource are atomic. Of a broker's configs, only
+//! the defaults for topic configs can be altered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::command::{AlterConfigs, Change, Command, CreatePartitions, Origin};
-use super::describe::{BROKER, TOPIC};
+use super::command::{AlterBrokerConfigs, AlterConfigs, Change, Command, CreatePartitions, Origin, TopicKind};
+use super::describe::{BROKER, BROKER_LOGGER, TOPIC, validate_broker_name};
 use super::image::{Image, Rejection};
-use super::{COMMAND_BYTES_MAX, apply, names};
+use super::{COMMAND_BYTES_MAX, apply, configs, names};
 use crate::kafka::errors::ErrorCode;
 use crate::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResourceResponse, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -108,34 +108,38 @@ fn step(
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
 ) -> Result<Step, Rejection> {
-    match requested.kind {
-        TOPIC => {}
-        BROKER => {
-            return Err(invalid(
-                "Broker configs cannot be changed at runtime. Change the broker's startup settings and \
-                     restart it.",
-            ));
+    let ResourceChanges { kind, name, changes, replaces } = requested;
+    let command = match kind {
+        TOPIC => {
+            names::validate(name)
+                .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
+            let changes = by_name(changes)?;
+            check_feature_level(image, name)?;
+            check_changes_at_level(image, name, &changes)?;
+            Command::AlterConfigs(AlterConfigs { origin: next_origin(), topic: name.to_owned(), changes, replaces })
         }
+        BROKER => {
+            let (changes, origin) = (by_name(changes)?, next_origin());
+            let broker = (!name.is_empty()).then(|| validate_broker_name(name, origin.node).map(|()| origin.node));
+            let alter = AlterBrokerConfigs::new(origin, broker.transpose()?, changes, replaces);
+            // Older versions cannot decode this command, so it must not reach the log below its feature level.
+            image.validate_broker_configs_level()?;
+            Command::AlterBrokerConfigs(alter)
+        }
+        BROKER_LOGGER => return Err(invalid("The log level cannot change at runtime. Restart the broker with --log.")),
         other => return Err(invalid(format!("Unsupported resource type: {other}"))),
-    }
-    names::validate(requested.name)
-        .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
-    let distinct: BTreeSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
-    if distinct.len() < requested.changes.len() {
-        return Err(invalid("Error due to duplicate config keys"));
-    }
-    let changes = requested.changes.into_iter().map(|(name, change)| Ok((name.to_owned(), change?)));
-    let changes = changes.collect::<Result<_, Rejection>>()?;
-    check_feature_level(image, requested.name)?;
-    let alter =
-        AlterConfigs { origin: next_origin(), topic: requested.name.to_owned(), changes, replaces: requested.replaces };
+    };
+    let validate = || match &command {
+        Command::AlterConfigs(alter) => image.altered_configs(alter).map(drop),
+        Command::AlterBrokerConfigs(alter) => image.altered_broker_configs(alter).map(drop),
+        other => unreachable!("{other:?} alters no configs"),
+    };
     if validate_only {
-        return Ok(Step::Answer(image.altered_configs(&alter).map(drop)));
+        return Ok(Step::Answer(validate()));
     }
-    let command = Command::AlterConfigs(alter.clone());
     if command.encode().len() > COMMAND_BYTES_MAX {
         // An oversized command is usually invalid as well, and the validation error is more useful.
-        image.altered_configs(&alter)?;
+        validate()?;
         return Err(Rejection::new(
             ErrorCode::PolicyViolation,
             format!(
@@ -144,6 +148,29 @@ fn step(
         ));
     }
     Ok(Step::Propose(command))
+}
+
+fn by_name(changes: Vec<(&str, Result<Change, Rejection>)>) -> Result<BTreeMap<String, Change>, Rejection> {
+    let distinct: BTreeSet<&str> = changes.iter().map(|(name, _)| *name).collect();
+    if distinct.len() < changes.len() {
+        return Err(invalid("Error due to duplicate config keys"));
+    }
+    changes.into_iter().map(|(name, change)| Ok((name.to_owned(), change?))).collect()
+}
+
+/// Fails with an error that names the upgrade if these changes to an existing topic need a higher feature level.
+fn check_changes_at_level(image: &Image, topic: &str, changes: &BTreeMap<String, Change>) -> Result<(), Rejection> {
+    let (level, needed) = (image.level(), FeatureLevel::BROKER_STATE);
+    let Some(topic) = image.topic_named(topic).filter(|_| level < needed) else { return Ok(()) };
+    if topic.kind != TopicKind::Records {
+        return Err(invalid(level.too_low_for("Changes to internal topics", needed)));
+    }
+    let added = changes.iter().filter_map(|(name, change)| match change {
+        Change::Set(value) | Change::Append(value) => Some((name, value)),
+        Change::Delete | Change::Subtract(_) => None,
+    });
+    let message = configs::upgrade_needed(added, level);
+    message.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::InvalidConfig, message)))
 }
 
 /// Fails if the cluster's feature level does not allow altering topics.

@@ -8,8 +8,9 @@
 //! differ between broker versions.
 
 use super::command::{
-    AdmitBroker, AllocateProducerIds, AlterConfigs, Command, CreatePartitions, CreateTopic, DeleteTopic, FenceBroker,
-    Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas, TopicKind, TopicRef,
+    AdmitBroker, AllocateProducerIds, AlterBrokerConfigs, AlterConfigs, Command, CreatePartitions, CreateTopic,
+    Defaults, DeleteTopic, FenceBroker, Origin, RaiseLevel, RegisterBroker, RenewController, RenewReplicas, TopicKind,
+    TopicRef,
 };
 use super::configs::Overrides;
 use super::digest::Digest;
@@ -63,6 +64,7 @@ impl Image {
             Command::RenewController(renew) => self.renew_controller(&renew),
             Command::RaiseLevel(raise) => self.raise_level(&raise),
             Command::AlterConfigs(alter) => self.alter_configs(&alter),
+            Command::AlterBrokerConfigs(alter) => self.alter_broker_configs(&alter),
             Command::CreatePartitions(create) => self.create_partitions(index, &create),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
         };
@@ -116,6 +118,11 @@ impl Image {
                 digest.u64(8).u64(u64::from(node.0)).u64(replica).u64(u64::from(*repeated))
             }
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
+            Ok(Applied::BrokerConfigsAltered { broker }) => {
+                let configs = self.broker_configs.get(broker).into_iter().flatten();
+                configs
+                    .fold(digest.u64(12), |digest, (name, value)| digest.bytes(name.as_bytes()).bytes(value.as_bytes()))
+            }
             Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
                 digest.u64(11).u64(u64::from(node.0)).u64(u64::from(*fenced)).u64(u64::from(*repeated))
             }
@@ -339,15 +346,28 @@ impl Image {
     /// Validates `alter` and returns the topic's resulting config overrides. Ignores the command's origin.
     pub(super) fn altered_configs(&self, alter: &AlterConfigs) -> Result<(TopicId, Overrides), Rejection> {
         let topic = self.topic_named(&alter.topic).ok_or_else(unknown_topic_name)?;
-        if topic.kind != TopicKind::Records {
+        let is_internal = topic.kind != TopicKind::Records;
+        if is_internal && self.level < FeatureLevel::BROKER_STATE {
             let message = format!("Cannot alter the configs of internal topic '{}'.", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
-        let empty = Overrides::new();
-        let before = if alter.replaces { &empty } else { &topic.configs };
-        let configs = configs::changed(before, &alter.changes, self.level)
+        let complete = |configs| if is_internal { configs::with_compaction(configs) } else { Ok(configs) };
+        let configs = complete(if alter.replaces { Overrides::new() } else { topic.configs.clone() })
+            .and_then(|before| configs::changed(&before, &alter.changes, self.level))
+            .and_then(complete)
             .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.to_string()))?;
         Ok((topic.id, configs))
+    }
+
+    fn alter_broker_configs(&mut self, alter: &AlterBrokerConfigs) -> Result<Applied, Rejection> {
+        self.admit(alter.origin)?;
+        let configs = self.altered_broker_configs(alter)?;
+        if configs.is_empty() {
+            self.broker_configs.remove(&alter.broker);
+        } else {
+            self.broker_configs.insert(alter.broker, configs);
+        }
+        Ok(Applied::BrokerConfigsAltered { broker: alter.broker })
     }
 
     fn create_partitions(&mut self, index: Index, create: &CreatePartitions) -> Result<Applied, Rejection> {
@@ -531,6 +551,11 @@ impl Image {
         Ok(layout)
     }
 
+    /// Returns the replication factor of a topic that is created without one.
+    pub(super) fn default_replication_factor(&self, defaults: Defaults) -> usize {
+        usize::try_from(defaults.replication_factor).unwrap_or(1).min(self.brokers.len()).max(1)
+    }
+
     fn automatic(&self, create: &CreateTopic) -> Result<Layout, Rejection> {
         if create.replication_factor < -1 || create.replication_factor == 0 {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
@@ -543,7 +568,7 @@ impl Image {
         let partitions = if create.partitions == -1 { create.defaults.partitions.max(1) } else { create.partitions };
         let brokers = self.brokers.len();
         let replication_factor = if create.replication_factor == -1 {
-            usize::try_from(create.defaults.replication_factor).unwrap_or(1).min(brokers).max(1)
+            self.default_replication_factor(create.defaults)
         } else {
             usize::try_from(create.replication_factor).expect("positive")
         };

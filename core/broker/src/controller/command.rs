@@ -66,6 +66,8 @@ pub enum Command {
     CreatePartitions(CreatePartitions),
     /// Fence or unfence a broker.
     FenceBroker(FenceBroker),
+    /// Change the dynamic configs of a broker, or their cluster-wide defaults.
+    AlterBrokerConfigs(AlterBrokerConfigs),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -259,6 +261,28 @@ pub struct AlterConfigs {
     pub replaces: bool,
 }
 
+/// Changes the dynamic configs of a broker, or their cluster-wide defaults (KIP-226). The changes are validated against
+/// the configs at the time the command is applied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct AlterBrokerConfigs {
+    /// Identifies the command for deduplication.
+    pub origin: Origin,
+    /// The broker, or `None` for the cluster-wide defaults.
+    pub broker: Option<NodeId>,
+    /// The change to each config, by broker config name.
+    pub changes: BTreeMap<String, Change>,
+    /// Whether configs not listed in `changes` are removed, as in AlterConfigs.
+    pub replaces: bool,
+}
+
+impl AlterBrokerConfigs {
+    /// Creates the command.
+    pub fn new(origin: Origin, broker: Option<NodeId>, changes: BTreeMap<String, Change>, replaces: bool) -> Self {
+        Self { origin, broker, changes, replaces }
+    }
+}
+
 /// An operation on one config (KIP-339).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
@@ -340,6 +364,7 @@ impl Command {
             Self::RenewReplicas(renew) => Some(renew.origin),
             Self::RaiseLevel(raise) => Some(raise.origin),
             Self::AlterConfigs(alter) => Some(alter.origin),
+            Self::AlterBrokerConfigs(alter) => Some(alter.origin),
             Self::CreatePartitions(create) => Some(create.origin),
         }
     }
@@ -347,7 +372,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
-            Self::FenceBroker(_) => 5,
+            Self::FenceBroker(_) | Self::AlterBrokerConfigs(_) => 5,
             Self::AlterConfigs(_) | Self::CreatePartitions(_) => 4,
             Self::RaiseLevel(_) => 3,
             Self::CreateTopic(create) if create.kind.is_some() => 3,
@@ -426,6 +451,7 @@ impl Command {
                 wire::Kind::RaiseLevel(wire::Raise { origin: Some(raise.origin.into()), level: raise.level.0 })
             }
             Self::AlterConfigs(alter) => wire::Kind::AlterConfigs(alter.into()),
+            Self::AlterBrokerConfigs(alter) => wire::Kind::AlterBrokerConfigs(alter.into()),
             Self::CreatePartitions(create) => wire::Kind::CreatePartitions(create.into()),
             Self::FenceBroker(fence) => {
                 wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
@@ -519,6 +545,7 @@ impl Command {
                 Self::RaiseLevel(RaiseLevel { origin: origin(raise.origin)?, level: FeatureLevel(raise.level) })
             }
             wire::Kind::AlterConfigs(alter) => Self::AlterConfigs(alter.try_into()?),
+            wire::Kind::AlterBrokerConfigs(alter) => Self::AlterBrokerConfigs(alter.try_into()?),
             wire::Kind::CreatePartitions(create) => Self::CreatePartitions(create.try_into()?),
             wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
@@ -530,7 +557,7 @@ impl From<&AlterConfigs> for wire::AlterConfigs {
         Self {
             origin: Some(alter.origin.into()),
             topic: alter.topic.clone(),
-            changes: alter.changes.iter().map(|(name, change)| (name.clone(), change.into())).collect(),
+            changes: encode_changes(&alter.changes),
             replaces: alter.replaces,
         }
     }
@@ -540,14 +567,41 @@ impl TryFrom<wire::AlterConfigs> for AlterConfigs {
     type Error = CommandError;
 
     fn try_from(alter: wire::AlterConfigs) -> Result<Self, CommandError> {
-        let changes = alter.changes.into_iter().map(|(name, change)| Ok((name, Change::of(change)?)));
         Ok(Self {
             origin: origin(alter.origin)?,
             topic: alter.topic,
-            changes: changes.collect::<Result<_, CommandError>>()?,
+            changes: decode_changes(alter.changes)?,
             replaces: alter.replaces,
         })
     }
+}
+
+impl From<&AlterBrokerConfigs> for wire::AlterBrokerConfigs {
+    fn from(alter: &AlterBrokerConfigs) -> Self {
+        Self {
+            origin: Some(alter.origin.into()),
+            broker: alter.broker.map(|node| node.0),
+            changes: encode_changes(&alter.changes),
+            replaces: alter.replaces,
+        }
+    }
+}
+
+impl TryFrom<wire::AlterBrokerConfigs> for AlterBrokerConfigs {
+    type Error = CommandError;
+
+    fn try_from(alter: wire::AlterBrokerConfigs) -> Result<Self, CommandError> {
+        let broker = alter.broker.map(node_id).transpose()?;
+        Ok(Self::new(origin(alter.origin)?, broker, decode_changes(alter.changes)?, alter.replaces))
+    }
+}
+
+fn encode_changes(changes: &BTreeMap<String, Change>) -> BTreeMap<String, wire::Change> {
+    changes.iter().map(|(name, change)| (name.clone(), change.into())).collect()
+}
+
+fn decode_changes(changes: BTreeMap<String, wire::Change>) -> Result<BTreeMap<String, Change>, CommandError> {
+    changes.into_iter().map(|(name, change)| Ok((name, Change::of(change)?))).collect()
 }
 
 impl From<&CreatePartitions> for wire::CreatePartitions {

@@ -4,7 +4,7 @@
 //!
 //! - [`Support::Effective`] configs work as in Kafka.
 //! - [`Support::Given`] configs are accepted and ignored, because ignoring them is harmless.
-//! - [`Support::Fixed`] configs belong to unsupported features. Only the default is accepted, so a client gets an error
+//! - [`Support::Fixed`] configs enable unsupported features. Only the default is accepted, so a client gets an error
 //!   instead of a setting that silently does nothing.
 //!
 //! Validation depends on the cluster's feature level, so that brokers of different versions agree on the result of a
@@ -12,7 +12,13 @@
 //!
 //! Group and client configs are not defined. Broker configs appear only as the source of topic defaults.
 
-use std::collections::BTreeMap;
+mod defaults;
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) use defaults::{Source, TopicDefaults, changed_defaults};
+use values::{Rule, fixed_point, items, trim};
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
@@ -47,27 +53,6 @@ impl ConfigType {
             Self::List => 7,
         }
     }
-}
-
-/// The values that Kafka allows for a config.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Rule {
-    /// `true` or `false`, ignoring case.
-    Boolean,
-    /// One of these strings.
-    OneOf(&'static [&'static str]),
-    /// A 32-bit integer with this minimum.
-    Int(i32),
-    /// A 32-bit integer in this inclusive range.
-    IntBetween(i32, i32),
-    /// A 64-bit integer with this minimum.
-    Long(i64),
-    /// A decimal fraction from 0 to 1.
-    Fraction,
-    /// A list whose items are among these strings.
-    ListOf(&'static [&'static str]),
-    /// A list of arbitrary strings.
-    List,
 }
 
 /// How tidelog supports a config.
@@ -141,12 +126,27 @@ const FIXED_BEFORE_RETENTION: &[(&str, &str)] = &[
     ("segment.ms", FOREVER),
 ];
 
+/// The configs that accept only their default below [`FeatureLevel::BROKER_STATE`].
+const FIXED_BEFORE_BROKER_STATE: &[&str] = &[
+    "compression.type",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "remote.log.copy.disable",
+    "remote.log.delete.on.disable",
+    "unclean.leader.election.enable",
+];
+
+/// The maximum length of a list of replicas, in bytes. Older versions of DescribeConfigs cannot carry a longer string.
+const REPLICA_LIST_BYTES_MAX: usize = i16::MAX as usize;
+
 impl Definition {
     /// Returns the only value accepted at `level`, if the config is fixed at that level.
     fn only(&self, level: FeatureLevel) -> Option<&'static str> {
         let legacy =
             FIXED_BEFORE_RETENTION.iter().find(|(name, _)| *name == self.name && level < FeatureLevel::RETENTION);
-        legacy.map(|(_, value)| *value).or((self.standing == Support::Fixed).then_some(self.default))
+        let is_fixed = self.standing == Support::Fixed
+            || (level < FeatureLevel::BROKER_STATE && FIXED_BEFORE_BROKER_STATE.contains(&self.name));
+        legacy.map(|(_, value)| *value).or(is_fixed.then_some(self.default))
     }
 
     /// Returns the value at `level` when neither the topic nor the broker overrides it.
@@ -175,18 +175,16 @@ definitions! {
         "The retention policy for old records. The delete policy discards old segments when the retention.ms \
              or retention.bytes limit is reached. The compact policy retains the latest record for each key. Both \
              may be listed, separated by a comma.";
-    "compression.gzip.level", Int, Rule::IntBetween(-1, 9), "-1", Given, Some("compression.gzip.level"),
-        "The compression level to use if compression.type is gzip. Ignored, because tidelog never \
-             recompresses batches.";
-    "compression.lz4.level", Int, Rule::IntBetween(1, 17), "9", Given, Some("compression.lz4.level"),
-        "The compression level to use if compression.type is lz4. Ignored, because tidelog never recompresses \
-             batches.";
-    "compression.type", String, Rule::OneOf(COMPRESSION_TYPES), "producer", Fixed, Some("compression.type"),
-        "The compression codec of stored batches. Only the value producer is supported, which retains the \
-             codec chosen by the producer.";
-    "compression.zstd.level", Int, Rule::IntBetween(-131_072, 22), "3", Given, Some("compression.zstd.level"),
-        "The compression level to use if compression.type is zstd. Ignored, because tidelog never \
-             recompresses batches.";
+    "compression.gzip.level", Int, Rule::IntBetween(-1, 9), "-1", Effective, Some("compression.gzip.level"),
+        "The level at which the leader compresses batches if compression.type is gzip.";
+    "compression.lz4.level", Int, Rule::IntBetween(1, 17), "9", Effective, Some("compression.lz4.level"),
+        "The level at which the leader compresses batches if compression.type is lz4. The default selects the \
+             fast encoder, and the other levels the high-compression encoder.";
+    "compression.type", String, Rule::OneOf(COMPRESSION_TYPES), "producer", Effective, Some("compression.type"),
+        "The codec of stored batches: gzip, snappy, lz4, zstd or uncompressed. The leader recompresses batches \
+             that arrive with another codec. The value producer keeps the codec that the producer chose.";
+    "compression.zstd.level", Int, Rule::IntBetween(-131_072, 22), "3", Effective, Some("compression.zstd.level"),
+        "The level at which the leader compresses batches if compression.type is zstd.";
     "delete.retention.ms", Long, Rule::Long(0), "86400000", Effective, Some("log.cleaner.delete.retention.ms"),
         "The minimum time, in milliseconds, to retain tombstones in a compacted topic. The time starts when \
              all replicas have removed the records that the tombstone deletes.";
@@ -196,18 +194,18 @@ definitions! {
     "flush.messages", Long, Rule::Long(1), FOREVER, Given, Some("log.flush.interval.messages"),
         "The number of records after which the log is synced to disk. Ignored, because tidelog always syncs \
              records before acknowledging them.";
-    "flush.ms", Long, Rule::Long(0), FOREVER, Given, None,
+    "flush.ms", Long, Rule::Long(0), FOREVER, Given, Some("log.flush.interval.ms"),
         "The time, in milliseconds, after which the log is synced to disk. Ignored, because tidelog always \
              syncs records before acknowledging them.";
-    "follower.replication.throttled.replicas", List, Rule::List, "", Fixed, None,
-        "The replicas for which replication is throttled on the follower side. Replication throttling is not \
-             supported.";
+    "follower.replication.throttled.replicas", List, Rule::Replicas, "", Given, None,
+        "The replicas for which replication is throttled on the follower side. Ignored, because tidelog has no \
+             throttle rate for it to apply.";
     "index.interval.bytes", Int, Rule::Int(0), "4096", Given, Some("log.index.interval.bytes"),
         "The number of bytes between entries of the offset index. Ignored, because tidelog uses one interval \
              for all topics.";
-    "leader.replication.throttled.replicas", List, Rule::List, "", Fixed, None,
-        "The replicas for which replication is throttled on the leader side. Replication throttling is not \
-             supported.";
+    "leader.replication.throttled.replicas", List, Rule::Replicas, "", Given, None,
+        "The replicas for which replication is throttled on the leader side. Ignored, because tidelog has no \
+             throttle rate for it to apply.";
     "local.retention.bytes", Long, Rule::Long(-2), "-2", Given, Some("log.local.retention.bytes"),
         "The maximum size of a partition on local disk when tiered storage is enabled. Ignored, because \
              tiered storage is not supported.";
@@ -218,7 +216,8 @@ definitions! {
         "The maximum time, in milliseconds, that a closed segment stays uncompacted, measured from its last \
              append. After this time the log is compacted regardless of min.cleanable.dirty.ratio.";
     "max.message.bytes", Int, Rule::Int(0), "1048588", Effective, Some("message.max.bytes"),
-        "The largest record batch that a producer may send, in bytes, after compression.";
+        "The largest record batch that a producer may send, in bytes, after compression. A batch that the leader \
+             recompresses must fit both before and after.";
     "message.timestamp.after.max.ms", Long, Rule::Long(0), "3600000", Effective, Some("log.message.timestamp.after.max.ms"),
         "The maximum time, in milliseconds, by which a record's timestamp may be later than the leader's \
              clock. Records that exceed it are rejected. Does not apply if message.timestamp.type is \
@@ -237,14 +236,16 @@ definitions! {
         "The minimum time, in milliseconds, that a record stays uncompacted after it is appended.";
     "min.insync.replicas", Int, Rule::Int(1), "1", Effective, Some("min.insync.replicas"),
         "The minimum number of replicas that must store a batch before a produce request with acks=all \
-             succeeds. A majority of the replicas is always required, even if this value is lower.";
+             succeeds. It is capped at the partition's number of replicas. A majority of the replicas is always \
+             required, even if this value is lower.";
     "preallocate", Boolean, Rule::Boolean, "true", Given, Some("log.preallocate"),
         "Whether to allocate disk space for a segment before writing to it. Ignored, because tidelog always \
              allocates space ahead of writes.";
-    "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether to stop copying segments to tiered storage. Tiered storage is not supported.";
-    "remote.log.delete.on.disable", Boolean, Rule::Boolean, "false", Fixed, None,
-        "Whether to delete remote data when tiered storage is disabled. Tiered storage is not supported.";
+    "remote.log.copy.disable", Boolean, Rule::Boolean, "false", Given, None,
+        "Whether to stop copying segments to tiered storage. Ignored, because tiered storage is not supported.";
+    "remote.log.delete.on.disable", Boolean, Rule::Boolean, "false", Given, None,
+        "Whether to delete remote data when tiered storage is disabled. Ignored, because tiered storage is not \
+             supported.";
     "remote.storage.enable", Boolean, Rule::Boolean, "false", Fixed, None,
         "Whether to enable tiered storage for the topic. Tiered storage is not supported.";
     "retention.bytes", Long, Rule::Long(i64::MIN), "-1", Effective, Some("log.retention.bytes"),
@@ -266,9 +267,9 @@ definitions! {
     "segment.ms", Long, Rule::Long(1), WEEK, Effective, Some("log.roll.ms"),
         "The time, in milliseconds, after which the active segment is rolled even if it is not full. The roll \
              happens when the next batch is appended.";
-    "unclean.leader.election.enable", Boolean, Rule::Boolean, "false", Fixed, Some("unclean.leader.election.enable"),
-        "Whether a replica that lacks acknowledged records may be elected leader. Unclean leader election is \
-             not supported.";
+    "unclean.leader.election.enable", Boolean, Rule::Boolean, "false", Given, Some("unclean.leader.election.enable"),
+        "Whether a replica that lacks acknowledged records may be elected leader. Ignored: tidelog never elects \
+             such a replica, so a partition without a majority stays unavailable instead of losing records.";
 }
 
 /// The reason a config is rejected. The message is Kafka's, except for features that tidelog lacks.
@@ -312,7 +313,7 @@ impl std::fmt::Display for ConfigError {
             Self::Invalid { name, value, why } => {
                 write!(f, "Invalid value {value} for configuration {name}: {why}")
             }
-            Self::NoEffect { name, value, only } if validate(name, value, FeatureLevel::NEWEST).is_ok() => write!(
+            Self::NoEffect { name, value, only } if validate(name, value, FeatureLevel::RETENTION).is_ok() => write!(
                 f,
                 "{name}={value} needs feature level {}; below it, only {name}={only} is accepted. {UPGRADE_HINT}",
                 FeatureLevel::RETENTION
@@ -345,7 +346,7 @@ pub type Overrides = BTreeMap<String, String>;
 /// Returns the first invalid config, or a conflict between two configs.
 pub fn validate_all(configs: &Overrides, level: FeatureLevel) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|(name, value)| validate(name, value, level))?;
-    let lag = |name: &str| configs.get(name).and_then(|value| value.trim().parse::<i64>().ok());
+    let lag = |name: &str| configs.get(name).and_then(|value| trim(value, level).parse::<i64>().ok());
     match (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms")) {
         (Some(min), Some(max)) if min > max => Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
@@ -369,7 +370,7 @@ pub fn changed(
         let list = |operation| match definition(name) {
             Some(config) if config.kind == ConfigType::List => {
                 let value = configs.get(name).map_or(config.default, String::as_str);
-                Ok(items(value).into_iter().map(str::to_owned).collect::<Vec<_>>())
+                Ok(items(value, level).collect::<Vec<_>>())
             }
             Some(_) => Err(ConfigError::NoList { name: name.clone(), operation }),
             None => Err(ConfigError::Unknown(truncated(name))),
@@ -382,16 +383,14 @@ pub fn changed(
             }
             Change::Append(value) => {
                 let mut list = list("APPEND")?;
-                for item in items(value) {
-                    if !list.iter().any(|existing| existing == item) {
-                        list.push(item.to_owned());
-                    }
-                }
+                let mut present: BTreeSet<&str> = list.iter().copied().collect();
+                list.extend(items(value, level).filter(|item| present.insert(item)));
                 list.join(",")
             }
             Change::Subtract(value) => {
                 let mut list = list("SUBTRACT")?;
-                list.retain(|existing| !items(value).contains(&existing.as_str()));
+                let removed: BTreeSet<&str> = items(value, level).collect();
+                list.retain(|item| !removed.contains(item));
                 list.join(",")
             }
         };
@@ -414,97 +413,51 @@ fn truncated(text: &str) -> String {
 pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), ConfigError> {
     let definition = definition(name).ok_or_else(|| ConfigError::Unknown(truncated(name)))?;
     let invalid = |why: String| ConfigError::Invalid { name: definition.name, value: truncated(value), why };
-    if value.len() > CONFIG_VALUE_BYTES_MAX {
-        return Err(invalid(format!("Value must be no longer than {CONFIG_VALUE_BYTES_MAX} bytes")));
+    let is_legacy = level < FeatureLevel::BROKER_STATE;
+    let bytes_max =
+        if definition.rule == Rule::Replicas && !is_legacy { REPLICA_LIST_BYTES_MAX } else { CONFIG_VALUE_BYTES_MAX };
+    if value.len() > bytes_max {
+        return Err(invalid(format!("Value must be no longer than {bytes_max} bytes")));
     }
-    check_rule(definition.rule, value).map_err(invalid)?;
-    match definition.only(level) {
-        Some(only) if !equivalent(definition.rule, value, only) => {
-            Err(ConfigError::NoEffect { name: definition.name, value: truncated(value), only })
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
-fn at_least<T: PartialOrd + std::fmt::Display>(value: T, min: T) -> Result<(), String> {
-    if value < min { Err(format!("Value must be at least {min}")) } else { Ok(()) }
-}
-
-fn one_of(value: &str, allowed: &[&str]) -> Result<(), String> {
-    if allowed.contains(&value) { Ok(()) } else { Err(format!("String must be one of: {}", allowed.join(", "))) }
-}
-
-fn check_rule(rule: Rule, value: &str) -> Result<(), String> {
-    let value = value.trim();
-    let int = || value.parse::<i32>().map_err(|_| "Not a number of type INT".to_owned());
-    match rule {
-        Rule::Boolean if is_true(value) || value.eq_ignore_ascii_case("false") => Ok(()),
-        Rule::Boolean => Err("Expected value to be either true or false".to_owned()),
-        Rule::OneOf(allowed) => one_of(value, allowed),
-        Rule::Int(min) => at_least(int()?, min),
-        Rule::IntBetween(min, max) => {
-            let value = int()?;
-            at_least(value, min)?;
-            if value > max { Err(format!("Value must be no more than {max}")) } else { Ok(()) }
-        }
-        Rule::Long(min) => at_least(value.parse::<i64>().map_err(|_| "Not a number of type LONG".to_owned())?, min),
-        Rule::Fraction => fraction(value).map(|_| ()),
-        Rule::ListOf(allowed) => items(value).into_iter().try_for_each(|item| one_of(item, allowed)),
-        Rule::List => Ok(()),
+    definition.rule.validate(value, level).map_err(invalid)?;
+    match definition.only(level).filter(|only| !definition.rule.equivalent(value, only, level)) {
+        Some(only) if is_legacy => Err(ConfigError::NoEffect { name: definition.name, value: truncated(value), only }),
+        Some(only) => Err(invalid(format!("tidelog does not support this feature, so the value must be {only}"))),
+        None => Ok(()),
     }
 }
 
-fn is_true(value: &str) -> bool {
-    value.eq_ignore_ascii_case("true")
+/// Returns a message that names the upgrade, if one of these configs is invalid only because `level` is below
+/// [`FeatureLevel::BROKER_STATE`].
+///
+/// Requests are checked with this before they become commands. The error from applying a command keeps the wording of
+/// older versions, because it is part of the image's digest.
+pub(super) fn upgrade_needed<'a>(
+    mut configs: impl Iterator<Item = (&'a String, &'a String)>,
+    level: FeatureLevel,
+) -> Option<String> {
+    let needed = FeatureLevel::BROKER_STATE;
+    let (name, value) = configs.find(|(name, value)| {
+        level < needed
+            && validate(name, value, FeatureLevel::RETENTION).is_err()
+            && validate(name, value, needed).is_ok()
+    })?;
+    Some(level.too_low_for(&format!("Configs such as {name}={}", truncated(value)), needed))
 }
 
-/// Parses a decimal from 0 to 1 without sign or exponent. Returns whether it equals 1, and its decimal digits without
-/// trailing zeros.
-fn fraction(value: &str) -> Result<(bool, &str), String> {
-    let (whole, decimals) = value.split_once('.').unwrap_or((value, ""));
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || !digits(decimals) || (whole.is_empty() && decimals.is_empty()) {
-        return Err("Not a number of type DOUBLE".to_owned());
+/// Returns the overrides of `__consumer_offsets` with its cleanup policy, which an alteration cannot remove.
+///
+/// # Errors
+///
+/// If `configs` has another policy. Retention would delete committed offsets.
+pub(super) fn with_compaction(mut configs: Overrides) -> Result<Overrides, ConfigError> {
+    let name = "cleanup.policy";
+    let policy = configs.entry(name.to_owned()).or_insert_with(|| "compact".to_owned());
+    if ConfigType::List.canonical(policy) == "compact" {
+        return Ok(configs);
     }
-    let decimals = decimals.trim_end_matches('0');
-    match whole.trim_start_matches('0') {
-        "" => Ok((false, decimals)),
-        "1" if decimals.is_empty() => Ok((true, decimals)),
-        _ => Err("Value must be no more than 1".to_owned()),
-    }
-}
-
-/// Converts a fraction to fixed point, where [`WHOLE`] is 1.
-fn parts(value: &str) -> Result<u64, String> {
-    let (whole, decimals) = fraction(value)?;
-    let digits = decimals.bytes().map(|digit| u64::from(digit - b'0')).chain(std::iter::repeat(0));
-    Ok(if whole { WHOLE } else { digits.take(6).fold(0, |parts, digit| parts * 10 + digit) })
-}
-
-fn items(value: &str) -> Vec<&str> {
-    value.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
-}
-
-/// Returns whether two valid values of a config have the same meaning.
-fn equivalent(rule: Rule, left: &str, right: &str) -> bool {
-    let (left, right) = (left.trim(), right.trim());
-    match rule {
-        Rule::Boolean => is_true(left) == is_true(right),
-        Rule::OneOf(_) => left == right,
-        Rule::Int(_) | Rule::IntBetween(..) | Rule::Long(_) => {
-            matches!((left.parse::<i64>(), right.parse::<i64>()), (Ok(left), Ok(right)) if left == right)
-        }
-        Rule::Fraction => matches!((fraction(left), fraction(right)), (Ok(left), Ok(right)) if left == right),
-        Rule::ListOf(_) | Rule::List => {
-            let sorted = |value| {
-                let mut items = items(value);
-                items.sort_unstable();
-                items.dedup();
-                items
-            };
-            sorted(left) == sorted(right)
-        }
-    }
+    let why = "This topic stores committed offsets, so its policy must be compact".to_owned();
+    Err(ConfigError::Invalid { name, value: truncated(policy), why })
 }
 
 /// The source of record timestamps (`message.timestamp.type`).
@@ -516,7 +469,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The parsed values of the configs that take effect.
+/// The parsed values of the configs that take effect, except for the compression configs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TopicConfig {
     /// The largest record batch accepted, in bytes.
@@ -551,7 +504,7 @@ pub struct TopicConfig {
     pub max_compaction_lag_ms: i64,
 }
 
-/// The fixed-point value of 1. Ratios are stored in millionths, because the core does not use floating point.
+/// The fixed-point value of 1. Ratios are stored in millionths, because the core uses no floating-point arithmetic.
 pub const WHOLE: u64 = 1_000_000;
 
 impl Default for TopicConfig {
@@ -583,7 +536,8 @@ impl TopicConfig {
     /// # Panics
     /// If a value does not parse. The image and the broker's startup [`validate`] all overrides.
     pub fn of(topic: &Overrides, broker: &Overrides) -> Self {
-        let value = |name: &str| topic.get(name).or_else(|| broker.get(name)).map(|value| value.trim());
+        let level = FeatureLevel::NEWEST;
+        let value = |name: &str| topic.get(name).or_else(|| broker.get(name)).map(|value| trim(value, level));
         let int = |name: &str, default: i32| {
             value(name).map_or(default, |value| value.parse().expect("overrides are validated"))
         };
@@ -604,11 +558,14 @@ impl TopicConfig {
             segment_ms: long("segment.ms", default.segment_ms),
             retention_ms: long("retention.ms", default.retention_ms),
             retention_bytes: long("retention.bytes", default.retention_bytes),
-            deletes: value("cleanup.policy").map_or(default.deletes, |policy| items(policy).contains(&"delete")),
-            compacts: value("cleanup.policy").is_some_and(|policy| items(policy).contains(&"compact")),
+            deletes: value("cleanup.policy")
+                .map_or(default.deletes, |policy| items(policy, level).any(|it| it == "delete")),
+            compacts: value("cleanup.policy").is_some_and(|policy| items(policy, level).any(|it| it == "compact")),
             delete_retention_ms: long("delete.retention.ms", default.delete_retention_ms),
             min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
-                .map_or(default.min_cleanable_dirty_ratio, |ratio| parts(ratio).expect("overrides are validated")),
+                .map_or(default.min_cleanable_dirty_ratio, |ratio| {
+                    fixed_point(ratio).expect("overrides are validated")
+                }),
             min_compaction_lag_ms: long("min.compaction.lag.ms", default.min_compaction_lag_ms),
             max_compaction_lag_ms: long("max.compaction.lag.ms", default.max_compaction_lag_ms),
         }

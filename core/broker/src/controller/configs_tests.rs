@@ -109,18 +109,54 @@ fn error_messages_match_kafka() {
     }
 }
 
+/// The values and their spellings were checked against Apache Kafka 4.3.1.
 #[test]
-fn unsupported_configs_accept_only_their_default() {
-    let rejected = [
-        ("compression.type", "zstd"),
-        ("unclean.leader.election.enable", "true"),
-        ("leader.replication.throttled.replicas", "*"),
-    ];
-    for (name, value) in rejected {
-        let only = definition(name).expect("known").default;
-        let expected = format!("{name}={value} would have no effect yet: this broker only accepts {name}={only}");
-        assert_eq!(text(name, value), expected);
+fn values_that_older_versions_reject_need_the_feature_level() {
+    let ratio = "min.cleanable.dirty.ratio";
+    let replicas = (0..4_000).map(|partition| format!("{partition}:1")).collect::<Vec<_>>().join(",");
+    for (name, value, canonical) in [
+        ("compression.type", " zstd ", "zstd"),
+        ("unclean.leader.election.enable", "TRUE", "true"),
+        ("remote.log.copy.disable", "true", "true"),
+        ("remote.log.delete.on.disable", "true", "true"),
+        ("leader.replication.throttled.replicas", " * ", "*"),
+        ("leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2"),
+        ("follower.replication.throttled.replicas", &replicas, &replicas),
+        ("retention.ms", "\u{1} +007", "7"),
+        (ratio, "1e-05", "1.0E-5"),
+        (ratio, "+.00099", "9.9E-4"),
+        (ratio, "1E-3", "0.001"),
+        (ratio, "0.5d", "0.5"),
+        (ratio, "0x.8P0f", "0.5"),
+        (ratio, "-1e-400", "-0.0"),
+        (ratio, "1.00000000000000000001", "1.0"),
+        (ratio, "NaN", "NaN"),
+    ] {
+        assert_eq!(validate(name, value, NEWEST), Ok(()), "{name}={value}");
+        assert_eq!(definition(name).expect("known").kind.canonical(value), canonical);
+        let configs = Overrides::from([(name.to_owned(), value.to_owned())]);
+        assert!(validate_all(&configs, FeatureLevel::RETENTION).is_err(), "{name}={value}");
+        assert!(upgrade_needed(configs.iter(), FeatureLevel::RETENTION).is_some_and(|it| it.ends_with(UPGRADE_HINT)));
     }
+    let parts = ["2.5e-1", "0x1p-2", "-0.0", "1e-9", "NaN"].map(fixed_point);
+    assert_eq!(parts, [WHOLE / 4, WHOLE / 4, 0, 0, WHOLE].map(Some));
+}
+
+#[test]
+fn values_that_kafka_rejects_are_rejected() {
+    for value in ["-0.1", "nan", "inf", "Infinity", "1e", "1_0", "+-1", "0x1", "0x3p0", "d"] {
+        assert!(validate("min.cleanable.dirty.ratio", value, NEWEST).is_err(), "{value}");
+    }
+    for value in ["*,0:1", "*,*", "0", "a:b", "-1:1", "1:", &"0:1,".repeat(8_192)] {
+        assert!(validate("leader.replication.throttled.replicas", value, NEWEST).is_err(), "{value}");
+    }
+    assert!(
+        text("remote.storage.enable", "true").ends_with("does not support this feature, so the value must be false")
+    );
+}
+
+#[test]
+fn equivalent_spellings_are_accepted() {
     let accepted = [
         ("retention.ms", "-01"),
         ("cleanup.policy", " delete , delete"),

@@ -1,11 +1,19 @@
 //! Builds DescribeConfigs responses from a metadata image and the table of topic configs.
 //!
-//! Every reported value describes the broker's actual behaviour. As in Kafka, a broker describes only its own broker
-//! configs. The caller supplies them in [`BrokerSettings`].
+//! A reported value is the one in effect, in the spelling that Kafka uses. The exception is a startup setting that
+//! tidelog does not use, which is reported as it was given. As in Kafka, a broker describes only its own broker configs.
+
+mod broker;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+pub use broker::StartupSetting;
+pub(crate) use broker::{BrokerDetails, StaticConfig};
 
 use super::command::Defaults;
-use super::configs::{self, ConfigType, Definition, Overrides};
-use super::image::{BrokerInfo, Image, Rejection};
+use super::configs::{DEFINITIONS, Definition, Overrides, Source, TopicDefaults};
+use super::image::{Image, Rejection};
 use super::{apply, names};
 use crate::id::NodeId;
 use crate::kafka::errors::ErrorCode;
@@ -15,14 +23,13 @@ use crate::kafka::messages::{
 };
 use crate::level::FeatureLevel;
 
-/// Values of Kafka's `ConfigSource`.
-const FROM_TOPIC: i8 = 1;
-const FROM_BROKER_FILE: i8 = 4;
-const FROM_DEFAULT: i8 = 5;
-
 /// Values of Kafka's `ConfigResource.Type`.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+pub(super) const BROKER_LOGGER: i8 = 8;
+
+/// The details of a broker whose host reports none.
+static NO_DETAILS: BrokerDetails<'static> = BrokerDetails { startup: &BTreeMap::new(), log_level: None };
 
 /// The broker settings that DescribeConfigs reports and that are not in the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,200 +44,204 @@ pub struct BrokerSettings {
     pub topics: Overrides,
 }
 
-/// Handles a DescribeConfigs request.
+/// A name or value. Most are constants, and a request for thousands of topics should not copy them twice.
+type Text = Cow<'static, str>;
+
+/// One of the values that are set for a config.
+#[derive(Debug)]
+struct Synonym {
+    name: Text,
+    /// `None` for a secret.
+    value: Option<Text>,
+    source: Source,
+}
+
+impl Synonym {
+    fn new(name: impl Into<Text>, value: Option<impl Into<Text>>, source: Source) -> Self {
+        Self { name: name.into(), value: value.map(Into::into), source }
+    }
+}
+
+/// A config of a topic or a broker.
+#[derive(Debug)]
+struct Described {
+    name: String,
+    type_code: i8,
+    doc: &'static str,
+    read_only: bool,
+    /// In order of precedence, so the first is in effect. Empty if the config has no value.
+    synonyms: Vec<Synonym>,
+}
+
+impl Described {
+    fn new(name: &str, type_code: i8, doc: &'static str, synonyms: impl IntoIterator<Item = Synonym>) -> Self {
+        Self { name: name.to_owned(), type_code, doc, read_only: false, synonyms: synonyms.into_iter().collect() }
+    }
+
+    fn read_only(self) -> Self {
+        Self { read_only: true, ..self }
+    }
+
+    fn value_and_source(&self) -> (Option<String>, i8) {
+        self.synonyms.first().map_or((None, Source::Default as i8), |first| (first.value.as_deref().map(str::to_owned), first.source as i8))
+    }
+
+    fn into_result(self, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+        let (value, config_source) = self.value_and_source();
+        let synonym = |Synonym { name, value, source }| DescribeConfigsSynonym { name: name.into_owned(), value: value.map(Cow::into_owned), source: source as i8 };
+        // Kafka lists no synonym for the built-in default of a topic config that has no broker config.
+        let listed = |synonym: &Synonym| request.include_synonyms && !synonym.name.is_empty();
+        DescribeConfigsResourceResult {
+            name: self.name,
+            is_sensitive: value.is_none() && !self.synonyms.is_empty(),
+            value,
+            read_only: self.read_only,
+            config_source,
+            synonyms: self.synonyms.into_iter().filter(listed).map(synonym).collect(),
+            config_type: self.type_code,
+            documentation: request.include_documentation.then(|| self.doc.to_owned()),
+        }
+    }
+}
+
+/// Handles a DescribeConfigs request for a broker of which only `settings` are known.
 pub fn describe_configs(
     image: &Image,
     settings: &BrokerSettings,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    describe_configs_in_detail(image, settings, &NO_DETAILS, &Vec::new, request)
+}
+
+/// Handles a DescribeConfigs request. `more` returns the broker's settings that are not in `settings` or the image.
+pub(crate) fn describe_configs_in_detail(
+    image: &Image,
+    settings: &BrokerSettings,
+    details: &BrokerDetails<'_>,
+    more: &dyn Fn() -> Vec<StaticConfig>,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
     let result = |resource: &DescribeConfigsResource| {
-        let (error, message, mut configs) = match describe(image, settings, resource) {
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+        let wanted = |name: &str| keys.is_empty() || keys.iter().any(|key| key == name);
+        let (error, message, configs) = match describe(image, settings, details, more, resource, wanted) {
             Ok(configs) => (ErrorCode::None, None, configs),
             Err(rejection) => (rejection.error, Some(rejection.message), Vec::new()),
         };
-        if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
-            configs.retain(|config| keys.contains(&config.name));
-        }
-        for config in &mut configs {
-            if !request.include_synonyms {
-                config.synonyms.clear();
-            }
-            if !request.include_documentation {
-                config.documentation = None;
-            }
-        }
+        let configs = configs.into_iter().filter(|config| wanted(&config.name));
         DescribeConfigsResult {
             error_code: error.code(),
             error_message: message,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
-            configs,
+            configs: configs.map(|config| config.into_result(request)).collect(),
         }
     };
     DescribeConfigsResponse { throttle_time_ms: 0, results: request.resources.iter().map(result).collect() }
 }
 
+/// Returns the configs of a resource. It may leave out those that are not `wanted`.
 fn describe(
     image: &Image,
     settings: &BrokerSettings,
+    details: &BrokerDetails<'_>,
+    more: &dyn Fn() -> Vec<StaticConfig>,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<DescribeConfigsResourceResult>, Rejection> {
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<Described>, Rejection> {
     let name = &resource.resource_name;
+    let invalid = |message: String| Rejection::new(ErrorCode::InvalidRequest, message);
+    let defaults = image.topic_defaults(settings.node, &settings.topics);
     match resource.resource_type {
         TOPIC => {
             names::validate(name)
                 .map_err(|error| Rejection::new(ErrorCode::InvalidTopicException, error.to_string()))?;
             let topic = image.topic_named(name).ok_or_else(apply::unknown_topic_name)?;
-            let entry = |config: &Definition| {
-                let default = config.default_at(image.level());
-                topic_entry(config, topic.configs.get(config.name), settings.topics.get(config.name), default)
-            };
-            Ok(configs::DEFINITIONS.iter().map(entry).collect())
+            let configs = DEFINITIONS.iter().filter(|config| wanted(config.name));
+            Ok(configs.map(|config| topic_config(config, &topic.configs, defaults, details, image.level())).collect())
         }
-        // An empty name selects the cluster-wide dynamic defaults, which tidelog does not have.
-        BROKER if name.is_empty() => Ok(Vec::new()),
+        BROKER if name.is_empty() => Ok(cluster_defaults(defaults)),
         BROKER => {
-            let invalid = |message: String| Rejection::new(ErrorCode::InvalidRequest, message);
-            let id: i32 =
-                name.parse().map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
-            let node = settings.node;
-            let broker =
-                image.brokers().get(&node).filter(|_| i64::from(id) == i64::from(node.0)).ok_or_else(|| {
-                    invalid(format!("Unexpected broker id, expected {node} or empty string, but received {name}"))
-                })?;
-            Ok(broker_entries(settings, broker, image.level()))
+            validate_broker_name(name, settings.node)?;
+            let broker = image.brokers().get(&settings.node);
+            let broker = broker.ok_or_else(|| invalid(format!("Broker {name} is not registered yet.")))?;
+            Ok(details.configs(image, settings, broker, more()))
         }
-        other => Err(Rejection::new(ErrorCode::InvalidRequest, format!("Unsupported resource type: {other}"))),
+        BROKER_LOGGER if name.is_empty() => Err(invalid("Broker id must not be empty".to_owned())),
+        BROKER_LOGGER => {
+            validate_broker_name(name, settings.node)?;
+            let root = details.log_level.map(|level| {
+                let synonyms = [Synonym::new("", Some(level.to_owned()), Source::Logger)];
+                Described::new("root", 0, "The most detailed level in this broker's log.", synonyms).read_only()
+            });
+            Ok(root.into_iter().collect())
+        }
+        other => Err(invalid(format!("Unsupported resource type: {other}"))),
     }
 }
 
-/// Returns the `ConfigSource` of a value, given the topic's and the broker's override.
-fn source(topic: Option<&String>, broker: Option<&String>) -> i8 {
-    match (topic, broker) {
-        (Some(_), _) => FROM_TOPIC,
-        (None, Some(_)) => FROM_BROKER_FILE,
-        (None, None) => FROM_DEFAULT,
-    }
+/// Fails unless the resource name is the id of `node`, the broker that received the request.
+pub(super) fn validate_broker_name(name: &str, node: NodeId) -> Result<(), Rejection> {
+    let message = match name.parse::<i32>() {
+        Ok(id) if i64::from(id) == i64::from(node.0) => return Ok(()),
+        Ok(_) => format!("Unexpected broker id, expected {node} or empty string, but received {name}"),
+        Err(_) => format!("Broker id must be an integer, but it is: {name}"),
+    };
+    Err(Rejection::new(ErrorCode::InvalidRequest, message))
 }
 
-fn topic_entry(
+/// Returns the values for a topic that does not set `config`, in order of precedence. The last is the built-in default.
+fn default_synonyms(
     config: &Definition,
-    set: Option<&String>,
-    broker: Option<&String>,
-    default: &str,
-) -> DescribeConfigsResourceResult {
-    let value = set.or(broker).map_or(default, String::as_str);
-    let synonym = |name: &str, value: &str, source| DescribeConfigsSynonym {
-        name: name.to_owned(),
-        value: Some(value.to_owned()),
-        source,
-    };
-    let own = set.map(|value| synonym(config.name, value, FROM_TOPIC));
-    let of_broker = config.broker_name.zip(broker).map(|(name, value)| synonym(name, value, FROM_BROKER_FILE));
-    let default = config.broker_name.map(|name| synonym(name, default, FROM_DEFAULT));
-    DescribeConfigsResourceResult {
-        name: config.name.to_owned(),
-        value: Some(value.to_owned()),
-        read_only: false,
-        config_source: source(set, broker),
-        is_sensitive: false,
-        synonyms: own.into_iter().chain(of_broker).chain(default).collect(),
-        config_type: config.kind.code(),
-        documentation: Some(config.doc.to_owned()),
-    }
-}
-
-fn broker_entries(
-    settings: &BrokerSettings,
-    broker: &BrokerInfo,
+    defaults: TopicDefaults<'_>,
+    details: &BrokerDetails<'_>,
     level: FeatureLevel,
-) -> Vec<DescribeConfigsResourceResult> {
-    let entry = |name: &str, value: Option<String>, kind: ConfigType, source: i8, doc: &str| {
-        let synonym =
-            value.clone().map(|value| DescribeConfigsSynonym { name: name.to_owned(), value: Some(value), source });
-        DescribeConfigsResourceResult {
-            name: name.to_owned(),
-            value,
-            // Broker configs cannot be changed at runtime.
-            read_only: true,
-            config_source: source,
-            is_sensitive: false,
-            synonyms: synonym.into_iter().collect(),
-            config_type: kind.code(),
-            documentation: Some(doc.to_owned()),
-        }
-    };
-    let node = settings.node.to_string();
-    let listener = format!("PLAINTEXT://{}:{}", broker.host, broker.port);
-    let (partitions, replicas) = (settings.defaults.partitions, settings.defaults.replication_factor);
-    let own = [
-        (
-            "advertised.listeners",
-            Some(listener),
-            ConfigType::List,
-            FROM_BROKER_FILE,
-            "The address that clients use to connect to this broker.",
-        ),
-        (
-            "auto.create.topics.enable",
-            Some(settings.auto_create_topics.to_string()),
-            ConfigType::Boolean,
-            FROM_BROKER_FILE,
-            "Whether a Metadata request for an unknown topic creates the topic.",
-        ),
-        ("broker.id", Some(node.clone()), ConfigType::Int, FROM_BROKER_FILE, "The id of this broker."),
-        ("broker.rack", broker.rack.clone(), ConfigType::String, FROM_BROKER_FILE, "The rack of this broker."),
-        (
-            "default.replication.factor",
-            Some(replicas.to_string()),
-            ConfigType::Int,
-            FROM_BROKER_FILE,
-            "The replication factor of topics created without one, capped at the number of brokers.",
-        ),
-        (
-            "delete.topic.enable",
-            Some("true".to_owned()),
-            ConfigType::Boolean,
-            FROM_DEFAULT,
-            "Whether topics can be deleted. Always true in tidelog.",
-        ),
-        ("node.id", Some(node), ConfigType::Int, FROM_BROKER_FILE, "The id of this broker."),
-        (
-            "num.partitions",
-            Some(partitions.to_string()),
-            ConfigType::Int,
-            FROM_BROKER_FILE,
-            "The number of partitions of topics created without a partition count.",
-        ),
-    ];
-    let defaults = configs::DEFINITIONS.iter().filter_map(|config| {
-        let set = settings.topics.get(config.name);
-        let value = set.map_or(config.default_at(level), String::as_str).to_owned();
-        Some(entry(config.broker_name?, Some(value), config.kind, source(None, set), config.doc))
-    });
-    let own = own.into_iter().map(|(name, value, kind, source, doc)| entry(name, value, kind, source, doc));
-    let mut entries: Vec<DescribeConfigsResourceResult> = own.chain(defaults).collect();
-    entries.sort_by(|left, right| left.name.cmp(&right.name));
-    entries
+) -> impl Iterator<Item = Synonym> {
+    let name = config.broker_name.unwrap_or_default();
+    let set = defaults.values(config.name, name);
+    let set = set.map(move |(value, source)| Synonym::new(name, Some(config.kind.canonical(value)), source));
+    let default = Synonym::new(name, Some(config.default_at(level)), Source::Default);
+    set.chain(details.scaled_synonyms(config)).chain([default])
 }
 
-/// Returns all configs of a new topic for a CreateTopics response, given the topic's and the broker's overrides.
+fn topic_config(
+    config: &Definition,
+    topic: &Overrides,
+    defaults: TopicDefaults<'_>,
+    details: &BrokerDetails<'_>,
+    level: FeatureLevel,
+) -> Described {
+    let own = topic.get(config.name);
+    let own = own.map(|value| Synonym::new(config.name, Some(config.kind.canonical(value)), Source::Topic));
+    let synonyms = own.into_iter().chain(default_synonyms(config, defaults, details, level));
+    Described::new(config.name, config.kind.code(), config.doc, synonyms)
+}
+
+/// Returns the dynamic defaults of the cluster, ascending by name.
+fn cluster_defaults(defaults: TopicDefaults<'_>) -> Vec<Described> {
+    let described = DEFINITIONS.iter().filter_map(|config| {
+        let name = config.broker_name?;
+        let value = config.kind.canonical(defaults.cluster?.get(name)?);
+        let synonyms = [Synonym::new(name, Some(value), Source::DynamicDefault)];
+        Some(Described::new(name, config.kind.code(), config.doc, synonyms))
+    });
+    let mut described: Vec<Described> = described.collect();
+    described.sort_by(|left, right| left.name.cmp(&right.name));
+    described
+}
+
+/// Returns all configs of a new topic with these overrides, for a CreateTopics response.
 pub(crate) fn created_configs(
     topic: &Overrides,
-    broker: &Overrides,
+    defaults: TopicDefaults<'_>,
     level: FeatureLevel,
 ) -> Vec<CreatableTopicConfigs> {
     let entry = |config: &Definition| {
-        let (set, of_broker) = (topic.get(config.name), broker.get(config.name));
-        CreatableTopicConfigs {
-            name: config.name.to_owned(),
-            value: Some(set.or(of_broker).map_or(config.default_at(level), String::as_str).to_owned()),
-            read_only: false,
-            config_source: source(set, of_broker),
-            is_sensitive: false,
-        }
+        let described = topic_config(config, topic, defaults, &NO_DETAILS, level);
+        let (value, config_source) = described.value_and_source();
+        CreatableTopicConfigs { name: described.name, value, read_only: false, config_source, is_sensitive: false }
     };
-    configs::DEFINITIONS.iter().map(entry).collect()
+    DEFINITIONS.iter().map(entry).collect()
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ fn no_list_or_an_empty_one_is_all_configs() {
     for keys in [None, Some([].as_slice())] {
         let result = describe_resource(TOPIC, "a", keys, false);
         assert_eq!((result.error_code, result.error_message), (0, None));
-        assert_eq!(result.configs.len(), configs::DEFINITIONS.len());
+        assert_eq!(result.configs.len(), DEFINITIONS.len());
     }
     let result = describe_resource(TOPIC, "a", Some(&["retention.ms", "nonsense"]), false);
     assert_eq!(result.configs.len(), 1);
@@ -93,7 +93,8 @@ fn broker_describes_only_its_own_configs() {
     let result = describe_resource(BROKER, "1", None, true);
     assert_eq!(result.error_code, 0);
     assert!(result.configs.windows(2).all(|pair| pair[0].name < pair[1].name), "configs are sorted and unique");
-    assert!(result.configs.iter().all(|config| config.read_only));
+    let is_dynamic = |name: &str| DEFINITIONS.iter().any(|config| config.broker_name == Some(name));
+    assert!(result.configs.iter().all(|config| config.read_only != is_dynamic(&config.name)));
     let value = |name: &str| {
         let config = result.configs.iter().find(|config| config.name == name).expect("listed");
         config.value.as_deref()
@@ -103,7 +104,7 @@ fn broker_describes_only_its_own_configs() {
     assert_eq!(value("broker.rack"), None);
     assert_eq!(value("log.retention.ms"), Some("-1"));
     assert_eq!(value("message.max.bytes"), Some("1048588"));
-    assert!(describe_resource(BROKER, "", None, true).configs.is_empty(), "there are no cluster-wide dynamic defaults");
+    assert!(describe_resource(BROKER, "", None, true).configs.is_empty(), "no cluster-wide default is set");
 }
 
 #[test]

@@ -271,6 +271,11 @@ pub enum Applied {
         /// The topic id.
         id: TopicId,
     },
+    /// Dynamic broker configs changed.
+    BrokerConfigsAltered {
+        /// The broker, or `None` for the cluster-wide defaults.
+        broker: Option<NodeId>,
+    },
     /// The feature level was raised.
     LevelRaised {
         /// The new level.
@@ -304,6 +309,7 @@ impl Applied {
             | Self::ReplicasRenewed { .. }
             | Self::ControllerRenewed { .. }
             | Self::TopicAltered { .. }
+            | Self::BrokerConfigsAltered { .. }
             // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
             Self::BrokerRegistered { .. } | Self::BrokerFenced { .. } | Self::ProducerIds { .. } => false,
@@ -360,6 +366,8 @@ pub struct Image {
     pub(super) next_controller: ReplicaId,
     /// The cluster's feature level.
     pub(super) level: FeatureLevel,
+    /// The dynamic configs of each broker that has any, and the cluster-wide defaults under `None`.
+    pub(super) broker_configs: BTreeMap<Option<NodeId>, Overrides>,
     // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
@@ -392,6 +400,7 @@ impl Image {
             controllers: BTreeMap::new(),
             next_controller: ReplicaId(1),
             level: FeatureLevel::FIRST,
+            broker_configs: BTreeMap::new(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),

@@ -21,6 +21,7 @@
 
 pub mod alter;
 mod apply;
+mod broker_configs;
 pub mod command;
 pub mod configs;
 pub mod describe;
@@ -42,7 +43,7 @@ pub const PARTITIONS_TOTAL_MAX: u64 = 200_000;
 pub const BROKERS_MAX: usize = 1_000;
 /// The maximum length of a broker's host or rack name, in bytes.
 pub const BROKER_NAME_BYTES_MAX: usize = 255;
-/// The maximum length of a topic config value, in bytes.
+/// The maximum length of a topic config value, in bytes. Lists of throttled replicas may be longer.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 1_024;
 /// The size of the deduplication window. A command this many sequence numbers or more behind its broker's newest is
 /// treated as a duplicate.

@@ -2,7 +2,7 @@
 //!
 //! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
-//! feature level and topic kinds. Version 4 added fencing.
+//! feature level and topic kinds. Version 4 added fencing and dynamic broker configs.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -92,6 +92,11 @@ impl Image {
             controllers: self.controllers.iter().map(|(node, member)| Member::from_info(*node, member)).collect(),
             controllers_ever: self.next_controller.0 - 1,
             level: self.level.0,
+            broker_configs: self
+                .broker_configs
+                .iter()
+                .map(|(broker, configs)| BrokerConfigs { broker: broker.map(|node| node.0), configs: configs.clone() })
+                .collect(),
         }
     }
 
@@ -137,6 +142,14 @@ impl Image {
                 return Err(SnapshotError::Field("broker"));
             }
             image.brokers.insert(node, info);
+        }
+        for BrokerConfigs { broker, configs } in snapshot.broker_configs {
+            let broker = broker.map(NodeId);
+            ascending(image.broker_configs.last_key_value().map(|(last, _)| *last), broker, "broker config")?;
+            if !image.may_have_broker_configs(broker, &configs) {
+                return Err(SnapshotError::Field("broker config"));
+            }
+            image.broker_configs.insert(broker, configs);
         }
         for topic in snapshot.topics {
             let topic = topic.into_info(&image)?;
@@ -389,6 +402,18 @@ struct Snapshot {
     /// Since version 3.
     #[prost(uint32, tag = "10")]
     level: u32,
+    /// Since version 4.
+    #[prost(message, repeated, tag = "11")]
+    broker_configs: Vec<BrokerConfigs>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BrokerConfigs {
+    /// Absent for the cluster-wide defaults.
+    #[prost(uint32, optional, tag = "1")]
+    broker: Option<u32>,
+    #[prost(btree_map = "string, string", tag = "2")]
+    configs: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -560,6 +585,7 @@ mod tests {
         assert_rejected("controller", |it| it.controllers[1].replica = 1);
         assert_rejected("controller", |it| it.controllers[1].replica = 3);
         assert_rejected("broker", |it| it.brokers.reverse());
+        assert_rejected("broker config", |it| it.broker_configs.push(BrokerConfigs::default()));
         assert_rejected("broker", |it| it.brokers[0].fenced = true);
         assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, ORIGIN_WINDOW + 1]);
         assert_rejected("sequences", |it| it.brokers[0].sequences = vec![1, 1]);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::apply::TopicShape;
 use super::command::{Assigned, Command, CreateTopic, Defaults, DeleteTopic, Origin, TopicKind, TopicRef};
-use super::configs::Overrides;
+use super::configs::{Overrides, upgrade_needed};
 use super::image::{Applied, Image, Rejection};
 use super::responses::{METADATA_LOG, is_internal};
 use super::{COMMAND_BYTES_MAX, apply, describe, names};
@@ -118,9 +118,14 @@ fn create_step(
         heirs: true,
         kind: image.encodable_kind(TopicKind::Records),
     };
+    if let Some(message) = upgrade_needed(create.configs.iter(), image.level()) {
+        let earlier = image.validate_create(&create).err().filter(|it| it.error != ErrorCode::InvalidConfig);
+        return Err(earlier.unwrap_or_else(|| Rejection::new(ErrorCode::InvalidConfig, message)));
+    }
     if validate_only {
         let shape = image.validate_create(&create)?;
-        let configs = describe::created_configs(&create.configs, broker, image.level());
+        let defaults = image.topic_defaults(create.origin.node, broker);
+        let configs = describe::created_configs(&create.configs, defaults, image.level());
         return Ok(CreateStep::Answer(created(create.name, TopicId::ZERO, shape, configs)));
     }
     if Command::CreateTopic(create.clone()).encode().len() > COMMAND_BYTES_MAX {
@@ -147,7 +152,8 @@ pub fn create_result(
             Some(topic) => {
                 let shape =
                     TopicShape { partitions: topic.partition_count(), replication_factor: topic.replication_factor() };
-                let configs = describe::created_configs(&topic.configs, broker, image.level());
+                let defaults = image.topic_defaults(topic.origin.node, broker);
+                let configs = describe::created_configs(&topic.configs, defaults, image.level());
                 created(topic.name.clone(), topic.id, shape, configs)
             }
             // The topic was created and has since been deleted.

@@ -243,7 +243,7 @@ impl Log {
                 None
             }
             Output::LastOffsets(Err(damage)) | Output::Compacted(Err(damage)) => Some(damage),
-            Output::FoundTimestamp(_) => unreachable!("compaction does not start timestamp searches"),
+            Output::FoundTimestamp(_) | Output::Recompressed(_) => unreachable!("compaction starts no such job"),
         };
         if let Some(damage) = damage {
             compaction.step = Step::Next;

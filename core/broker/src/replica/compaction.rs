@@ -1,6 +1,9 @@
 //! Schedules log compaction. The leader proposes a compaction target through Raft, and every replica then compacts its
 //! own log up to that target. A broker compacts one log at a time.
 //!
+//! `__consumer_offsets` has many partitions that hold little live data, so it does not wait for full segments or for
+//! the periodic check. Its segments grow with the log, and it is checked whenever one is rolled.
+//!
 //! A tombstone is kept for `delete.retention.ms` after the last replica has removed the record that it deletes (KIP-58,
 //! KIP-534). A consumer that read the record from any replica therefore sees the tombstone if it keeps up within that
 //! time. To enforce this, the leader polls the other replicas for their compaction progress and starts the timer once
@@ -25,6 +28,9 @@ use crate::requests::Waiter;
 use crate::rng::mix;
 use crate::time::{Duration, Instant, Timestamp};
 
+/// The size at which a segment of an almost empty `__consumer_offsets` partition is rolled.
+const OFFSETS_SEGMENT_BYTES_FIRST: u64 = 512 * 1024;
+
 /// Identifies a compaction job. The number distinguishes the replica that started it from a later replica of the same
 /// Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +48,8 @@ pub(super) struct Compactions {
     last: RaftGroupId,
     /// The Raft group being compacted, with its compacted offset at the start.
     current: Option<(RaftGroupId, Offset)>,
+    /// The base offset of the active segment when each `__consumer_offsets` partition was last checked.
+    checked_at: BTreeMap<RaftGroupId, Offset>,
     jobs: Vec<(LogJob, Job)>,
     next_job: u64,
 }
@@ -103,6 +111,17 @@ impl Replica {
     /// latest offsets matter.
     fn compacts(&self) -> bool {
         self.config.compacts || self.machine.groups().is_some()
+    }
+
+    /// Returns whether an active segment of this size is too large.
+    ///
+    /// A segment of `__consumer_offsets` is also limited to half the size of the sealed ones. The partition then takes
+    /// a small multiple of its live data, and still has few files if compaction falls behind.
+    pub(super) fn exceeds_segment(&self, bytes: u64) -> bool {
+        let log = &self.machine.log;
+        let outgrows_log = || bytes > log.total_bytes().saturating_sub(log.active_bytes()) / 2;
+        bytes > log.segment_bytes()
+            || (self.machine.groups().is_some() && bytes > OFFSETS_SEGMENT_BYTES_FIRST && outgrows_log())
     }
 
     /// Returns the offset below which tombstones may be removed, and the members to poll for their compaction progress.
@@ -184,6 +203,23 @@ impl Replicas {
         for (node, message) in requests.collect::<Vec<_>>() {
             self.send_snapshot_message(node, message);
         }
+    }
+
+    /// Runs on each tick. Checks the `__consumer_offsets` partitions that have rolled a segment, and queues those that
+    /// are behind their target. Idle partitions are not visited.
+    pub(super) fn schedule_offsets_compaction(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &Cx<'_>) {
+        let mut rolled = Vec::new();
+        for group in &self.ticking {
+            let Some(replica) = self.running.get(group).filter(|it| it.machine.groups().is_some()) else { continue };
+            let base = replica.machine.log.active_base().unwrap_or_default();
+            if base > Offset(0) && self.compactions.checked_at.insert(*group, base) != Some(base) {
+                rolled.push(*group);
+            }
+            if replica.is_compaction_behind() {
+                self.compactions.waiting.insert(*group);
+            }
+        }
+        rolled.into_iter().for_each(|group| self.schedule_compaction(group, now, stamp, cx));
     }
 
     /// Responds to a leader's poll with the compacted offset of the last checkpoint, which would survive a crash.

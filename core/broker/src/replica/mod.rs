@@ -264,7 +264,7 @@ impl Replica {
         let age_max = self.config.segment_ms.min(lag);
         let age = known.map_or(0, |known| i64::try_from(now.since(known).0 / 1_000).unwrap_or(i64::MAX));
         let old = since.is_some_and(|since| stamp.0.saturating_sub(since.0).max(age) > age_max);
-        let rolls = filled > 0 && (old || filled.saturating_add(bytes) > log.segment_bytes());
+        let rolls = filled > 0 && (old || self.exceeds_segment(filled.saturating_add(bytes)));
         self.active_segment = match rolls {
             true => ActiveSegment { bytes, since: Some(stamp), known: Some(now), base: None },
             false => ActiveSegment {

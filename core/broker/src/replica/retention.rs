@@ -64,6 +64,7 @@ impl Replicas {
         if !self.level().formats().retention {
             return;
         }
+        self.schedule_offsets_compaction(now, stamp, cx);
         self.compaction_tick(cx.out);
         let settings = &cx.config.settings;
         let ticks = usize::try_from(settings.retention_look_every.0 / settings.tick.0.max(1)).unwrap_or(usize::MAX);

@@ -1,6 +1,6 @@
 //! AlterConfigs, IncrementalAlterConfigs and CreatePartitions.
 //!
-//! Each topic in a request becomes one controller command. The response is sent once this broker has applied the
+//! Each resource in a request becomes one controller command. The response is sent once this broker has applied the
 //! commands and any new partitions have leaders.
 
 use super::handler::Handler;

@@ -1,5 +1,5 @@
-//! Requests served directly from the metadata image (Metadata, ApiVersions, DescribeCluster and DescribeConfigs), and
-//! automatic topic creation.
+//! Requests served directly from the metadata image (Metadata, ApiVersions and DescribeCluster), and automatic
+//! topic creation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +8,9 @@ use super::pending::{Key, Wait};
 use super::view::ViewRoutes;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, features};
 use crate::controller::command::{Command, CreateTopic, TopicKind};
-use crate::controller::describe::{self, BrokerSettings};
 use crate::controller::responses;
 use crate::id::RaftGroupId;
-use crate::kafka::messages::{DescribeClusterRequest, DescribeConfigsRequest, MetadataRequest};
+use crate::kafka::messages::{DescribeClusterRequest, MetadataRequest};
 use crate::kafka::{ErrorCode, api_versions_response};
 use crate::mutants::Mutant;
 use crate::time::Instant;
@@ -104,22 +103,4 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         return cx.close_as_starting(caller);
     };
     cx.respond(caller, responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, request));
-}
-
-pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeConfigsRequest) {
-    let settings = BrokerSettings {
-        node: cx.config.node,
-        auto_create_topics: cx.config.auto_create,
-        defaults: cx.config.settings.defaults,
-        topics: cx.config.settings.topics.clone(),
-    };
-    let Some(image) = cx.view.image() else {
-        return cx.close_as_starting(caller);
-    };
-    let mut response = describe::describe_configs(image, &settings, request);
-    if cx.planted(Mutant::SettingsCalledDefault) {
-        let configs = response.results.iter_mut().flat_map(|result| &mut result.configs);
-        configs.for_each(|config| config.config_source = 5);
-    }
-    cx.respond(caller, response);
 }

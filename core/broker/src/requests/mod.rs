@@ -17,6 +17,7 @@ mod alterations;
 pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
+mod describe_configs;
 mod features;
 mod fenced_brokers;
 mod fetch;
@@ -30,6 +31,7 @@ mod pending;
 mod produce;
 mod producer_ids;
 mod quorum;
+mod recompression;
 mod record_validation;
 mod replicas;
 mod sequence_gaps;
@@ -281,7 +283,7 @@ impl Requests {
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
             RequestBody::ApiVersions(_) => metadata::api_versions(cx, &caller),
             RequestBody::ApiVersionsUnsupported => metadata::api_versions_unsupported(cx, &caller),
-            RequestBody::DescribeConfigs(request) => metadata::describe_configs(cx, &caller, &request),
+            RequestBody::DescribeConfigs(request) => describe_configs::describe_configs(cx, &caller, &request),
             RequestBody::DescribeCluster(request) => metadata::describe_cluster(cx, &caller, &request),
             RequestBody::DescribeClusterV2(request) => fenced_brokers::describe_cluster(cx, &caller, &request),
             RequestBody::CreateTopics(request) => {

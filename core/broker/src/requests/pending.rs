@@ -23,6 +23,8 @@ pub(crate) enum Wait {
     Replicas,
     /// A compute job.
     Job(Waiter),
+    /// The recompression of this batch or of an earlier one. The Produce handler lists the jobs themselves.
+    Recompression,
     /// A controller command.
     Command(Waiter),
     /// New records at this offset.

@@ -1,22 +1,29 @@
 //! Produce: validates each batch, proposes it, and responds once the leader has applied it in the same term.
 //!
-//! `acks=1` waits for a majority, so it is as durable as `acks=all`. In addition, `acks=all` waits until
-//! `min.insync.replicas` voters hold the batch. `acks=0` gets no response, and a failure closes the connection.
+//! `acks=1` waits for a majority, so it is as durable as `acks=all`. In addition, `acks=all` needs
+//! `min.insync.replicas` replicas, or all of them if the partition has fewer. The batch is refused if the ISR is
+//! smaller than that, and otherwise waits until that many voters hold it. `acks=0` gets no response, and a failure
+//! closes the connection.
+//!
+//! A batch whose codec differs from the topic's `compression.type` first passes through [`Recompressions`]. When it
+//! comes out, it is handled as if it had just arrived.
 
 use std::collections::BTreeSet;
 
 use super::connections::Reply;
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
+use super::recompression::{Plan, Queued, Recompressions};
 use super::record_validation::{self, RejectedRecords};
-use super::sequence_gaps::{Behind, Sequence};
-use super::view::View;
+use super::sequence_gaps::{Behind, PartitionName, Sequence};
+use super::view::PartitionView;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::compute::Output;
 use crate::controller::command::TopicKind;
 use crate::controller::names;
 use crate::id::{Index, Offset, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
-use crate::kafka::batch::Batch;
+use crate::kafka::batch::{Batch, Compressor};
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
@@ -32,11 +39,14 @@ const IDS_FROM: i16 = 13;
 /// The state of one batch.
 #[derive(Clone, Debug)]
 enum Slot {
+    /// Held in [`Recompressions`].
+    Queued,
     /// Proposed but not yet applied. If set, `gap_error` replaces an OUT_OF_ORDER_SEQUENCE_NUMBER result.
     Proposed {
         group: RaftGroupId,
         sequence: Option<Sequence>,
         gap_error: Option<ErrorCode>,
+        needed: usize,
     },
     /// Applied, but fewer than `needed` replicas are known to hold it.
     AwaitingReplicas {
@@ -53,33 +63,86 @@ enum Slot {
 impl Slot {
     fn is_open(&self) -> bool {
         match self {
-            Self::Proposed { .. } | Self::AwaitingReplicas { .. } => true,
+            Self::Queued | Self::Proposed { .. } | Self::AwaitingReplicas { .. } => true,
             Self::Done(_) | Self::Rejected(_) => false,
         }
     }
-}
 
-impl Slot {
-    /// Completes the batch if enough replicas hold it. Returns whether it must be checked again later.
+    /// Completes the batch if enough replicas hold it, or if too few are in sync. Returns whether it must be checked
+    /// again later.
     fn count_replicas(&mut self, cx: &Cx<'_>) -> bool {
         let Self::AwaitingReplicas { group, index, needed, placed } = *self else { return false };
         match cx.view.partition(group) {
             // An applied entry is already on a majority, so only a larger requirement needs counting.
             Ok(partition) if partition.leading => {
                 let quorum = partition.voters / 2 + 1;
-                if needed > quorum && cx.view.replicas_holding(group, index) < needed {
-                    if cx.planted(Mutant::BelowMinIsrForgotten) {
-                        return false;
-                    }
-                    return true;
+                if needed <= quorum || cx.view.replicas_holding(group, index) >= needed {
+                    *self = Self::Done(Ok(placed));
+                } else if partition.in_sync < needed {
+                    *self = Self::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend));
+                } else {
+                    return !cx.planted(Mutant::BelowMinIsrForgotten);
                 }
-                *self = Self::Done(Ok(placed));
             }
             // Leadership moved or the topic was deleted, but the batch had already been appended.
             Ok(_) | Err(_) => *self = Self::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend)),
         }
         false
     }
+}
+
+/// A partition that this broker leads, and that can accept a certain batch now.
+#[derive(Debug)]
+struct Target {
+    group: RaftGroupId,
+    partition: PartitionView,
+    /// The number of replicas that must hold the batch. A majority is always needed, even if this is lower.
+    needed: usize,
+    /// The topic's `compression.type`, or `None` for `producer`.
+    compressor: Option<Compressor>,
+}
+
+impl Target {
+    /// Checks that the partition can accept the batch now.
+    fn of(cx: &Cx<'_>, (topic, index): PartitionName<'_>, batch: &Batch, acks: i16) -> Result<Self, ErrorCode> {
+        let image = cx.view.image().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let topic = image.topic_named(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let info = usize::try_from(index).ok().and_then(|index| topic.partitions.get(index));
+        let info = info.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if topic.kind != TopicKind::Records {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        let partition = cx.view.partition(info.group)?;
+        partition.serving_term?;
+        if batch.len() > batch_bytes_max(&partition) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
+        if batch.is_transactional() {
+            return Err(ErrorCode::InvalidTxnState);
+        }
+        let minimum = if acks == ACKS_ALL { partition.config.min_insync_replicas } else { 0 };
+        let needed = info.replicas.len().min(usize::try_from(minimum).unwrap_or(0));
+        if partition.in_sync < needed {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        if partition.full {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let compressor = image.topic_defaults(cx.config.node, &cx.config.settings.topics).compressor(&topic.configs);
+        Ok(Self { group: info.group, partition, needed, compressor })
+    }
+
+    /// As in Kafka, a batch that already has the topic's codec is kept, whatever its level.
+    fn plan(&self, batch: &Batch) -> Plan {
+        match self.compressor.filter(|compressor| compressor.codec() != batch.compression()) {
+            Some(compressor) => Plan::Recompress { compressor, bytes_max: batch_bytes_max(&self.partition) },
+            None => Plan::Keep,
+        }
+    }
+}
+
+fn batch_bytes_max(partition: &PartitionView) -> usize {
+    usize::try_from(partition.config.max_message_bytes).unwrap_or(0)
 }
 
 /// One batch of a request.
@@ -107,6 +170,7 @@ impl Produce {
     fn waits(&self, key: Key) -> Vec<Wait> {
         let wait = |(slot, part): (usize, &Part)| match part.slot {
             Slot::Proposed { group, .. } => Some(Wait::Group(Waiter::new(Kind::Produce, key, slot), group)),
+            Slot::Queued => Some(Wait::Recompression),
             Slot::AwaitingReplicas { .. } => Some(Wait::Replicas),
             Slot::Done(_) | Slot::Rejected(_) => None,
         };
@@ -120,6 +184,7 @@ pub(super) struct Produces {
     requests: Table<Produce>,
     /// The requests with a batch that is waiting for more replicas than a majority.
     awaiting_replicas: BTreeSet<Key>,
+    recompressions: Recompressions,
 }
 
 impl Produces {
@@ -152,7 +217,10 @@ impl Produces {
             for partition in topic.partition_data {
                 let batch = batches.next().unwrap_or(Err(ErrorCode::InvalidRequest));
                 let waiter = Waiter::new(Kind::Produce, key, produce.parts.len());
-                let slot = produce.propose_batch(cx, waiter, (&topic.name, partition.index), batch, rejected);
+                let slot = match batch {
+                    Ok(batch) => self.admit(cx, &produce, waiter, (&topic.name, partition.index), batch, rejected),
+                    Err(error) => Slot::Done(Err(rejected.unwrap_or(error))),
+                };
                 produce.open += usize::from(slot.is_open());
                 let (id, topic) = (topic.topic_id, topic.name.clone());
                 produce.parts.push(Part { id, topic, partition: partition.index, slot });
@@ -161,6 +229,48 @@ impl Produces {
         let deadline = cx.deadline(request.timeout_ms);
         self.requests.insert(key, produce, deadline);
         self.finish_if_complete(cx, key);
+    }
+
+    /// Proposes, rejects or queues a batch that has just arrived.
+    fn admit(
+        &mut self,
+        cx: &mut Cx<'_>,
+        produce: &Produce,
+        waiter: Waiter,
+        name: PartitionName<'_>,
+        batch: Batch,
+        rejected: Option<ErrorCode>,
+    ) -> Slot {
+        let target = rejected.map_or_else(|| Target::of(cx, name, &batch, produce.acks), Err);
+        let plan = target.as_ref().map_or_else(|error| Plan::Reject(*error), |target| target.plan(&batch));
+        if matches!(plan, Plan::Recompress { .. }) || self.recompressions.has_queue(name) {
+            self.recompressions.push(name, Queued { waiter, batch, plan }, cx.actions);
+            return Slot::Queued;
+        }
+        produce.propose(cx, waiter, name, batch, target)
+    }
+
+    /// Handles the result of a recompression job, and continues with the batches that it held up.
+    fn recompressed(&mut self, cx: &mut Cx<'_>, waiter: Waiter, result: Result<Batch, ErrorCode>) {
+        let part = &self.requests.get(waiter.key).expect("a request outlives its jobs").parts[waiter.index()];
+        let ready = self.recompressions.computed((&part.topic, part.partition), waiter, result, cx.actions);
+        for Queued { waiter, batch, plan } in ready {
+            let produce = self.requests.get_mut(waiter.key).expect("a request outlives its queued batches");
+            let Part { id, topic, partition, .. } = &produce.parts[waiter.index()];
+            let is_deleted = *id != TopicId::ZERO && cx.view.image().is_none_or(|image| image.topic(*id).is_none());
+            let target = match plan {
+                Plan::Reject(error) => Err(error),
+                Plan::Keep | Plan::Recompress { .. } if is_deleted => Err(ErrorCode::UnknownTopicId),
+                Plan::Keep | Plan::Recompress { .. } => Target::of(cx, (topic, *partition), &batch, produce.acks),
+            };
+            let slot = produce.propose(cx, waiter, (topic, *partition), batch, target);
+            if !slot.is_open() {
+                produce.open -= 1;
+                self.recompressions.release(waiter, cx.actions);
+            }
+            produce.parts[waiter.index()].slot = slot;
+            self.finish_if_complete(cx, waiter.key);
+        }
     }
 
     pub(super) fn awaits_replicas(&self) -> bool {
@@ -196,11 +306,16 @@ impl Produces {
 
 impl Handler for Produces {
     fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        let Outcome::Applied { index, result } = outcome else { return };
+        let (index, result) = match outcome {
+            Outcome::Applied { index, result } => (index, result),
+            Outcome::Computed(Output::Recompressed(result)) => return self.recompressed(cx, waiter, result),
+            _ => return,
+        };
+        self.recompressions.release(waiter, cx.actions);
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
-        let (conn, acks) = (produce.caller.conn, produce.acks);
+        let conn = produce.caller.conn;
         let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
-        let Slot::Proposed { group, sequence, gap_error } = *slot else { return };
+        let Slot::Proposed { group, sequence, gap_error, needed } = *slot else { return };
         let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
         let result = match result {
             Err(ErrorCode::OutOfOrderSequenceNumber) => Err(gap_error.unwrap_or(ErrorCode::OutOfOrderSequenceNumber)),
@@ -211,10 +326,7 @@ impl Handler for Produces {
         }
         *slot = match result {
             Ok(placed) if placed.duplicate && cx.planted(Mutant::DuplicateSkipsMinIsr) => Slot::Done(Ok(placed)),
-            Ok(placed) if acks == ACKS_ALL => {
-                let needed = cx.view.partition(group).map_or(0, |partition| partition.config.min_insync_replicas);
-                Slot::AwaitingReplicas { group, index, needed: usize::try_from(needed).unwrap_or(0), placed }
-            }
+            Ok(placed) if needed > 0 => Slot::AwaitingReplicas { group, index, needed, placed },
             result => Slot::Done(result),
         };
         if slot.count_replicas(cx) {
@@ -230,10 +342,16 @@ impl Handler for Produces {
     }
 
     /// Fails the unfinished batches and responds. A proposed batch may still be applied afterwards.
+    ///
+    /// As in Kafka, recompression does not time out. Clients that use `acks=0` may send a timeout of zero.
     fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(produce) = self.requests.get_mut(key) else { return };
+        if produce.parts.iter().any(|part| matches!(part.slot, Slot::Queued)) {
+            return self.requests.set_deadline(key, cx.now.mono + cx.config.settings.tick);
+        }
         let conn = produce.caller.conn;
-        for Part { topic, partition, slot, .. } in &mut produce.parts {
+        for (at, Part { topic, partition, slot, .. }) in produce.parts.iter_mut().enumerate() {
+            self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
             match slot {
                 Slot::Proposed { sequence, .. } => {
                     if let Some(sequence) = *sequence {
@@ -243,7 +361,7 @@ impl Handler for Produces {
                     *slot = Slot::Done(Err(ErrorCode::RequestTimedOut));
                 }
                 Slot::AwaitingReplicas { .. } => *slot = Slot::Done(Err(ErrorCode::NotEnoughReplicasAfterAppend)),
-                Slot::Done(_) | Slot::Rejected(_) => {}
+                Slot::Queued | Slot::Done(_) | Slot::Rejected(_) => {}
             }
         }
         self.finish(cx, key);
@@ -251,85 +369,52 @@ impl Handler for Produces {
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Produce::waits, all);
+        all.extend(self.recompressions.waits());
     }
 
     fn check(&self) {
         let waits = |(key, produce): (Key, &Produce)| produce.waits(key).contains(&Wait::Replicas).then_some(key);
         let untracked = self.requests.iter().filter_map(waits).find(|key| !self.awaiting_replicas.contains(key));
         assert_eq!(untracked, None, "a request that waits for replicas must be in awaiting_replicas");
+        self.recompressions.check(|waiter| {
+            let slot = self.requests.get(waiter.key).map(|produce| &produce.parts[waiter.index()].slot);
+            matches!(slot, Some(Slot::Queued | Slot::Proposed { .. }))
+        });
     }
 }
 
 impl Produce {
-    /// Proposes a batch if it is valid, and rejects it otherwise.
-    fn propose_batch(
+    /// Proposes a batch if it has a target and valid records, and rejects it otherwise.
+    fn propose(
         &self,
         cx: &mut Cx<'_>,
         waiter: Waiter,
-        topic_partition: (&str, i32),
-        batch: Result<Batch, ErrorCode>,
-        rejected: Option<ErrorCode>,
+        name: PartitionName<'_>,
+        batch: Batch,
+        target: Result<Target, ErrorCode>,
     ) -> Slot {
         let conn = self.caller.conn;
-        let sequence = batch.as_ref().ok().and_then(|batch| Sequence::of(waiter.key, batch));
-        let behind = sequence.and_then(|sequence| cx.connections.on_batch(conn, topic_partition, sequence));
-        let checked = match rejected {
-            Some(error) => Err(error),
-            None => batch.and_then(|batch| self.validate_batch(cx.view, topic_partition, batch)),
-        };
-        let checked = checked.and_then(|(group, batch)| {
-            let early = sequence.filter(|_| behind.is_some() && cx.view.accepts_any_sequence(group, &batch));
-            match early.and_then(|sequence| cx.connections.retry_error(conn, topic_partition, sequence)) {
-                Some(error) => Err(error),
-                None => Ok((group, batch)),
-            }
+        let sequence = Sequence::of(waiter.key, &batch);
+        let behind = sequence.and_then(|sequence| cx.connections.on_batch(conn, name, sequence));
+        let target = target.and_then(|target| {
+            let early = sequence.filter(|_| behind.is_some() && cx.view.accepts_any_sequence(target.group, &batch));
+            early.and_then(|sequence| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
         });
-        match checked {
-            Ok((group, batch)) => match validate_records(cx, group, topic_partition, &batch) {
+        match target {
+            Ok(Target { group, partition, needed, .. }) => match validate_records(cx, &partition, name, &batch) {
                 Ok(()) => {
                     cx.actions.push(Action::Propose { group, waiter, batch });
-                    Slot::Proposed { group, sequence, gap_error: behind.and_then(Behind::gap_error) }
+                    Slot::Proposed { group, sequence, gap_error: behind.and_then(Behind::gap_error), needed }
                 }
                 Err(rejected) => Slot::Rejected(rejected),
             },
             Err(error) => {
-                if let Some(sequence) = sequence.filter(|_| names::validate(topic_partition.0).is_ok()) {
-                    cx.connections.rejected(conn, topic_partition, sequence, error);
+                if let Some(sequence) = sequence.filter(|_| names::validate(name.0).is_ok()) {
+                    cx.connections.rejected(conn, name, sequence, error);
                 }
                 Slot::Done(Err(error))
             }
         }
-    }
-
-    /// Checks that the partition can accept the batch now.
-    fn validate_batch(
-        &self,
-        view: &dyn View,
-        (topic, partition): (&str, i32),
-        batch: Batch,
-    ) -> Result<(RaftGroupId, Batch), ErrorCode> {
-        let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let known = view.image().and_then(|image| image.topic_named(topic));
-        if known.is_some_and(|topic| topic.kind != TopicKind::Records) {
-            return Err(ErrorCode::InvalidTopicException);
-        }
-        let partition = view.partition(group)?;
-        partition.serving_term?;
-        let config = partition.config;
-        if batch.len() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
-            return Err(ErrorCode::MessageTooLarge);
-        }
-        if batch.is_transactional() {
-            return Err(ErrorCode::InvalidTxnState);
-        }
-        let needed = usize::try_from(config.min_insync_replicas).unwrap_or(usize::MAX);
-        if self.acks == ACKS_ALL && needed > partition.voters {
-            return Err(ErrorCode::NotEnoughReplicas);
-        }
-        if partition.full {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        Ok((group, batch))
     }
 
     fn respond(self, cx: &mut Cx<'_>) {
@@ -339,7 +424,7 @@ impl Produce {
                 let error = match slot {
                     Slot::Done(Err(error)) => error,
                     Slot::Rejected(rejected) => &rejected.error,
-                    Slot::Done(Ok(_)) | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => return None,
+                    Slot::Done(Ok(_)) | Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => return None,
                 };
                 Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });
@@ -365,7 +450,7 @@ impl Produce {
                     ..PartitionProduceResponse::default()
                 },
                 Slot::Rejected(rejected) => rejected.into_response(partition),
-                Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
+                Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
                     unreachable!("all batches are done before the response is built")
                 }
             };
@@ -395,11 +480,10 @@ fn success_response(cx: &Cx<'_>, partition: i32, placed: &AppendInfo) -> Partiti
 /// Validates the records' keys and timestamps against the topic's configuration.
 fn validate_records(
     cx: &Cx<'_>,
-    group: RaftGroupId,
-    topic_partition: (&str, i32),
+    partition: &PartitionView,
+    topic_partition: PartitionName<'_>,
     batch: &Batch,
 ) -> Result<(), RejectedRecords> {
-    let Ok(partition) = cx.view.partition(group) else { return Ok(()) };
     record_validation::validate_keys(batch, &partition.config, topic_partition, partition.log_start)?;
     match cx.planted(Mutant::TimestampsUnjudged) || (cx.planted(Mutant::FirstLeaderJudges) && partition.epoch() > 2) {
         true => Ok(()),

@@ -139,22 +139,30 @@ struct Output {
 impl Harness {
     /// Starts with topic `t`, whose only partition is led by this broker and holds offsets 10 to 99.
     fn new() -> Self {
+        Self::with_brokers(1)
+    }
+
+    /// Like [`Self::new`], with a replica of the partition on each of `brokers` brokers.
+    fn with_brokers(brokers: u8) -> Self {
         let directory = DirectoryId([1; 16]);
         let mut image = Image::new(ClusterId([7; 16]));
-        let register = RegisterBroker { node: HERE, host: "a".into(), port: 9092, rack: None, directory, boot: 1 };
-        image.apply(Index(1), Command::RegisterBroker(register)).expect("the broker registers");
+        for id in 1..=brokers {
+            let (node, directory) = (NodeId(id.into()), DirectoryId([id; 16]));
+            let register = RegisterBroker { node, host: "a".into(), port: 9092, rack: None, directory, boot: 1 };
+            image.apply(Index(id.into()), Command::RegisterBroker(register)).expect("the broker registers");
+        }
         let create = CreateTopic {
             origin: Origin { node: HERE, boot: 1, sequence: 1 },
             name: "t".into(),
             partitions: 1,
-            replication_factor: 1,
+            replication_factor: brokers.into(),
             assignment: Vec::new(),
             configs: BTreeMap::new(),
             defaults: Defaults::default(),
             heirs: true,
             kind: None,
         };
-        image.apply(Index(2), Command::CreateTopic(create)).expect("the topic is created");
+        image.apply(Index(u64::from(brokers) + 1), Command::CreateTopic(create)).expect("the topic is created");
         let partition = PartitionView {
             config: TopicConfig::default(),
             term: Term(4),
@@ -381,13 +389,64 @@ fn delete_records_succeeds_with_a_zero_timeout() {
 
 #[test]
 fn acks_all_waits_for_min_insync_replicas() {
-    let mut harness = Harness::new();
+    let mut harness = Harness::with_brokers(3);
     harness.partition().config.min_insync_replicas = 3;
     let waiter = proposed(harness.produce(-1, 0));
     harness.resume(waiter, applied_at(100)).assert_empty();
     harness.with(Requests::replication_advanced).assert_empty();
     harness.view.replicas_holding = 3;
     assert_eq!(harness.with(Requests::replication_advanced).produced(), (0, 100));
+}
+
+#[test]
+fn acks_all_fails_as_soon_as_the_isr_is_too_small() {
+    let mut harness = Harness::with_brokers(3);
+    harness.partition().config.min_insync_replicas = 3;
+    let waiter = proposed(harness.produce(-1, 0));
+    harness.resume(waiter, applied_at(100)).assert_empty();
+    harness.partition().in_sync = 2;
+    let waiting = harness.with(Requests::replication_advanced).produced();
+    assert_eq!(waiting.0, ErrorCode::NotEnoughReplicasAfterAppend.code());
+    assert_eq!(harness.produce(-1, 1).produced().0, ErrorCode::NotEnoughReplicas.code(), "nothing is proposed");
+    proposed(harness.produce(1, 1));
+}
+
+/// Produces a batch to a topic that is recompressed. Returns the waiter and the result of its job.
+fn recompressed(harness: &mut Harness, sequence: i32) -> (Waiter, Outcome) {
+    harness.config.settings.topics.insert("compression.type".into(), "gzip".into());
+    let action = harness.produce(1, sequence).action();
+    let Action::Compute { waiter, job } = action else { panic!("{action:?}") };
+    (waiter, Outcome::Computed(job.run()))
+}
+
+#[test]
+fn batches_are_proposed_in_arrival_order_whichever_job_finishes_first() {
+    let mut harness = Harness::new();
+    let [first, second] = [0, 1].map(|sequence| recompressed(&mut harness, sequence));
+    // This batch needs no job, and comes from another connection.
+    harness.config.settings.topics.clear();
+    harness.connect(2);
+    harness.produce(1, 2).assert_empty();
+    harness.resume(second.0, second.1).assert_empty();
+    harness.advance(5_000).assert_empty();
+    let actions = harness.resume(first.0, first.1).actions.into_iter().map(|action| match action {
+        Action::Propose { batch, .. } => (batch.base_sequence(), batch.compression().name()),
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(actions.collect::<Vec<_>>(), [(0, "gzip"), (1, "gzip"), (2, "none")]);
+    proposed(harness.produce(1, 3));
+}
+
+#[test]
+fn recompressed_batch_behind_a_rejected_one_gets_the_same_error() {
+    let mut harness = Harness::new();
+    let [first, second] = [0, 1].map(|sequence| recompressed(&mut harness, sequence));
+    harness.partition().full = true;
+    assert_eq!(harness.resume(first.0, first.1).produced().0, ErrorCode::KafkaStorageError.code());
+    harness.partition().full = false;
+    let waiter = proposed(harness.resume(second.0, second.1));
+    let gap = Outcome::Applied { index: Index(1), result: Err(ErrorCode::OutOfOrderSequenceNumber) };
+    assert_eq!(harness.resume(waiter, gap).produced().0, ErrorCode::KafkaStorageError.code());
 }
 
 #[test]

@@ -190,8 +190,8 @@ impl Handler for Topics {
                 let Some((topic, image)) = topics.get_mut(waiter.index()).zip(cx.view.image()) else { return };
                 let mut created = topics::create_result(image, &cx.config.settings.topics, &topic.name, result);
                 if cx.planted(Mutant::SettingsForgotten) {
-                    created.configs =
-                        Some(describe::created_configs(&BTreeMap::new(), &BTreeMap::new(), image.level()));
+                    let defaults = image.topic_defaults(cx.config.node, &cx.config.settings.topics);
+                    created.configs = Some(describe::created_configs(&BTreeMap::new(), defaults, image.level()));
                 }
                 topic.result = Some(created);
                 topic.topic = match result {

@@ -562,7 +562,8 @@ impl Task {
         } else {
             Flow::Source(Box::new(Source::new(spec, number, batch_bytes)))
         };
-        let client = Client::new(client::Config { seed, batch_bytes, ..spec.client.clone() });
+        let mut client = Client::new(client::Config { seed, batch_bytes, ..spec.client.clone() });
+        client.set_compressor(spec.overrides.compressor());
         let attempt = Attempt {
             number,
             started_at: now.mono,

@@ -16,7 +16,7 @@ mod stored;
 mod time;
 mod validate;
 
-pub use super::compress::Compression;
+pub use super::compress::{Compression, Compressor};
 pub use build::Builder;
 pub use compact::{LastOffsets, Survivors};
 pub use header::{Damage, HEADER_BYTES, Header, NO_PRODUCER, NO_SEQUENCE, NO_TIMESTAMP};

@@ -1,21 +1,19 @@
-//! Size-limited decompression of record batches. Brokers store and serve batches as the producer compressed them, and
-//! recompress only during compaction.
+//! Compression and size-limited decompression of record batches.
 //!
 //! Decompression never panics, whatever the input.
 
 use std::fmt;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read};
 
-use mzstd::{DecodeError, DecodeLimits, DecoderConfig, Decompressor, FrameMode};
-
+mod encode;
 mod strict;
+mod zstd_window;
 
+pub use encode::Compressor;
 pub use strict::decompress_strict;
 
 /// The bits of the batch attributes that hold the codec.
 pub(super) const COMPRESSION_BITS: u16 = 0b111;
-/// The codec id of [`Compression::Gzip`].
-pub(super) const GZIP: u16 = 1;
 
 /// The compression codec of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,19 +31,32 @@ pub enum Compression {
 }
 
 impl Compression {
+    /// All codecs, in the order of their ids.
+    pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
+
     /// Extracts the codec from the batch attributes.
     ///
     /// # Errors
     /// The codec id, if it is unknown.
     pub fn of(attributes: u16) -> Result<Self, u16> {
-        match attributes & COMPRESSION_BITS {
-            0 => Ok(Self::None),
-            GZIP => Ok(Self::Gzip),
-            2 => Ok(Self::Snappy),
-            3 => Ok(Self::Lz4),
-            4 => Ok(Self::Zstd),
-            other => Err(other),
+        let id = attributes & COMPRESSION_BITS;
+        Self::ALL.get(usize::from(id)).copied().ok_or(id)
+    }
+
+    /// Returns the codec's name in a producer's `compression.type` setting.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Gzip => "gzip",
+            Self::Snappy => "snappy",
+            Self::Lz4 => "lz4",
+            Self::Zstd => "zstd",
         }
+    }
+
+    /// Returns the codec with this [name](Self::name), ignoring case.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|codec| codec.name().eq_ignore_ascii_case(name))
     }
 }
 
@@ -83,7 +94,9 @@ pub fn decompress(codec: Compression, payload: &[u8], limit: usize) -> Result<Ve
         Compression::Gzip => read_bounded(flate2::read::MultiGzDecoder::new(payload), &mut out, limit)?,
         Compression::Snappy => snappy(payload, &mut out, limit)?,
         Compression::Lz4 => read_bounded(lz4_flex::frame::FrameDecoder::new(payload), &mut out, limit)?,
-        Compression::Zstd => zstd_frames(FrameMode::Concatenated, payload, &mut out, limit)?,
+        Compression::Zstd => {
+            read_bounded(zstd::Decoder::with_buffer(payload).map_err(malformed)?, &mut out, limit)?;
+        }
     }
     Ok(out)
 }
@@ -92,24 +105,6 @@ pub fn decompress(codec: Compression, payload: &[u8], limit: usize) -> Result<Ve
 #[deprecated(note = "use `decompress_strict`")]
 pub fn unfold(codec: Compression, payload: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     decompress_strict(codec, payload, limit)
-}
-
-/// Recompresses records, or returns `None` for [`Compression::None`]. There is no zstd encoder, so zstd falls back to
-/// gzip, which every client supports.
-pub(super) fn compress(codec: Compression, records: &[u8]) -> Option<Vec<u8>> {
-    match codec {
-        Compression::None => None,
-        Compression::Gzip | Compression::Zstd => {
-            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-            encoder.write_all(records).and_then(|()| encoder.finish()).ok()
-        }
-        Compression::Snappy => snap::raw::Encoder::new().compress_vec(records).ok(),
-        Compression::Lz4 => {
-            let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
-            encoder.write_all(records).ok()?;
-            encoder.finish().ok()
-        }
-    }
 }
 
 fn malformed(error: impl fmt::Display) -> Error {
@@ -175,16 +170,4 @@ fn snappy_block(block: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Err
     }
     let decompressed = snap::raw::Decoder::new().decompress_vec(block).map_err(malformed)?;
     append(out, &decompressed, limit)
-}
-
-/// Decodes like the reference decoder. Windows are limited to 128 MiB, because the Java and Go clients accept no larger
-/// ones.
-fn zstd_frames(mode: FrameMode, payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
-    let limits = DecodeLimits::default().with_max_output_bytes(Some((limit - out.len()) as u64));
-    let config = DecoderConfig::default().with_frame_mode(mode).with_limits(limits);
-    match Decompressor::new(config).decompress_into(payload, out) {
-        Ok(_) => Ok(()),
-        Err(DecodeError::OutputLimitExceeded { .. }) => Err(Error::TooLarge(limit)),
-        Err(error) => Err(malformed(error)),
-    }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -36,6 +36,20 @@ pub(in crate::controller) enum Kind {
     CreatePartitions(CreatePartitions),
     #[prost(message, tag = "12")]
     FenceBroker(Fence),
+    #[prost(message, tag = "13")]
+    AlterBrokerConfigs(AlterBrokerConfigs),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct AlterBrokerConfigs {
+    #[prost(message, optional, tag = "1")]
+    pub(in crate::controller) origin: Option<Origin>,
+    #[prost(uint32, optional, tag = "2")]
+    pub(in crate::controller) broker: Option<u32>,
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub(in crate::controller) changes: BTreeMap<String, Change>,
+    #[prost(bool, tag = "4")]
+    pub(in crate::controller) replaces: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

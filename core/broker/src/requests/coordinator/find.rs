@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::partition_of;
+use crate::config::GroupSettings;
 use crate::controller::command::{Command, CreateTopic, Defaults, TopicKind};
+use crate::controller::configs::SEGMENT_BYTES_MIN;
 use crate::controller::image::Image;
 use crate::coordinator;
 use crate::kafka::ErrorCode;
@@ -65,6 +67,14 @@ impl Find {
         });
         let results = results.collect();
         send_response(cx, &self.caller, results);
+    }
+}
+
+/// Returns the replication factor with which the topic is created.
+pub(in crate::requests) fn offsets_replication_factor(settings: &GroupSettings, image: &Image) -> usize {
+    match settings.offsets_replicas {
+        0 => image.controllers().len().clamp(1, DEFAULT_REPLICATION_FACTOR),
+        replicas => replicas.into(),
     }
 }
 
@@ -140,10 +150,7 @@ impl Finds {
         let Some(image) = cx.view.image() else { return };
         let Some(name) = coordinator::topic(TopicKind::Offsets) else { return };
         let settings = &cx.config.settings.groups;
-        let replicas = match settings.offsets_replicas {
-            0 => image.controllers().len().clamp(1, DEFAULT_REPLICATION_FACTOR),
-            replicas => replicas.into(),
-        };
+        let replicas = offsets_replication_factor(settings, image);
         let (exists, registered) = (image.topic_named(name).is_some(), image.brokers().len());
         let under_replicated = cx.planted(Mutant::OffsetsTopicThin);
         if exists || !image.level().formats().groups || self.creating || (registered < replicas && !under_replicated) {
@@ -151,7 +158,8 @@ impl Finds {
         }
         self.creating = true;
         // The same configs as in Kafka: groups are removed by tombstones, never by time-based retention.
-        let configs = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
+        let segment_bytes = cx.options.offsets_segment_bytes.max(SEGMENT_BYTES_MIN).to_string();
+        let configs = [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)];
         let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let command = Command::CreateTopic(CreateTopic {
             origin: cx.ids.next_origin(),

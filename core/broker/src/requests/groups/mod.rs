@@ -43,8 +43,6 @@ use slices::NEXT_SLICE;
 
 /// The first SyncGroup version in which a member must name the protocol (KIP-559).
 const SYNC_PROTOCOL_FROM: i16 = 5;
-/// The default `group.initial.rebalance.delay.ms` in a cluster of several brokers.
-const DEFAULT_INITIAL_DELAY: Duration = Duration::from_millis(500);
 
 /// A request that awaits a reply from its group's state machine.
 #[derive(Debug)]
@@ -484,8 +482,7 @@ impl Handler for GroupCoordinator {
 
 fn group_config(cx: &Cx<'_>) -> GroupConfig {
     let settings = &cx.config.settings.groups;
-    let single_broker = cx.view.image().is_none_or(|image| image.brokers().len() < 2);
-    let delay = settings.initial_delay.unwrap_or(if single_broker { Duration(0) } else { DEFAULT_INITIAL_DELAY });
+    let delay = settings.initial_delay_for(cx.view.image().map_or(0, |image| image.brokers().len()));
     let delay = if cx.planted(Mutant::WaitsTwice) { Duration(2 * delay.0) } else { delay };
     let write_timeout = cx.config.settings.request_timeout;
     GroupConfig { delay, size_max: settings.size_max as usize, write_timeout, mutants: cx.config.mutants }

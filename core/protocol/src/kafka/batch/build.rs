@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::header::{HEADER_BYTES, Header, LENGTH_EXCLUDES, NO_PRODUCER, NO_SEQUENCE, NO_TIMESTAMP};
+use super::header::{HEADER_BYTES, Header, NO_PRODUCER, NO_SEQUENCE, NO_TIMESTAMP};
 use super::record::put_varint;
 use crate::id::ProducerId;
-use crate::kafka::compress::Compression;
+use crate::kafka::compress::{Compression, Compressor};
 use crate::time::Timestamp;
 
-/// Builds one uncompressed v2 batch.
+/// Builds one v2 batch.
 #[derive(Clone, Debug)]
 pub struct Builder {
     header: Header,
@@ -98,25 +98,27 @@ impl Builder {
         self.header.record_count
     }
 
-    /// Returns the encoded size of the batch, in bytes.
+    /// Returns the size of the batch without compression, in bytes.
     pub fn bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
     }
 
-    /// Encodes the batch.
+    /// Encodes the batch without compression.
     ///
     /// # Panics
     /// If it has no records, because Kafka does not allow a producer to send an empty batch.
-    pub fn build(mut self) -> Bytes {
+    pub fn build(self) -> Bytes {
+        self.build_with(Compressor::default())
+    }
+
+    /// Encodes the batch, and compresses its records with `compressor`.
+    ///
+    /// # Panics
+    /// If it has no records.
+    pub fn build_with(mut self, compressor: Compressor) -> Bytes {
         assert!(self.header.record_count > 0, "a batch has at least one record");
         self.header.last_offset_delta = self.header.record_count - 1;
-        self.header.batch_length =
-            i32::try_from(self.bytes() - LENGTH_EXCLUDES).expect("a batch is smaller than 2 GiB");
-        self.header.seal(&self.records);
-        let mut bytes = Vec::with_capacity(self.bytes());
-        bytes.extend_from_slice(&self.header.write());
-        bytes.extend_from_slice(&self.records);
-        bytes.into()
+        self.header.encode_batch(self.records, compressor).into()
     }
 }
 

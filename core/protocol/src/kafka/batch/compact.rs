@@ -1,7 +1,11 @@
 //! Log compaction at the batch level: finds the latest record of each key, and removes the older ones.
 //!
 //! Surviving records keep their offsets, and a batch keeps its producer id and epoch. Batches are never merged. A batch
-//! that loses all its records is dropped, and a compressed batch that loses some is recompressed.
+//! that loses all its records is dropped, and a compressed batch that loses some is recompressed with its own codec at
+//! the default level, as in Kafka.
+//!
+//! The compressed bytes depend on the encoder's version, so replicas may differ in them. Replicas agree on the records,
+//! and a snapshot transfer reuses a compacted segment only if its checksum matches.
 
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
@@ -9,10 +13,10 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use twox_hash::XxHash3_128;
 
-use super::header::{Damage, HEADER_BYTES, Header, LENGTH_EXCLUDES};
+use super::header::{Damage, Header};
 use super::stored::{Check, StoredView, views};
 use crate::id::Offset;
-use crate::kafka::compress::{Compression, compress};
+use crate::kafka::compress::Compressor;
 
 /// A 128-bit hash of a key. Collisions are negligible at this size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -188,15 +192,7 @@ impl Survivors {
             return Ok((count == 0).then(Vec::new));
         }
         let mut header = Header { record_count: count, max_timestamp: latest, ..*header };
-        if let Some(compressed) = compress(header.compression, &records) {
-            records = compressed;
-        }
-        if header.compression == Compression::Zstd {
-            header.set_gzip();
-        }
-        let batch_length = i32::try_from(HEADER_BYTES - LENGTH_EXCLUDES + records.len());
-        header.batch_length = batch_length.map_err(|_| Damage::Header("the recompressed records are too large"))?;
-        header.seal(&records);
-        Ok(Some([&header.write()[..], &records].concat()))
+        let compressor = Compressor::new(header.compression);
+        Ok(Some(header.encode_batch(records, compressor)))
     }
 }

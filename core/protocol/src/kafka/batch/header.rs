@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::kafka::compress::{self, COMPRESSION_BITS, Compression, GZIP};
+use crate::kafka::compress::{self, COMPRESSION_BITS, Compression, Compressor};
 
 /// The size of a batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;
@@ -179,10 +179,18 @@ impl Header {
         self.max_timestamp = at;
     }
 
-    /// Sets the compression codec to gzip.
-    pub(super) fn set_gzip(&mut self) {
-        self.attributes = (self.attributes & !COMPRESSION_BITS) | GZIP;
-        self.compression = Compression::Gzip;
+    /// Compresses `records` and returns the whole batch. Updates the codec, the length and the CRC to match.
+    ///
+    /// # Panics
+    /// If the batch would take 2 GiB or more.
+    pub(super) fn encode_batch(&mut self, records: Vec<u8>, compressor: Compressor) -> Vec<u8> {
+        let payload = compressor.compress(records);
+        self.compression = compressor.codec();
+        self.attributes = (self.attributes & !COMPRESSION_BITS) | self.compression as u16;
+        self.batch_length =
+            i32::try_from(HEADER_BYTES - LENGTH_EXCLUDES + payload.len()).expect("a batch is smaller than 2 GiB");
+        self.seal(&payload);
+        [&self.write()[..], &payload].concat()
     }
 
     pub(super) fn set_transactional(&mut self) {

@@ -6,7 +6,7 @@ use super::header::{Damage, HEADER_BYTES, Header, LENGTH_AT, MAGIC_AT, NO_PRODUC
 use super::record::{RawRecord, Records};
 use super::stored::Stored;
 use crate::id::{Offset, ProducerId};
-use crate::kafka::compress::{Compression, decompress_strict};
+use crate::kafka::compress::{self, Compression, Compressor, decompress, decompress_strict};
 use crate::kafka::errors::ErrorCode;
 use crate::limits::DECOMPRESSED_BYTES_MAX;
 use crate::time::Timestamp;
@@ -194,6 +194,25 @@ impl Batch {
         let mut header = self.header;
         header.set_log_append_time(at.0);
         self.rebuilt(header)
+    }
+
+    /// Returns a copy whose records are compressed with `compressor`, for a topic with a `compression.type`.
+    ///
+    /// # Errors
+    /// `MessageTooLarge` if the copy would exceed `bytes_max`, and `InvalidRecord` if the batch did not come from
+    /// [`validate`] and cannot be decompressed.
+    pub fn recompressed(&self, compressor: Compressor, bytes_max: usize) -> Result<Self, ErrorCode> {
+        let limit = if compressor.codec() == Compression::None { bytes_max } else { DECOMPRESSED_BYTES_MAX };
+        let records = decompress(self.header.compression, self.payload(), limit).map_err(|error| match error {
+            compress::Error::TooLarge(_) => ErrorCode::MessageTooLarge,
+            compress::Error::Malformed(_) => ErrorCode::InvalidRecord,
+        })?;
+        let mut header = self.header;
+        let bytes = header.encode_batch(records, compressor);
+        if bytes.len() > bytes_max {
+            return Err(ErrorCode::MessageTooLarge);
+        }
+        Ok(Self { header, bytes: bytes.into(), ..*self })
     }
 
     /// Returns a copy with another base sequence. The simulator uses this to skip sequence numbers.

@@ -4,15 +4,18 @@
 //!
 //! - Java rejects LZ4 frames with linked blocks, and zstd windows above 2^27 bytes.
 //! - librdkafka verifies every checksum and requires the end mark.
+//! - The Go clients reject a zstd match that starts before the window.
 //! - kafka-python reads one gzip member, one zstd frame or one version 1 Xerial stream, and ignores the rest.
 //!
 //! A batch that a library cannot read blocks its consumers permanently. This decoder therefore requires exactly one
 //! complete frame with no trailing bytes, which is what encoders produce.
 
-use flate2::{Decompress, FlushDecompress, Status};
-use mzstd::FrameMode;
+use std::io::Read as _;
 
-use super::{Compression, Error, XERIAL_HEADER_BYTES, XERIAL_MAGIC, append, malformed, snappy_block, zstd_frames};
+use flate2::{Decompress, FlushDecompress, Status};
+
+use super::zstd_window::Frame;
+use super::{Compression, Error, XERIAL_HEADER_BYTES, XERIAL_MAGIC, append, malformed, read_bounded, snappy_block};
 
 /// Decompresses `payload` to at most `limit` bytes, provided that it is exactly one complete frame.
 ///
@@ -229,11 +232,23 @@ fn lz4_sequences(block: &[u8]) -> Option<usize> {
 }
 
 const ZSTD_MAGIC: [u8; 4] = 0xFD2F_B528_u32.to_le_bytes();
+/// The largest window that the Java and Go clients accept.
+const ZSTD_WINDOW_MAX: u64 = 1 << 27;
 
 /// Decodes one frame (RFC 8878). Skippable frames are rejected.
 fn zstd(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
-    if !payload.starts_with(&ZSTD_MAGIC) {
-        return Err(malformed("not a zstd frame"));
+    let frame = payload.strip_prefix(&ZSTD_MAGIC).and_then(Frame::parse).ok_or_else(|| malformed("not a zstd frame"))?;
+    if frame.window > ZSTD_WINDOW_MAX {
+        return Err(malformed("the zstd window exceeds 128 MiB"));
     }
-    zstd_frames(FrameMode::Single, payload, out, limit)
+    // The reference decoder skips some checks if it gets a whole frame at once, so it gets the first byte separately.
+    let (first, rest) = payload.split_at(1);
+    let mut decoder = zstd::Decoder::with_buffer(first.chain(rest)).map_err(malformed)?.single_frame();
+    read_bounded(&mut decoder, out, limit)?;
+    let (_, unread) = decoder.finish().into_inner();
+    check_no_trailing_bytes(payload.len() - unread.len(), payload)?;
+    if out.len() as u64 > frame.window && frame.longest_offset().is_none_or(|offset| offset > frame.window) {
+        return Err(malformed("a zstd match starts before the window"));
+    }
+    Ok(())
 }

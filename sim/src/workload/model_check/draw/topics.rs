@@ -158,7 +158,7 @@ fn any_config(draw: &mut Draw<'_>) -> (String, Option<String>) {
         Values::Boolean => draw.one(&["true", "TRUE", "false", "False", "1"]).to_owned(),
         Values::Word(words) => draw.one(words).to_owned(),
         Values::Fraction => {
-            draw.one(&["0", "1", "1.0", "01.", ".50", "0.999", "1.01", "2", ".", "-0.1", "0.x"]).to_owned()
+            draw.one(&["0", "1", "1.0", "01.", ".50", "0.999", "1.01", "2", ".", "-0.1", "0.x", "25E-2"]).to_owned()
         }
         Values::List(words) => draw.some(|draw| draw.one(words)).join(draw.one(&[",", " , "])),
     };
@@ -170,21 +170,38 @@ fn any_config(draw: &mut Draw<'_>) -> (String, Option<String>) {
 
 /// Draws a config that controls which records a topic accepts.
 fn config_of_records(draw: &mut Draw<'_>, topic: &str) -> (String, Option<String>) {
-    let (name, value) = match draw.between(0, if topic == TABLE { 8 } else { 4 }) {
+    let (name, value) = match draw.between(0, if topic == TABLE { 9 } else { 5 }) {
         0 => ("max.message.bytes", draw.one(&[LARGE_BYTES - 1, LARGE_BYTES]).to_string()),
         1 => ("min.insync.replicas", draw.between(1, 4).to_string()),
         2 => ("message.timestamp.type", draw.one(&["CreateTime", "LogAppendTime"]).to_owned()),
         3 => ("message.timestamp.before.max.ms", draw.one(&["3600000", "36000000"]).to_owned()),
         4 => ("message.timestamp.after.max.ms", draw.one(&["3600000", "36000000"]).to_owned()),
+        5 => ("compression.type", draw.one(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]).to_owned()),
         _ => ("cleanup.policy", draw.one(&["compact", "compact", "delete", "compact,delete"]).to_owned()),
     };
     (name.to_owned(), Some(value))
 }
 
+/// Draws changes to broker configs. They apply to the topics of all clients, so the valid ones have no effect.
+fn broker_alteration(draw: &mut Draw<'_>) -> IncrementalAlterConfigsResource {
+    let (own, other) = (draw.node.to_string(), draw.broker().to_string());
+    let configs = draw.some(|draw| {
+        let usual = draw.one(&["log.flush.interval.ms", "log.index.interval.bytes", "log.roll.jitter.ms"]);
+        let name = draw.mostly(usual, &["num.partitions", "flush.ms", "log.roll.hours"]).to_owned();
+        let value = Some(draw.one(&["0", " 5", "+70", "4096", "-1"]).to_owned());
+        IncrementalAlterableConfig { name, config_operation: draw.one(&[0, 0, 0, 0, 0, 1, 2]), value }
+    });
+    let resource_name = draw.one(&["", "", &own, &other]).to_owned();
+    IncrementalAlterConfigsResource { resource_type: BROKER, resource_name, configs }
+}
+
 fn alterations(draw: &mut Draw<'_>) -> IncrementalAlterConfigsRequest {
     let validate_only = draw.one_in(3);
     let resources = draw.some(|draw| {
-        let resource_name = known(draw);
+        let resource_name = if validate_only && draw.one_in(8) { OFFSETS_TOPIC.to_owned() } else { known(draw) };
+        if draw.one_in(5) || (resource_name == OFFSETS_TOPIC && !validate_only) {
+            return broker_alteration(draw);
+        }
         let careful = !validate_only && [LOG, TABLE].contains(&resource_name.as_str());
         let configs = draw.some(|draw| {
             let (name, value) = if careful { config_of_records(draw, &resource_name) } else { any_config(draw) };

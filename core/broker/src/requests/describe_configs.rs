@@ -1,0 +1,173 @@
+//! DescribeConfigs. This module supplies the broker's settings, and [`describe`] builds the response.
+
+use super::coordinator::find::offsets_replication_factor;
+use super::{Caller, Cx};
+use crate::config::{GroupSettings, Options, Settings};
+use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
+use crate::controller::configs::Source;
+use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
+use crate::controller::image::Image;
+use crate::kafka::messages::DescribeConfigsRequest;
+use crate::limits::{FETCH_RESPONSE_BYTES_MAX, REQUEST_BYTES_MAX};
+use crate::mutants::Mutant;
+
+/// The type code of a 16-bit integer, which no topic config has.
+const SHORT: i8 = 4;
+
+pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeConfigsRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let settings = BrokerSettings {
+        node: cx.config.node,
+        auto_create_topics: cx.config.auto_create,
+        defaults: cx.config.settings.defaults,
+        topics: cx.config.settings.topics.clone(),
+    };
+    let details = BrokerDetails { startup: &cx.options.startup_settings, log_level: cx.options.log_level.as_deref() };
+    let more = || storage(cx).into_iter().chain(groups(cx, image)).chain(offsets(cx, image)).chain(fixed(cx)).collect();
+    let mut response = describe::describe_configs_in_detail(image, &settings, &details, &more, request);
+    if cx.planted(Mutant::SettingsCalledDefault) {
+        let configs = response.results.iter_mut().flat_map(|result| &mut result.configs);
+        configs.for_each(|config| config.config_source = Source::Default as i8);
+    }
+    cx.respond(caller, response);
+}
+
+/// The settings for storage and replication.
+fn storage(cx: &Cx<'_>) -> [StaticConfig; 5] {
+    let directory =
+        |name| StaticConfig::without_default(name, List, Some(cx.config.log_dir.clone()), "The data directory.");
+    let (options, default) = (cx.options, Options::default());
+    [
+        directory("log.dir"),
+        directory("log.dirs"),
+        StaticConfig::new(
+            "log.retention.check.interval.ms",
+            Long,
+            cx.config.settings.retention_look_every.as_millis(),
+            Settings::node().retention_look_every.as_millis(),
+            "How often each partition is checked for records to delete or compact.",
+        ),
+        StaticConfig::new(
+            "broker.session.timeout.ms",
+            Int,
+            options.broker_session_timeout.as_millis(),
+            default.broker_session_timeout.as_millis(),
+            "How long a broker may be silent before it is fenced.",
+        ),
+        StaticConfig::new(
+            "replica.lag.time.max.ms",
+            Long,
+            options.replica_lag_time_max.as_millis(),
+            default.replica_lag_time_max.as_millis(),
+            "How long a follower may lag before it leaves the ISR.",
+        ),
+    ]
+}
+
+/// The settings for group membership.
+fn groups(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 4] {
+    let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
+    let delay = |settings: &GroupSettings| settings.initial_delay_for(image.brokers().len()).as_millis();
+    [
+        StaticConfig::new(
+            "group.initial.rebalance.delay.ms",
+            Int,
+            delay(set),
+            delay(&default),
+            "How long an empty consumer group waits for more members before it rebalances.",
+        ),
+        StaticConfig::new(
+            "group.min.session.timeout.ms",
+            Int,
+            set.session_min.as_millis(),
+            default.session_min.as_millis(),
+            "The shortest session timeout that a consumer may request.",
+        ),
+        StaticConfig::new(
+            "group.max.session.timeout.ms",
+            Int,
+            set.session_max.as_millis(),
+            default.session_max.as_millis(),
+            "The longest session timeout that a consumer may request.",
+        ),
+        StaticConfig::new(
+            "group.max.size",
+            Int,
+            set.size_max,
+            default.size_max,
+            "The most members that a group may have.",
+        ),
+    ]
+}
+
+/// The settings for committed offsets and their topic.
+fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
+    let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
+    let replication_factor = StaticConfig::new(
+        "offsets.topic.replication.factor",
+        Int,
+        offsets_replication_factor(set, image),
+        offsets_replication_factor(&default, image),
+        "The replication factor with which __consumer_offsets is created.",
+    );
+    [
+        StaticConfig { type_code: SHORT, ..replication_factor },
+        StaticConfig::new(
+            "offsets.topic.num.partitions",
+            Int,
+            set.offsets_partitions,
+            default.offsets_partitions,
+            "The number of partitions with which __consumer_offsets is created.",
+        ),
+        StaticConfig::new(
+            "offsets.topic.segment.bytes",
+            Int,
+            cx.options.offsets_segment_bytes,
+            Options::default().offsets_segment_bytes,
+            "The segment.bytes with which __consumer_offsets is created.",
+        ),
+        StaticConfig::new(
+            "offsets.retention.minutes",
+            Int,
+            set.offsets_retention.as_millis() / 60_000,
+            default.offsets_retention.as_millis() / 60_000,
+            "How long the committed offsets of a consumer group without members are kept.",
+        ),
+        StaticConfig::new(
+            "offsets.retention.check.interval.ms",
+            Long,
+            set.offsets_look_every.as_millis(),
+            default.offsets_look_every.as_millis(),
+            "How often the group coordinator checks for expired offsets.",
+        ),
+        StaticConfig::new(
+            "offset.metadata.max.bytes",
+            Int,
+            set.metadata_bytes_max,
+            default.metadata_bytes_max,
+            "The maximum size of the metadata of a committed offset.",
+        ),
+    ]
+}
+
+/// The Kafka settings that tools read and that have one value in tidelog. A broker that was started with one of them
+/// lists it with its other unused settings instead.
+fn fixed(cx: &Cx<'_>) -> Vec<StaticConfig> {
+    let producer_expiration = cx.config.settings.producer_expires_after.as_millis();
+    let settings: [(&str, ConfigType, &dyn ToString, &str); 8] = [
+        ("auto.leader.rebalance.enable", Boolean, &true, "Whether leadership returns to preferred replicas."),
+        ("fetch.max.bytes", Int, &FETCH_RESPONSE_BYTES_MAX, "The maximum size of a Fetch response."),
+        ("group.coordinator.rebalance.protocols", List, &"classic", "The supported consumer group protocols."),
+        ("log.cleaner.enable", Boolean, &true, "Whether logs are compacted."),
+        ("process.roles", List, &"broker,controller", "The roles of this node."),
+        ("producer.id.expiration.ms", Int, &producer_expiration, "How long the state of an idle producer is kept."),
+        ("security.inter.broker.protocol", ConfigType::String, &"PLAINTEXT", "The protocol between brokers."),
+        ("socket.request.max.bytes", Int, &REQUEST_BYTES_MAX, "The maximum size of a request."),
+    ];
+    let unset = settings.into_iter().filter(|(name, ..)| !cx.options.startup_settings.contains_key(*name));
+    unset
+        .map(|(name, kind, value, doc)| StaticConfig::new(name, kind, value.to_string(), value.to_string(), doc))
+        .collect()
+}

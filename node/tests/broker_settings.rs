@@ -1,0 +1,57 @@
+//! A broker that is started from the command line describes the settings that it was given.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource};
+
+use crate::common::{Client, Scratch};
+
+#[test]
+fn broker_describes_its_file_configs_and_flags() {
+    let scratch = Scratch::new();
+    let (file, data) = (scratch.join("server.properties"), scratch.join("data"));
+    let properties = "log.retention.hours=2\nnum.io.threads=8\nplugin.token=hunter2\nbroker.rack=file\nnum.partitions=1\n\
+                      listeners=PLAINTEXT://127.0.0.1:1\n";
+    std::fs::write(&file, properties).expect("write the properties");
+    let mut node = Command::new(env!("CARGO_BIN_EXE_tidelog"))
+        .args(["--log", "warn", "node", "--listen", "127.0.0.1:0", "--rack", "flag"])
+        .args(["--config", "broker.session.timeout.ms=4000", "--config-file"])
+        .arg(&file)
+        .arg("--data-dir")
+        .arg(&data)
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("start the node");
+    let mut banner = String::new();
+    BufReader::new(node.stdout.as_mut().expect("stdout is piped")).read_line(&mut banner).expect("read the banner");
+    let address = banner.split([' ', ',']).find_map(|word| word.parse().ok()).expect("the banner has the address");
+    let resource =
+        |resource_type| DescribeConfigsResource { resource_type, resource_name: "1".into(), configuration_keys: None };
+    let request = DescribeConfigsRequest { resources: vec![resource(4), resource(8)], ..Default::default() };
+    let response = Client::connect(address).try_call(4, &request.into());
+    node.kill().and_then(|()| node.wait()).expect("stop the node");
+
+    let Ok(ResponseBody::DescribeConfigs(response)) = response else { panic!("{response:?}") };
+    let described = |name: &str| {
+        let config = response.results.iter().flat_map(|result| &result.configs).find(|config| config.name == name);
+        config.map(|config| (config.value.as_deref(), config.config_source, config.is_sensitive))
+    };
+    let (listener, data) = (format!("PLAINTEXT://{address}"), data.display().to_string());
+    for (name, value) in [
+        ("log.retention.hours", "2"),
+        ("log.retention.ms", "7200000"),
+        ("num.io.threads", "8"),
+        ("num.partitions", "1"),
+        ("broker.session.timeout.ms", "4000"),
+        ("broker.rack", "flag"),
+        ("listeners", &listener),
+        ("log.dirs", &data),
+    ] {
+        assert_eq!(described(name), Some((Some(value), 4, false)), "{name}");
+    }
+    assert_eq!(described("plugin.token"), Some((None, 4, true)));
+    assert_eq!(described("auto.create.topics.enable"), Some((Some("true"), 5, false)));
+    assert_eq!(described("root"), Some((Some("WARN"), 6, false)));
+}
