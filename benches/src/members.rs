@@ -146,7 +146,11 @@ pub fn form_group(group: &str, clients: &mut [Client]) -> io::Result<Vec<Member>
 }
 
 /// Sends one request on each connection, then reads all responses.
-fn call_all(clients: &mut [Client], bodies: impl Iterator<Item = RequestBody>) -> io::Result<Vec<ResponseBody>> {
+///
+/// # Errors
+///
+/// See [`Client::receive`].
+pub fn call_all(clients: &mut [Client], bodies: impl Iterator<Item = RequestBody>) -> io::Result<Vec<ResponseBody>> {
     let bodies: Vec<RequestBody> = bodies.collect();
     for (client, body) in clients.iter_mut().zip(&bodies) {
         client.send(&requests::frame(body, 0))?;
