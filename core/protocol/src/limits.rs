@@ -95,6 +95,11 @@ pub const TURNED_AWAY_MAX: usize = 100_000;
 pub const RELEASED_AT_ONCE: u64 = 64;
 /// If very many Raft groups pin the oldest journal files, `1 / RELEASE_SHARE` of them may checkpoint at once.
 pub const RELEASE_SHARE: u64 = 8;
+/// Once one step has encoded this many producers, committed offsets and group members for such checkpoints, the other
+/// Raft groups wait for a later step.
+pub const RELEASED_STATE_MAX: usize = 20_000;
+/// The number of replicas that a running broker starts in one step, and likewise removes. The rest follow on later ticks.
+pub const REPLICAS_PER_STEP_MAX: usize = 500;
 
 /// The maximum size of a consumer group's member metadata, and likewise of its assignments. Both are stored in one
 /// record.

@@ -5,4 +5,5 @@ mod backpressure;
 mod operator_messages;
 mod pending_requests;
 mod regressions;
+mod restart_memory;
 mod serves_clients;

@@ -231,6 +231,11 @@ impl<'a> Inspection<'a> {
         DiskUsage { written: logs.flat_map(|log| log.written_files()).collect(), journal_files: self.journal_files() }
     }
 
+    /// Returns the size of the Raft entries and unwritten batches that the replicas hold in memory.
+    pub fn buffered_bytes(self) -> u64 {
+        self.broker.replicas.buffered_bytes()
+    }
+
     /// Returns the number of journal files that cannot be recycled yet, including the one being written.
     pub fn journal_files(self) -> u64 {
         self.broker.storage.journal.as_ref().map_or(0, Journal::files_needed)

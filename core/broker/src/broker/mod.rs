@@ -46,7 +46,7 @@
 //!
 //! # Submodules
 //!
-//! - `recovery` starts the broker from its disk and keeps its replicas in line with the image.
+//! - `recovery` starts the broker from its disk, and `reconcile` keeps its replicas in line with the image.
 //! - `serve` passes requests to their handlers and executes the actions that they return.
 //! - `settle` implements stages 2 to 4 and receives messages from other brokers.
 //! - `controller` registers the broker and submits commands to the controller.
@@ -62,6 +62,7 @@ mod check;
 mod controller;
 mod gossip;
 mod readiness;
+mod reconcile;
 mod recovery;
 mod serve;
 mod settle;
@@ -246,7 +247,10 @@ impl Broker {
             Input::Flushed { conn } => self.with_requests(out, |requests, cx| requests.flushed(cx, conn)),
             Input::Peer { from, envelope } => self.receive_envelope(from, envelope, out),
             Input::Lost { node } => self.broker_lost(node),
-            Input::DiskDone { op, result } => self.disk_done(op, result, out),
+            Input::DiskDone { op, result } => {
+                self.disk_done(op, result, out);
+                self.continue_replay(out);
+            }
             Input::Computed { job, output } => match self.jobs.remove(&job).expect("each job completes exactly once") {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),

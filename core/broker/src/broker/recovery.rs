@@ -1,5 +1,5 @@
-//! Broker startup: list the disk, recover the journal, load the checkpoints, apply committed entries, and start the
-//! replicas.
+//! Broker startup: list the disk, recover the journal, load the checkpoints, start the controller's replica, replay the
+//! committed entries that did not fit in memory, and start the other replicas.
 //!
 //! Recovery uses ordinary disk effects and inputs, so the simulator tests it like any other code.
 
@@ -16,9 +16,12 @@ use crate::formation::{BootstrapRecord, Report, Role};
 use crate::halt::Halt;
 use crate::id::{FileKind, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal;
-use crate::mutants::Mutant;
 use crate::peer::Envelope;
 use crate::replica::Assignment;
+
+/// Each kind of memory that recovery needs is limited to the budget for Raft entries divided by this number. The kinds
+/// are recovered entries, unwritten batches, and applied entries that are kept for followers.
+const RECOVERY_MEMORY_SHARE: u64 = 4;
 
 impl Broker {
     pub(super) fn listed(&mut self, result: DiskResult, out: &mut Effects) {
@@ -105,9 +108,15 @@ impl Broker {
             (Role::Member(_), None) => {
                 let opened = self.cluster.formation().journal_was_opened();
                 self.storage.open_journal(cluster, self.boot.counter, opened, &self.config);
+                let bytes = self.recovery_bytes();
+                self.storage.journal().limit_recovery(bytes);
             }
             (Role::Observer, _) => {}
         }
+    }
+
+    fn recovery_bytes(&self) -> u64 {
+        self.config.settings.window_bytes / RECOVERY_MEMORY_SHARE
     }
 
     pub(super) fn journal_done(&mut self, tag: u64, result: DiskResult, out: &mut Effects) {
@@ -159,7 +168,8 @@ impl Broker {
         }
         let bootstrap = self.cluster.bootstrap();
         for (group, recovered) in recovered.groups {
-            if let Err(reason) = self.replicas.recover(group, recovered, &self.config, bootstrap) {
+            let deferred_last = self.storage.journal().deferred().and_then(|deferred| deferred.last_index(group));
+            if let Err(reason) = self.replicas.recover(group, recovered, deferred_last, &self.config, bootstrap) {
                 return self.halt(reason, out);
             }
         }
@@ -181,12 +191,12 @@ impl Broker {
         }
     }
 
-    /// Starts the broker once every checkpoint is loaded and the journal watermark record is durable. The record must
-    /// precede the first vote, so that the loss of the journal can be detected.
+    /// Starts the controller's replica and the replay once every checkpoint is loaded and the journal watermark record is
+    /// durable. The record must precede the first vote, so that the loss of the journal can be detected.
     pub(super) fn start_if_restored(&mut self, out: &mut Effects) {
         let opened = self.storage.journal().opened();
         let lost = self.replicas.suspended.contains(RaftGroupId::CONTROLLER);
-        if opened == 0 || lost || self.replicas.is_restoring() {
+        if opened == 0 || lost || self.replicas.is_restoring() || self.replicas.get(RaftGroupId::CONTROLLER).is_some() {
             return;
         }
         // Remove orphans first, because the watermark record may need the space that this frees.
@@ -203,19 +213,41 @@ impl Broker {
             heirs_below: ProducerId(0),
         };
         self.start_replica(assignment, out);
-        if matches!(self.phase, Phase::Halted) {
+        for (assignment, _) in self.unstarted_replicas(usize::MAX) {
+            self.replicas.assign_for_replay(&assignment, out);
+        }
+        self.continue_replay(out);
+    }
+
+    /// Applies the deferred journal entries that have been read, and requests more if memory allows. Starts the broker
+    /// after the last one.
+    pub(super) fn continue_replay(&mut self, out: &mut Effects) {
+        if !matches!(self.phase, Phase::Recovering) || self.replicas.get(RaftGroupId::CONTROLLER).is_none() {
             return;
         }
+        let bytes_max = self.recovery_bytes();
+        let Some(deferred) = self.storage.journal().deferred() else { return };
+        for (group, entries) in deferred.take_ready() {
+            self.replicas.replay(group, entries, deferred.unread_bytes() <= bytes_max, out);
+        }
+        if deferred.is_finished() {
+            self.start_running(out);
+        } else if self.replicas.drain_replay_backlog(bytes_max) {
+            deferred.request_chunk();
+        }
+    }
+
+    fn start_running(&mut self, out: &mut Effects) {
         self.phase = Phase::Running;
         // If the disk is still full, the running broker reports it again.
         self.storage.full = None;
         self.next_tick = self.now.mono + self.config.settings.tick;
         self.next_journal_check = self.now.mono + self.config.settings.journal_look_every;
-        self.reconcile(out);
+        self.reconcile_up_to(usize::MAX, out);
         out.event(Event::Started);
     }
 
-    fn start_replica(&mut self, assignment: Assignment, out: &mut Effects) -> bool {
+    pub(super) fn start_replica(&mut self, assignment: Assignment, out: &mut Effects) -> bool {
         let bootstrap = self.cluster.bootstrap().clone();
         self.with_replicas(out, |replicas, cx| replicas.start(assignment, &bootstrap, cx))
     }
@@ -224,84 +256,6 @@ impl Broker {
     pub(super) fn remove_orphans(&mut self, out: &mut Effects) {
         for file in self.replicas.take_orphans() {
             self.disk(Owner::Cleanup, DiskCommand::Remove { file }, out);
-        }
-    }
-
-    /// Starts, reconfigures and removes local replicas to match the metadata image.
-    pub(super) fn reconcile(&mut self, out: &mut Effects) {
-        let node = self.config.node;
-        let Some(image) = self.replicas.image() else { return };
-        // Replica ids are bound to a data directory. The same node on another disk must not act as the replica that it
-        // replaces.
-        if let Some(broker) = image.brokers().get(&node)
-            && broker.directory != self.config.directory
-        {
-            if broker.has_retired(self.config.directory) {
-                let detail = format!(
-                    "broker {node} was admitted on another data directory, which replaced this one: wipe this \
-                         directory or stop using it"
-                );
-                return self.halt(Halt::Foreign(detail), out);
-            }
-            // The image has not yet reached the entry that admitted this directory.
-            return;
-        }
-        // Likewise, wait until the image has this broker's current controller replica id. Until then its partition
-        // assignments are out of date.
-        if image.controllers().get(&node).map(|member| member.replica) != self.cluster.controller_replica_id() {
-            return;
-        }
-        let mutants = self.config.mutants;
-        let (mut wanted, mut configured) = (Vec::new(), Vec::new());
-        let defaults = image.topic_defaults(node, &self.config.settings.topics).merged();
-        for topic in image.topics().values() {
-            let config = topic.config(&defaults);
-            for (at, info) in topic.partitions.iter().enumerate() {
-                let own = info.replicas.iter().find(|replica| replica.0 == node);
-                if self.replicas.get(info.group).is_some_and(|replica| replica.config != config) {
-                    configured.push((info.group, config));
-                }
-                if let Some((_, replica)) = own
-                    && self.replicas.get(info.group).is_none()
-                    && !self.replicas.suspended.contains(info.group)
-                {
-                    let assignment = Assignment {
-                        group: info.group,
-                        replica: *replica,
-                        members: info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect(),
-                        config,
-                        kind: topic.kind,
-                        heirs_below: match mutants.planted(Mutant::BeginsByAge) {
-                            true => topic.producers_older_than_topic(),
-                            false => topic.inherited_producers_below(),
-                        },
-                    };
-                    wanted.push((assignment, (topic.name.clone(), at)));
-                }
-            }
-        }
-        let here = |group: RaftGroupId| self.replicas.knows(group) || self.replicas.suspended.is_listed(group);
-        let mut deleted = Vec::new();
-        for tombstone in image.tombstones().values() {
-            let groups = tombstone.groups.iter().enumerate().filter(|(_, group)| here(**group));
-            deleted.extend(groups.map(|(at, group)| (*group, (tombstone.name.clone(), at))));
-        }
-        for (group, config) in configured {
-            self.replicas.configure(group, config, self.config.settings.segment_bytes(&config));
-        }
-        for (group, name) in deleted {
-            self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));
-            self.remove_group(group, out);
-            self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));
-        }
-        for (mut assignment, name) in wanted {
-            let group = assignment.group;
-            if mutants.planted(Mutant::FloorLostAtRestart) && self.replicas.knows(group) {
-                assignment.heirs_below = ProducerId(0);
-            }
-            if !self.start_replica(assignment, out) {
-                self.replicas.restore_by_name(group, &name);
-            }
         }
     }
 }

@@ -74,6 +74,9 @@ impl Broker {
             self.with_replicas(out, Replicas::snapshot_tick);
             self.with_replicas(out, Replicas::repair_tick);
             self.remove_orphans(out);
+            if self.replicas.unreconciled {
+                self.reconcile(out);
+            }
             self.replicas.scrub_tick(&self.config);
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, cx));
@@ -297,6 +300,8 @@ impl Broker {
                 log::Done::Restored { extra } => self.restored(group, extra, out),
                 log::Done::Failed(error) => return self.replica_disk_failed(group, &error, out),
                 log::Done::Corrupt(detail) => self.state_lost(group, detail, out),
+                // A full log does not block the start. The running broker reports it.
+                log::Done::Full if !matches!(self.phase, Phase::Running) => {}
                 log::Done::Full => self.note_disk_full(bytes_needed, out),
             }
         }

@@ -27,8 +27,8 @@ pub(super) enum FileEnd {
 /// A contiguous region of a file.
 #[derive(Debug)]
 pub(super) enum Piece {
-    /// The valid frames of one block.
-    Block(Vec<Frame>),
+    /// The valid frames of one block, with the block's stamp and the bytes that it takes up to their end.
+    Block(Stamp, Range<usize>, Vec<Frame>),
     /// One or more corrupt blocks.
     Damage(Damage),
 }
@@ -36,8 +36,6 @@ pub(super) enum Piece {
 /// The result of [`classify`].
 #[derive(Debug)]
 pub(super) struct Classification {
-    /// The regions, in file order.
-    pub(super) pieces: Vec<Piece>,
     /// The offset just past the last accepted frame.
     pub(super) end: usize,
     /// The last block that was accepted in whole or in part.
@@ -62,20 +60,20 @@ fn groups_of_blocks(found: &[Found], first: u64, last: u64) -> Option<BTreeSet<c
     all.then(|| directories.into_values().flatten().copied().collect())
 }
 
-/// Classifies the blocks from offset `start`, where a block stamped `first` is expected. A last block that overlaps an
-/// `unreadable` range counts as corrupt, because a read error is no evidence of a torn write.
+/// Classifies the blocks from offset `start`, where a block stamped `first` is expected, and passes the regions to
+/// `visit` in file order. A last block that overlaps an `unreadable` range counts as corrupt, because a read error is no
+/// evidence of a torn write.
 pub(super) fn classify(
     bytes: &Bytes,
     unreadable: &[Range<u64>],
-    start: usize,
-    first: Stamp,
+    (start, first): (usize, Stamp),
     salt: Salt,
     file_end: FileEnd,
     mutants: Mutants,
+    mut visit: impl FnMut(Piece),
 ) -> Classification {
     let (mut at, mut stamp) = (start, first);
     let mut result = Classification {
-        pieces: Vec::new(),
         end: start,
         last_block: first.block.saturating_sub(1),
         torn: None,
@@ -88,7 +86,7 @@ pub(super) fn classify(
         }
         let read = block::read(bytes, at, salt, stamp);
         if let Some(end) = read.end {
-            result.pieces.push(Piece::Block(read.frames));
+            visit(Piece::Block(stamp, at..end, read.frames));
             (result.end, result.last_block) = (end, stamp.block);
             result.highest_block = result.highest_block.max(stamp.block);
             (at, stamp.block) = (end, stamp.block.saturating_add(1));
@@ -96,7 +94,7 @@ pub(super) fn classify(
         }
         if matches!(file_end, FileEnd::Closed { end, .. } if read.good_end == end) {
             // An earlier recovery truncated this block here.
-            result.pieces.push(Piece::Block(read.frames));
+            visit(Piece::Block(stamp, at..read.good_end, read.frames));
             (result.end, result.last_block) = (read.good_end, stamp.block);
             break;
         }
@@ -113,14 +111,14 @@ pub(super) fn classify(
                 result.torn = Some(stamp.block);
             }
             if read.good_end > at {
-                result.pieces.push(Piece::Block(read.frames));
+                visit(Piece::Block(stamp, at..read.good_end, read.frames));
                 (result.end, result.last_block) = (read.good_end, stamp.block);
             }
             break;
         }
         let resume = found.iter().find(|item| item.header && item.stamp.block > stamp.block);
         let last = resume.map_or(proven, |item| item.stamp.block - 1);
-        result.pieces.push(Piece::Damage(Damage {
+        visit(Piece::Damage(Damage {
             sequence: stamp.sequence,
             at: at as u64,
             first_block: stamp.block,

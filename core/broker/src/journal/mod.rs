@@ -32,6 +32,9 @@
 //! thus treated as a torn write and truncated. Damage in an earlier block is corruption: it suspends the groups in that
 //! block's directory, or all groups if the directory is lost too.
 //!
+//! A broker limits the memory for recovered entries. Recovery still verifies them all, but *defers* those beyond the
+//! limit: the broker reads them again a few at a time, and applies them as they arrive.
+//!
 //! # Guarantees
 //!
 //! - An append with ticket `t` survives any crash once [`Journal::durable`] is at least `t`.
@@ -44,6 +47,7 @@ mod base;
 mod block;
 mod classify;
 mod cursor;
+mod deferred;
 mod frame;
 mod gather;
 mod recovery;
@@ -57,6 +61,7 @@ use bytes::Bytes;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, Index, RaftGroupId, ReplicaId, Term};
 use crate::mutants::Mutants;
+use deferred::Deferred;
 use recovery::{Recovery, Step};
 use writer::Writer;
 
@@ -238,6 +243,7 @@ enum State {
     Open {
         writer: Box<Writer>,
         recovered: Option<Box<Recovered>>,
+        deferred: Box<Deferred>,
     },
     Stopped,
 }
@@ -269,9 +275,25 @@ impl Journal {
         }
     }
 
+    /// Limits the size of the entries that recovery keeps in memory. A group with entries beyond the limit is recovered
+    /// without any, and receives all of them from [`Journal::deferred`]. Call this right after [`Journal::open`].
+    pub(crate) fn limit_recovery(&mut self, bytes: u64) {
+        if let State::Recovering(recovery) = &mut self.state {
+            recovery.limit_memory(bytes);
+        }
+    }
+
+    /// Returns the reader of the entries that recovery deferred, unless the journal is recovering or has stopped.
+    pub(crate) fn deferred(&mut self) -> Option<&mut Deferred> {
+        match &mut self.state {
+            State::Open { deferred, .. } => Some(deferred),
+            State::Recovering(_) | State::Stopped => None,
+        }
+    }
+
     fn enqueue(&mut self, op: impl FnOnce(&mut Writer) -> Ticket) -> Ticket {
         match &mut self.state {
-            State::Open { writer, recovered: None } => op(writer),
+            State::Open { writer, recovered: None, .. } => op(writer),
             State::Open { recovered: Some(_), .. } | State::Recovering(_) => {
                 panic!("the journal has not recovered yet")
             }
@@ -331,7 +353,10 @@ impl Journal {
     pub fn commands(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         match &mut self.state {
             State::Recovering(recovery) => recovery.commands(out),
-            State::Open { writer, .. } => writer.commands(ids, out),
+            State::Open { writer, deferred, .. } => {
+                writer.commands(ids, out);
+                deferred.commands(out);
+            }
             State::Stopped => {}
         }
     }
@@ -343,12 +368,18 @@ impl Journal {
             State::Recovering(recovery) => match recovery.done(tag, result, &mut out) {
                 Step::Reading => {}
                 Step::Stopped => self.state = State::Stopped,
-                Step::Found(mut writer, recovered) => {
+                Step::Found(mut writer, recovered, deferred) => {
                     writer.mutants = self.mutants;
-                    self.state = State::Open { writer, recovered: Some(recovered) };
+                    self.state = State::Open { writer, recovered: Some(recovered), deferred: Box::new(deferred) };
                 }
             },
-            State::Open { writer, recovered } => {
+            State::Open { writer, deferred, .. } if deferred.awaits(tag) => {
+                if let Err(reason) = deferred.done(result, writer.table()) {
+                    out.push(Done::Failed(reason));
+                    self.state = State::Stopped;
+                }
+            }
+            State::Open { writer, recovered, .. } => {
                 let open = writer.done(tag, result, &mut out);
                 if writer.is_open() {
                     out.extend(recovered.take().map(Done::Recovered));

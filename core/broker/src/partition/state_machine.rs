@@ -274,6 +274,13 @@ impl Machine {
         Some(groups)
     }
 
+    /// Returns the number of producers, committed offsets and group members, which determines how long
+    /// [`Machine::state`] takes for a partition.
+    pub(crate) fn state_size(&self) -> usize {
+        let ReplicatedState::Partition(partition) = &self.replicated else { return 0 };
+        partition.producers.len() + self.groups().map_or(0, Groups::size)
+    }
+
     /// Encodes the state for a checkpoint in format `version`. [`Machine::read`] is the inverse.
     pub(crate) fn state(&self, version: u32) -> Bytes {
         let part = |kind, version, bytes| WirePart { kind, version, bytes };

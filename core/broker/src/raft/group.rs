@@ -125,6 +125,18 @@ impl RaftGroup {
     /// Creates a replica from its recovered state. The state machine must already have applied the entries up to
     /// `recovered.applied`.
     pub fn new(setup: Setup, recovered: Recovered) -> Self {
+        let checkpoint = recovered.base;
+        Self::resume(setup, recovered, checkpoint, &[])
+    }
+
+    /// Like [`RaftGroup::new`], for a log whose applied entries from `checkpoint` to `recovered.base` were released.
+    /// `recovered.conf` is the configuration at the checkpoint, and `released_changes` are the changes among them.
+    pub(crate) fn resume(
+        setup: Setup,
+        recovered: Recovered,
+        checkpoint: (Index, Term),
+        released_changes: &[journal::Entry],
+    ) -> Self {
         let (last, commit) = (recovered.last(), recovered.commit());
         assert!(
             recovered.applied <= last && recovered.applied >= recovered.base.0,
@@ -138,7 +150,7 @@ impl RaftGroup {
         let conf = recovered.conf.unwrap_or_else(|| Conf::of(&setup.members));
         let initial = setup.members.iter().map(|member| (member.1, member.0));
         let addresses = initial.chain(conf.nodes.iter().map(|(node, replica)| (*replica, *node))).collect();
-        let changes: Vec<Entry> = (recovered.entries.iter())
+        let changes: Vec<Entry> = (released_changes.iter().chain(&recovered.entries))
             .filter(|entry| {
                 entry.index <= recovered.applied && adapter::entry_type(entry.kind) != EntryType::EntryNormal
             })
@@ -146,9 +158,9 @@ impl RaftGroup {
             .collect();
         let entries: Vec<Entry> = recovered.entries.into_iter().map(entry_from_journal).collect();
         let mut window = Window::new(hard, conf.to_raft(), recovered.base, entries);
-        // The recovered log starts at the last checkpoint, which can be offered as a snapshot right away.
-        if recovered.base.0 > Index(0) {
-            window.set_checkpoint(recovered.base.0, recovered.base.1, conf.to_raft());
+        // The checkpoint can be offered as a snapshot right away, if the entries after it are in memory.
+        if checkpoint.0 > Index(0) {
+            window.set_checkpoint(checkpoint.0, checkpoint.1, conf.to_raft());
         }
         let config = raft_config(&setup, recovered.applied);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -172,7 +184,7 @@ impl RaftGroup {
             applied: recovered.applied,
             persisted: last,
             conf,
-            conf_index: if recovered_conf { recovered.base.0 } else { Index(0) },
+            conf_index: if recovered_conf { checkpoint.0 } else { Index(0) },
             addresses,
             unconfirmed: BTreeMap::new(),
             frozen: false,

@@ -12,6 +12,7 @@ mod checkpoint_body;
 mod compaction;
 mod members;
 mod quiescence;
+mod recovering;
 mod repair;
 mod retention;
 mod set;
@@ -22,6 +23,7 @@ mod transfer;
 
 use checkpoint_body::CheckpointBody;
 use compaction::Horizon;
+use recovering::Recovering;
 use repair::Repair;
 use transfer::Transfer;
 
@@ -56,24 +58,6 @@ pub(crate) struct Cx<'a> {
     pub(crate) journal: &'a mut Journal,
     pub(crate) files: &'a mut FileIds,
     pub(crate) out: &'a mut Effects,
-}
-
-/// A replica that was recovered from disk but not started yet, because the metadata image has not assigned it. This
-/// broker may not know its topic yet.
-#[derive(Debug)]
-pub(crate) struct Recovering {
-    pub(crate) hard: journal::HardState,
-    pub(crate) base: (Index, Term),
-    pub(crate) entries: Vec<journal::Entry>,
-    pub(crate) machine: Machine,
-    /// The Raft configuration at `base`, if a checkpoint record provides it.
-    pub(crate) conf: Option<Conf>,
-    /// Whether the state file is still being read.
-    pub(crate) restoring: bool,
-    /// Why the state file cannot be read, if it is damaged.
-    pub(crate) lost: Option<String>,
-    /// The ticket of the latest relocation of its entries within the journal.
-    pub(crate) rewriting: Option<Ticket>,
 }
 
 /// The progress of a checkpoint.
@@ -143,28 +127,14 @@ struct ActiveSegment {
 }
 
 impl Replica {
-    /// Starts a replica. Committed entries after the checkpoint are reapplied before Raft starts.
-    pub(crate) fn start(setup: Setup, recovering: Recovering, config: TopicConfig, out: &mut Effects) -> Self {
-        let Recovering { hard, base, entries, mut machine, conf, restoring, lost, rewriting } = recovering;
-        assert!(!restoring, "a replica starts only after its state is loaded");
-        let mutants = setup.mutants;
-        let (checkpoint_index, checkpoint_term) = (machine.applied, machine.applied_term);
+    /// Starts a replica whose committed entries have been applied.
+    fn start(setup: Setup, recovering: Recovering, config: TopicConfig, out: &mut Effects) -> Self {
+        let Recovering { hard, checkpoint, base, entries, released_changes, machine, conf, lost, .. } = recovering;
+        let Recovering { rewriting, unknown, .. } = recovering;
+        let (mutants, (checkpoint_index, checkpoint_term)) = (setup.mutants, checkpoint);
         let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
-        let mut recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
-        recovered.emit_recovered(&setup, out);
-        // Entries cannot be applied to a state that was lost.
-        let commit = if lost.is_some() { checkpoint_index } else { recovered.commit() };
-        let mut unknown = None;
-        for entry in recovered.entries.iter().filter(|entry| entry.index > checkpoint_index && entry.index <= commit) {
-            if let Err(entry) = machine.apply(&committed(entry)) {
-                unknown = Some(entry);
-                break;
-            }
-            out.event(Event::Sometimes(coverage::REAPPLIED));
-            emit_applied(setup.group, &mut machine, out);
-        }
-        recovered.applied = machine.applied;
-        let mut raft = RaftGroup::new(setup, recovered);
+        let recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
+        let mut raft = RaftGroup::resume(setup, recovered, checkpoint, &released_changes);
         raft.disable_campaigns(lost.is_some());
         let window_bytes = raft.window_bytes();
         raft.emit_configured(out);

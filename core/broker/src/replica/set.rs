@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::compaction::Compactions;
 use super::quiescence::Quiescence;
+use super::recovering::ReplayBacklog;
 use super::suspended::Suspended;
 use super::transfer::Pulls;
 use super::{Checkpoint, Cx, Recovering, Replica, Tokens};
@@ -24,7 +25,7 @@ use crate::event::Event;
 use crate::id::{FileId, FileIds, NodeId, RaftGroupId};
 use crate::journal::Ticket;
 use crate::level::FeatureLevel;
-use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE};
+use crate::limits::{RELEASE_SHARE, RELEASED_AT_ONCE, RELEASED_STATE_MAX};
 use crate::mutants::Mutant;
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{ReplicatedState, Unknown};
@@ -98,6 +99,9 @@ pub(crate) struct Replicas {
     /// Boxed because a replica takes several kilobytes and B-tree nodes are often half empty.
     pub(super) running: BTreeMap<RaftGroupId, Box<Replica>>,
     pub(super) recovering: BTreeMap<RaftGroupId, Recovering>,
+    pub(super) replay_backlog: ReplayBacklog,
+    /// Whether replicas have yet to be started or removed to match the metadata image.
+    pub(crate) unreconciled: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
     /// The replicas that need ticks. The others are idle and are visited only occasionally.
@@ -313,9 +317,10 @@ impl Replicas {
         self.released_at = needed;
         let pinning = cx.journal.groups_pinning_oldest();
         let at_once = (pinning.len() as u64 / RELEASE_SHARE).max(RELEASED_AT_ONCE);
+        let mut encoded = 0;
         for group in pinning {
             if let Some(replica) = self.running.get_mut(&group) {
-                if replica.can_release() && self.loads.checkpointing >= at_once {
+                if replica.can_release() && (self.loads.checkpointing >= at_once || encoded >= RELEASED_STATE_MAX) {
                     continue;
                 }
                 let idle = replica.checkpoint == Checkpoint::Idle;
@@ -323,6 +328,7 @@ impl Replicas {
                     stalled.push(group);
                 }
                 if idle && replica.checkpoint != Checkpoint::Idle {
+                    encoded += replica.machine.state_size();
                     self.loads.update(group, Some(replica));
                     self.disk_pending.insert(group);
                 }

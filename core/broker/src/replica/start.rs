@@ -12,7 +12,7 @@ use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Controller, Image};
 use crate::formation::BootstrapRecord;
 use crate::halt::Halt;
-use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, Term};
+use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId};
 use crate::journal::{self, RecoveredGroup};
 use crate::log::{self, Log};
 use crate::partition::producers::Producers;
@@ -61,16 +61,9 @@ fn empty_machine(group: RaftGroupId, config: &Config, bootstrap: &BootstrapRecor
     Machine::new(Log::new(log_settings(config)), fold, bounds, config.newest_level, config.mutants)
 }
 
-impl Recovering {
-    fn of(machine: Machine, recovered: RecoveredGroup) -> Self {
-        let RecoveredGroup { hard, entries, .. } = recovered;
-        let base = (Index(0), Term(0));
-        Self { hard, base, entries, machine, conf: None, restoring: false, lost: None, rewriting: None }
-    }
-}
-
 impl Replicas {
-    /// Registers a Raft group recovered from the journal, and starts reading its state file.
+    /// Registers a Raft group recovered from the journal, and starts reading its state file. `deferred_last` is the
+    /// index of its last entry if the journal delivers its entries later.
     ///
     /// # Errors
     ///
@@ -79,11 +72,13 @@ impl Replicas {
         &mut self,
         group: RaftGroupId,
         mut recovered: RecoveredGroup,
+        deferred_last: Option<Index>,
         config: &Config,
         bootstrap: &BootstrapRecord,
     ) -> Result<(), Halt> {
         let mark = recovered.mark.take();
-        let mut recovering = Recovering::of(empty_machine(group, config, bootstrap), recovered);
+        let mut recovering = Recovering::new(empty_machine(group, config, bootstrap), recovered);
+        recovering.deferred_last = deferred_last;
         if let Some(mark) = mark {
             let body = CheckpointBody::decode(mark.body, config.newest_level);
             let body = body.map_err(|bad| bad.halt(format_args!("the checkpoint record of Raft group {group}")))?;
@@ -91,7 +86,8 @@ impl Replicas {
             machine.log = Log::restore(log_settings(config), body.manifest);
             machine.log.plant(config.mutants);
             (machine.applied, machine.applied_term) = (mark.applied, mark.applied_term);
-            recovering.base = (mark.applied, mark.applied_term);
+            recovering.checkpoint = (mark.applied, mark.applied_term);
+            recovering.base = recovering.checkpoint;
             recovering.conf = Some(body.conf);
             recovering.restoring = true;
             self.disk_pending.insert(group);
@@ -150,15 +146,16 @@ impl Replicas {
 
     /// Starts an assigned replica, from its recovered state if there is any. Returns whether there was.
     pub(crate) fn start(&mut self, assignment: Assignment, bootstrap: &BootstrapRecord, cx: &mut Cx<'_>) -> bool {
-        let Assignment { group, replica, members, config, kind, heirs_below } = assignment;
+        let group = assignment.group;
         let found = self.recovering.remove(&group);
         let known = found.is_some();
         let mut recovering = found.unwrap_or_else(|| {
             let empty = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
-            Recovering::of(empty_machine(group, cx.config, bootstrap), empty)
+            Recovering::new(empty_machine(group, cx.config, bootstrap), empty)
         });
-        recovering.machine.inherit(heirs_below);
-        recovering.machine.set_topic_kind(kind);
+        recovering.assign(&assignment, cx.out);
+        recovering.apply_committed(group, cx.out);
+        let Assignment { replica, members, config, .. } = assignment;
         let settings = &cx.config.settings;
         let setup = Setup {
             group,

@@ -5,8 +5,11 @@
 //! base record) and replays it. Finally it loads the live entries from older files. A file whose first write was torn
 //! is ignored. Free files with a valid header are not read, so recovery time is proportional to the data in use.
 //!
+//! One file is in memory at a time, and [`entries`] limits how many of its entries stay there.
+//!
 //! Recovery never writes. The writer persists the result in the base record of the next file.
 
+mod entries;
 mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,17 +20,19 @@ use bytes::{Bytes, BytesMut};
 
 use super::base::UsedFile;
 use super::block::{self, FILE_HEADER_BYTES, FileHeader, HeaderFound};
+use super::deferred::Deferred;
 use super::frame::{Body, Salt, Stamp};
 use super::table::Table;
 use super::writer::{InUse, Writer};
-use super::{Cut, Damage, Done, Entry, FORMAT_VERSION, Identity, Recovered, Settings};
+use super::{Cut, Damage, Done, FORMAT_VERSION, Identity, Recovered, Settings};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
-use crate::id::{FileId, Index, RaftGroupId};
+use crate::id::FileId;
 use crate::mutants::{Mutant, Mutants};
+use entries::LiveEntries;
 
 /// The chunk size for rereading a file after a read of the whole file failed.
 const READ_BYTES: u64 = 1024 * 1024;
-/// The maximum number of concurrent file reads. Keeps the disk busy while a file is parsed, and bounds memory use.
+/// The maximum number of concurrent reads of file headers.
 const READS_MAX: usize = 4;
 
 /// The state of recovery after a disk command has completed.
@@ -37,7 +42,7 @@ pub(super) enum Step {
     /// Recovery failed, and the reason has been reported.
     Stopped,
     /// Recovery is complete. Its result is durable once the writer's first base record is.
-    Found(Box<Writer>, Box<Recovered>),
+    Found(Box<Writer>, Box<Recovered>, Deferred),
 }
 
 /// The highest block, file sequence and append numbers seen in any valid header or frame.
@@ -144,9 +149,9 @@ enum Stage {
 impl Stage {
     fn reads_max(self) -> usize {
         match self {
-            // The next candidate is needed only if this one is not the head.
-            Self::Candidates => 1,
-            Self::Sync | Self::Headers | Self::Headerless | Self::Older => READS_MAX,
+            Self::Sync | Self::Headers => READS_MAX,
+            // These read whole files.
+            Self::Headerless | Self::Candidates | Self::Older => 1,
         }
     }
 }
@@ -167,9 +172,6 @@ struct Reading {
     unreadable: Vec<Range<u64>>,
 }
 
-/// Identifies a stored entry by group, append number and index.
-type Key = (RaftGroupId, u64, Index);
-
 /// A recovery in progress.
 #[derive(Debug)]
 pub(super) struct Recovery {
@@ -189,7 +191,7 @@ pub(super) struct Recovery {
     lost_bases: Vec<u64>,
     head: Option<Head>,
     table: Table,
-    entries: BTreeMap<Key, Entry>,
+    entries: LiveEntries,
     in_use: BTreeMap<u64, InUse>,
     cut: Option<Cut>,
     damages: Vec<Damage>,
@@ -215,7 +217,7 @@ impl Recovery {
             lost_bases: Vec::new(),
             head: None,
             table: Table::default(),
-            entries: BTreeMap::new(),
+            entries: LiveEntries::new(u64::MAX),
             in_use: BTreeMap::new(),
             cut: None,
             damages: Vec::new(),
@@ -280,9 +282,9 @@ impl Recovery {
         match self.advance() {
             Ok(true) => Step::Reading,
             Ok(false) => {
-                let (writer, recovered) = self.finish();
+                let (writer, recovered, deferred) = self.finish();
                 out.extend(self.damages.drain(..).map(Done::Corrupt));
-                Step::Found(Box::new(writer), Box::new(recovered))
+                Step::Found(Box::new(writer), Box::new(recovered), deferred)
             }
             Err(reason) => {
                 out.push(reason);
@@ -339,6 +341,11 @@ impl Recovery {
                 Stage::Older => return Ok(false),
             };
         }
+    }
+
+    /// Limits the size of the entries that recovery keeps in memory.
+    pub(super) fn limit_memory(&mut self, bytes: u64) {
+        self.entries = LiveEntries::new(bytes);
     }
 
     fn older(&self, file: FileId) -> Option<&UsedFile> {

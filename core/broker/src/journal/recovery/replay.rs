@@ -8,14 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Head, Recovery};
-use crate::id::{FileId, Index, RaftGroupId};
-use crate::journal::base::Run;
+use crate::id::{FileId, RaftGroupId};
 use crate::journal::base::UsedFile;
 use crate::journal::classify::{Classification, FileEnd, Piece, classify};
+use crate::journal::deferred::Deferred;
 use crate::journal::frame::{Body, Frame, Stamp};
-use crate::journal::table::GroupState;
-use crate::journal::writer::{InUse, Relocatable, Slot, Start, Writer, rewritten_bytes, sparse_files};
-use crate::journal::{Cut, Damage, Entry, Recovered, RecoveredGroup};
+use crate::journal::writer::{InUse, Relocatable, Slot, Start, Writer, sparse_files};
+use crate::journal::{Cut, Damage, Recovered, RecoveredGroup};
 use crate::mutants::Mutant;
 
 impl Recovery {
@@ -25,14 +24,6 @@ impl Recovery {
         if let Some(head) = self.head.take() {
             self.replay_head(head);
         }
-        let table = &self.table;
-        self.entries.retain(|key, entry| {
-            let live = table.get(key.0).and_then(|group| group.run_of(key.2)).is_some_and(|run| run.append == key.1);
-            if live {
-                detach_payload(entry);
-            }
-            live
-        });
         // The file at the watermark was durable, so it cannot be dismissed as a torn write.
         if !self.lost_bases.contains(&self.expected) {
             self.lost_bases.push(self.expected);
@@ -49,10 +40,14 @@ impl Recovery {
         let Head { header, file, bytes, unreadable, older } = head;
         let stamp = Stamp { sequence: header.sequence, boot: header.boot, block: header.first_block };
         let file_end = FileEnd::Open { proven: self.evidence.proven(header.boot) };
-        let Classification { pieces, end, last_block, torn, highest_block, highest_append } =
-            classify(&bytes, &unreadable, header.sector_bytes as usize, stamp, self.salt, file_end, self.mutants);
+        let (start, damages_before) = ((header.sector_bytes as usize, stamp), self.damages.len());
+        let mut unknown_suspended = false;
+        let Classification { end, last_block, torn, highest_block, highest_append } =
+            classify(&bytes, &unreadable, start, self.salt, file_end, self.mutants, |piece| {
+                self.replay_piece(piece, stamp, &mut unknown_suspended);
+            });
         self.evidence.add(Stamp { block: highest_block, ..stamp }, highest_append);
-        let damaged = self.replay_pieces(pieces, stamp);
+        let damaged = self.damages[damages_before..].iter().map(|it| (it.first_block, it.last_block)).collect();
         if self.files.get(&file).copied().unwrap_or(0) < header.len {
             // The file is shorter than its allocated length, so an unknown number of blocks is missing.
             let (first_block, last_block) = (last_block + 1, last_block + 1);
@@ -85,34 +80,30 @@ impl Recovery {
             let len = len.unwrap_or(0);
             self.in_use.insert(used.sequence, InUse { used: used.clone(), len });
         }
+        // Only now is it known which entries are live. The damage in this file has been handled already.
+        self.entries.load(&used, &bytes, &self.table, self.salt, self.mutants);
         self.head = Some(Head { header, file, bytes: Bytes::new(), unreadable, older });
     }
 
-    /// Replays the valid blocks of the head, and suspends the groups of the corrupt ones. Returns the corrupt blocks as
-    /// inclusive ranges.
-    fn replay_pieces(&mut self, pieces: Vec<Piece>, stamp: Stamp) -> Vec<(u64, u64)> {
-        let mut unknown_suspended = false;
-        let mut damaged = Vec::new();
-        for piece in pieces {
-            match piece {
-                Piece::Block(frames) => {
-                    frames.into_iter().for_each(|frame| self.replay_frame(frame, unknown_suspended));
+    /// Replays a valid block of the head, or suspends the groups of corrupt ones. `unknown_suspended` is set once there
+    /// is damage whose groups are unknown.
+    fn replay_piece(&mut self, piece: Piece, stamp: Stamp, unknown_suspended: &mut bool) {
+        match piece {
+            Piece::Block(.., frames) => {
+                frames.into_iter().for_each(|frame| self.replay_frame(frame, *unknown_suspended))
+            }
+            Piece::Damage(damage) => {
+                // The block number must not be reused, even if no trace of the block is left.
+                let block = damage.last_block;
+                self.evidence.add(Stamp { block, ..stamp }, 0);
+                *unknown_suspended |= damage.groups.is_none();
+                match &damage.groups {
+                    Some(groups) => groups.iter().for_each(|group| self.table.suspend(*group)),
+                    None => self.table.suspend_all(),
                 }
-                Piece::Damage(damage) => {
-                    // The block number must not be reused, even if no trace of the block is left.
-                    let block = damage.last_block;
-                    self.evidence.add(Stamp { block, ..stamp }, 0);
-                    damaged.push((damage.first_block, damage.last_block));
-                    unknown_suspended |= damage.groups.is_none();
-                    match &damage.groups {
-                        Some(groups) => groups.iter().for_each(|group| self.table.suspend(*group)),
-                        None => self.table.suspend_all(),
-                    }
-                    self.damages.push(damage);
-                }
+                self.damages.push(damage);
             }
         }
-        damaged
     }
 
     fn replay_frame(&mut self, frame: Frame, unknown_suspended: bool) {
@@ -140,7 +131,6 @@ impl Recovery {
             }
             Body::Append { truncate_from, hard, entries } => {
                 let range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
-                self.keep(group, append, entries);
                 self.table.append(group, append, truncate_from, hard, range, sequence)
             }
             Body::Hard(hard) => self.table.hard(group, append, hard),
@@ -153,7 +143,6 @@ impl Recovery {
                     }
                     self.table.rewrite(group, append, first.index, last.index, sequence);
                 }
-                self.keep(group, append, entries);
                 Ok(())
             }
         };
@@ -162,36 +151,11 @@ impl Recovery {
         }
     }
 
-    fn keep(&mut self, group: RaftGroupId, append: u64, entries: Vec<Entry>) {
-        self.entries.extend(entries.into_iter().map(|entry| ((group, append, entry.index), entry)));
-    }
-
     /// Loads the live entries from an older file.
     pub(super) fn read_older(&mut self, file: FileId, bytes: &Bytes) {
         let Some(used) = self.older(file).cloned() else { return };
-        let stamp = Stamp { sequence: used.sequence, boot: used.boot, block: used.first_block };
-        let file_end = FileEnd::Closed { end: used.end as usize, last_block: used.last_block };
-        for piece in classify(bytes, &[], used.start as usize, stamp, self.salt, file_end, self.mutants).pieces {
-            match piece {
-                Piece::Block(frames) => frames.into_iter().for_each(|frame| self.keep_live(frame)),
-                Piece::Damage(damage) => self.damage_older(damage, &used),
-            }
-        }
-    }
-
-    fn keep_live(&mut self, Frame { stamp, group, append, body }: Frame) {
-        let (Body::Append { entries, .. } | Body::Rewrite(entries)) = body else {
-            return;
-        };
-        let Some(known) = self.table.get(group).filter(|known| !known.suspended) else {
-            return;
-        };
-        for mut entry in entries {
-            let live = known.run_of(entry.index);
-            if live.is_some_and(|run| run.append == append && run.sequence == stamp.sequence) {
-                detach_payload(&mut entry);
-                self.entries.insert((group, append, entry.index), entry);
-            }
+        for damage in self.entries.load(&used, bytes, &self.table, self.salt, self.mutants) {
+            self.damage_older(damage, &used);
         }
     }
 
@@ -214,22 +178,10 @@ impl Recovery {
         self.damages.push(damage);
     }
 
-    pub(super) fn finish(&mut self) -> (Writer, Recovered) {
-        let mut groups = BTreeMap::new();
-        let mut incomplete = BTreeSet::new();
-        for (id, group) in self.table.groups().filter(|(_, group)| !group.suspended) {
-            let mut recovered = RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries: Vec::new() };
-            let live =
-                group.runs().flat_map(|run| (run.first.0..=run.last.0).map(|index| (id, run.append, Index(index))));
-            let complete = live.map(|key| self.entries.remove(&key)).try_for_each(|entry| {
-                recovered.entries.push(entry?);
-                Some(())
-            });
-            match complete {
-                Some(()) => drop(groups.insert(id, recovered)),
-                None => drop(incomplete.insert(id)),
-            }
-        }
+    pub(super) fn finish(&mut self) -> (Writer, Recovered, Deferred) {
+        let intact = self.table.groups().filter(|(_, group)| !group.suspended);
+        let incomplete = intact.filter(|(id, group)| !self.entries.has_found_all(*id, group));
+        let incomplete: BTreeSet<RaftGroupId> = incomplete.map(|(id, _)| id).collect();
         // These groups have lost acknowledged entries. Suspend them rather than return a shortened log.
         incomplete.iter().for_each(|id| self.table.suspend(*id));
         if !incomplete.is_empty() {
@@ -237,7 +189,6 @@ impl Recovery {
             self.damages.push(Damage { sequence: 0, at: 0, first_block: 0, last_block: 0, groups });
         }
         let suspended = self.table.groups().filter(|(_, group)| group.suspended).map(|(id, _)| id).collect();
-        let recovered = Recovered { groups, suspended, all_suspended: self.table.all_suspended, cut: self.cut };
         self.table.max_append = self.table.max_append.max(self.evidence.append);
         if self.damages.is_empty()
             && let Some(Head { header, .. }) = &self.head
@@ -246,7 +197,14 @@ impl Recovery {
             // Free the listed files that no longer hold live entries, so that the writer can use one as its next file.
             self.in_use.retain(|sequence, _| *sequence == header.sequence || self.table.needs(*sequence));
         }
-        let relocatable = self.relocatable(&recovered.groups);
+        let relocatable = self.relocatable();
+        let (mut entries, deferred) = self.entries.finish(&self.table, self.salt);
+        let groups = self.table.groups().filter(|(_, group)| !group.suspended).map(|(id, group)| {
+            let entries = entries.remove(&id).unwrap_or_default();
+            (id, RecoveredGroup { hard: group.hard, mark: group.mark.clone(), entries })
+        });
+        let groups: BTreeMap<RaftGroupId, RecoveredGroup> = groups.collect();
+        let recovered = Recovered { groups, suspended, all_suspended: self.table.all_suspended, cut: self.cut };
         let slots = self.files.iter().filter(|(file, _)| !self.is_used(**file));
         let slots: BTreeSet<Slot> =
             slots.map(|(file, len)| Slot { file: *file, len: *len, allocated: false, blank: false }).collect();
@@ -267,7 +225,7 @@ impl Recovery {
             next_tag: self.next_tag,
             relocatable,
         });
-        (writer, recovered)
+        (writer, recovered, deferred)
     }
 
     fn is_used(&self, file: FileId) -> bool {
@@ -275,35 +233,10 @@ impl Recovery {
     }
 
     /// Returns the entries to relocate at startup: those in files that have few live entries.
-    fn relocatable(&self, groups: &BTreeMap<RaftGroupId, RecoveredGroup>) -> Vec<Relocatable> {
-        let mut bytes_in: BTreeMap<u64, u64> = BTreeMap::new();
-        for (run, _, entries) in self.runs_of(groups) {
-            *bytes_in.entry(run.sequence).or_default() += rewritten_bytes(entries);
-        }
+    fn relocatable(&self) -> Vec<Relocatable> {
         let free = self.files.iter().filter(|(file, _)| !self.is_used(**file)).map(|(_, len)| *len);
-        let sparse_files = sparse_files(bytes_in, free.max().unwrap_or(0));
-        let runs = self.runs_of(groups).filter(|(run, ..)| sparse_files.contains(&run.sequence));
-        runs.map(|(run, group, entries)| Relocatable { group, append: run.append, entries: entries.to_vec() }).collect()
+        let sparse_files = sparse_files(self.entries.loaded_files(&self.table), free.max().unwrap_or(0));
+        let runs = self.entries.loaded_runs(&self.table).filter(|(_, run, _)| sparse_files.contains(&run.sequence));
+        runs.map(|(group, run, entries)| Relocatable { group, append: run.append, entries: entries.to_vec() }).collect()
     }
-
-    /// Iterates over the runs of `groups`, each with its entries.
-    fn runs_of<'a>(
-        &'a self,
-        groups: &'a BTreeMap<RaftGroupId, RecoveredGroup>,
-    ) -> impl Iterator<Item = (Run, RaftGroupId, &'a [Entry])> {
-        groups.iter().flat_map(|(id, recovered)| {
-            let mut left = &recovered.entries[..];
-            self.table.get(*id).into_iter().flat_map(GroupState::runs).map(move |run| {
-                let (entries, rest) = left.split_at((run.last.0 - run.first.0 + 1) as usize);
-                left = rest;
-                (*run, *id, entries)
-            })
-        })
-    }
-}
-
-/// Copies the entry's payload, so that it does not keep the buffer of a whole file alive.
-fn detach_payload(entry: &mut Entry) {
-    entry.context = Bytes::copy_from_slice(&entry.context);
-    entry.data = Bytes::copy_from_slice(&entry.data);
 }

@@ -244,6 +244,10 @@ impl Writer {
         self.seal_wanted = !self.sealed || self.mutants.planted(Mutant::SealsAgain);
     }
 
+    pub(super) fn table(&self) -> &Table {
+        &self.table
+    }
+
     pub(super) fn durable(&self) -> Ticket {
         self.durable
     }

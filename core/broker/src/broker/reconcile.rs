@@ -1,0 +1,117 @@
+//! Keeps the broker's replicas in line with the metadata image.
+
+use super::Broker;
+use crate::controller::image::Image;
+use crate::effect::Effects;
+use crate::halt::Halt;
+use crate::id::{ProducerId, RaftGroupId};
+use crate::limits::REPLICAS_PER_STEP_MAX;
+use crate::mutants::Mutant;
+use crate::replica::Assignment;
+
+/// A topic's name and a partition number.
+type PartitionName = (String, usize);
+
+impl Broker {
+    /// Starts, reconfigures and removes local replicas to match the metadata image. If there are many to start or
+    /// remove, the next tick continues.
+    pub(super) fn reconcile(&mut self, out: &mut Effects) {
+        self.reconcile_up_to(REPLICAS_PER_STEP_MAX, out);
+    }
+
+    /// Like [`Self::reconcile`], starting at most `count` replicas and removing at most as many.
+    pub(super) fn reconcile_up_to(&mut self, count: usize, out: &mut Effects) {
+        let node = self.config.node;
+        let own = self.replicas.image().and_then(|image| image.brokers().get(&node));
+        if own.is_some_and(|own| own.directory != self.config.directory && own.has_retired(self.config.directory)) {
+            let detail = format!(
+                "broker {node} was admitted on another data directory, which replaced this one: wipe this directory or \
+                 stop using it"
+            );
+            return self.halt(Halt::Foreign(detail), out);
+        }
+        self.reconfigure_replicas();
+        let (wanted, deleted) = (self.unstarted_replicas(count), self.deleted_replicas(count));
+        self.replicas.unreconciled = wanted.len() == count || deleted.len() == count;
+        for (group, name) in deleted {
+            self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));
+            self.remove_group(group, out);
+            self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));
+        }
+        for (assignment, name) in wanted {
+            let group = assignment.group;
+            if !self.start_replica(assignment, out) {
+                self.replicas.restore_by_name(group, &name);
+            }
+        }
+    }
+
+    /// Returns the metadata image, if its assignments for this broker are up to date.
+    fn current_image(&self) -> Option<&Image> {
+        let (node, image) = (self.config.node, self.replicas.image()?);
+        // Replica ids are bound to a data directory. The same node on another disk must not act as the replica that it
+        // replaces, so wait for the entry that admitted this directory.
+        let has_directory = image.brokers().get(&node).is_none_or(|broker| broker.directory == self.config.directory);
+        // Likewise, wait until the image has this broker's current controller replica id.
+        let has_id =
+            image.controllers().get(&node).map(|member| member.replica) == self.cluster.controller_replica_id();
+        (has_directory && has_id).then_some(image)
+    }
+
+    /// Passes changed topic configs to the running replicas.
+    fn reconfigure_replicas(&mut self) {
+        let Some(image) = self.current_image() else { return };
+        let defaults = &self.config.settings.topics;
+        let mut changed = Vec::new();
+        for topic in image.topics().values() {
+            let config = topic.config(defaults);
+            let is_outdated = |group: &RaftGroupId| self.replicas.get(*group).is_some_and(|it| it.config != config);
+            changed.extend(topic.partitions.iter().map(|info| info.group).filter(is_outdated).map(|it| (it, config)));
+        }
+        for (group, config) in changed {
+            self.replicas.configure(group, config, self.config.settings.segment_bytes(&config));
+        }
+    }
+
+    /// Returns up to `count` replicas that the image assigns to this broker and that are not running.
+    pub(super) fn unstarted_replicas(&self, count: usize) -> Vec<(Assignment, PartitionName)> {
+        let Some(image) = self.current_image() else { return Vec::new() };
+        let (node, mutants) = (self.config.node, self.config.mutants);
+        let defaults = &self.config.settings.topics;
+        let partitions = image
+            .topics()
+            .values()
+            .flat_map(|topic| topic.partitions.iter().enumerate().map(move |(at, info)| (topic, at, info)));
+        let unstarted = partitions.filter_map(|(topic, at, info)| {
+            let (group, (_, replica)) = (info.group, info.replicas.iter().find(|replica| replica.0 == node)?);
+            if self.replicas.get(group).is_some() || self.replicas.suspended.contains(group) {
+                return None;
+            }
+            let heirs_below = if mutants.planted(Mutant::FloorLostAtRestart) && self.replicas.knows(group) {
+                ProducerId(0)
+            } else if mutants.planted(Mutant::BeginsByAge) {
+                topic.producers_older_than_topic()
+            } else {
+                topic.inherited_producers_below()
+            };
+            let members = info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect();
+            let (config, kind) = (topic.config(defaults), topic.kind);
+            Some((
+                Assignment { group, replica: *replica, members, config, kind, heirs_below },
+                (topic.name.clone(), at),
+            ))
+        });
+        unstarted.take(count).collect()
+    }
+
+    /// Returns up to `count` local replicas of deleted topics.
+    fn deleted_replicas(&self, count: usize) -> Vec<(RaftGroupId, PartitionName)> {
+        let here = |group: RaftGroupId| self.replicas.knows(group) || self.replicas.suspended.is_listed(group);
+        let tombstones = self.current_image().into_iter().flat_map(|image| image.tombstones().values());
+        let deleted = tombstones.flat_map(|tombstone| {
+            let groups = tombstone.groups.iter().enumerate().filter(|(_, group)| here(**group));
+            groups.map(|(at, group)| (*group, (tombstone.name.clone(), at)))
+        });
+        deleted.take(count).collect()
+    }
+}

@@ -1,0 +1,156 @@
+//! Finds the live entries in the journal's files, and keeps as many in memory as a limit allows.
+//!
+//! The entries of a file are either all *loaded* or all *deferred*, which means that they are read again after recovery.
+//! The files with the fewest live entries stay loaded, because a start may have to relocate those. The controller's
+//! entries are always loaded, because the others cannot be applied without the metadata.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::id::{Index, RaftGroupId};
+use crate::journal::base::{Run, UsedFile};
+use crate::journal::classify::{FileEnd, Piece, classify};
+use crate::journal::deferred::{Chunk, Deferred, Runs, detached, live_runs};
+use crate::journal::frame::{Salt, Stamp};
+use crate::journal::table::{GroupState, Table};
+use crate::journal::writer::rewritten_bytes;
+use crate::journal::{Damage, Entry};
+use crate::mutants::Mutants;
+
+/// A deferred file is read again in chunks of the memory limit divided by this number.
+const CHUNKS_PER_LIMIT: u64 = 4;
+
+/// A file that recovery has read.
+#[derive(Debug, Default)]
+struct ScannedFile {
+    /// The size of its live entries, apart from the controller's.
+    bytes: u64,
+    is_deferred: bool,
+    /// The parts of the file that hold those entries.
+    chunks: Vec<Chunk>,
+}
+
+/// The live entries that recovery has found so far.
+#[derive(Debug)]
+pub(super) struct LiveEntries {
+    bytes_max: u64,
+    /// By file sequence number.
+    files: BTreeMap<u64, ScannedFile>,
+    loaded: Runs,
+    /// The number of runs found for each group, whether loaded or deferred.
+    found: BTreeMap<RaftGroupId, usize>,
+}
+
+impl LiveEntries {
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, files: BTreeMap::new(), loaded: Runs::new(), found: BTreeMap::new() }
+    }
+
+    /// Finds the live entries in the contents of a file, and returns the damage in it.
+    pub(super) fn load(
+        &mut self,
+        used: &UsedFile,
+        bytes: &Bytes,
+        table: &Table,
+        salt: Salt,
+        mutants: Mutants,
+    ) -> Vec<Damage> {
+        let first = Stamp { sequence: used.sequence, boot: used.boot, block: used.first_block };
+        let file_end = FileEnd::Closed { end: used.end as usize, last_block: used.last_block };
+        let (mut file, mut damages) = (ScannedFile::default(), Vec::new());
+        // A run can be in a file twice: as it was appended, and as it was relocated.
+        let mut seen: BTreeSet<(RaftGroupId, Index)> = BTreeSet::new();
+        // A chunk must not span damage.
+        let mut follows_damage = false;
+        classify(bytes, &[], (used.start as usize, first), salt, file_end, mutants, |piece| {
+            let (stamp, range, frames) = match piece {
+                Piece::Block(stamp, range, frames) => (stamp, range, frames),
+                Piece::Damage(damage) => {
+                    follows_damage = true;
+                    return damages.push(damage);
+                }
+            };
+            let bytes_before = file.bytes;
+            for frame in &frames {
+                for entries in live_runs(frame, table).filter(|entries| seen.insert((frame.group, entries[0].index))) {
+                    *self.found.entry(frame.group).or_default() += 1;
+                    let is_controller = frame.group == RaftGroupId::CONTROLLER;
+                    file.bytes += if is_controller { 0 } else { rewritten_bytes(entries) };
+                    if is_controller || file.bytes <= self.bytes_max {
+                        self.loaded.insert((frame.group, entries[0].index), detached(entries));
+                    }
+                }
+            }
+            if file.bytes > bytes_before {
+                let (at, end, last_block) = (range.start as u64, range.end as u64, stamp.block);
+                let chunk_max = if std::mem::take(&mut follows_damage) { 0 } else { self.bytes_max / CHUNKS_PER_LIMIT };
+                match file.chunks.last_mut().filter(|last| end - last.at <= chunk_max) {
+                    Some(last) => (last.end, last.last_block) = (end, last_block),
+                    None => file.chunks.push(Chunk { file: used.file, at, end, first: stamp, last_block }),
+                }
+            }
+        });
+        self.files.insert(used.sequence, file);
+        self.defer_largest_files(table);
+        damages
+    }
+
+    /// Defers files until the loaded entries fit the limit.
+    fn defer_largest_files(&mut self, table: &Table) {
+        let mut loaded: Vec<(&u64, &mut ScannedFile)> = self.files.iter_mut().filter(|it| !it.1.is_deferred).collect();
+        loaded.sort_by_key(|(_, file)| file.bytes);
+        let mut total = 0_u64;
+        for (sequence, file) in loaded {
+            total += file.bytes;
+            if total > self.bytes_max {
+                file.is_deferred = true;
+                self.loaded.retain(|(group, first), _| {
+                    let run = table.get(*group).and_then(|group| group.run_of(*first));
+                    *group == RaftGroupId::CONTROLLER || run.is_some_and(|run| run.sequence != *sequence)
+                });
+            }
+        }
+    }
+
+    /// Whether every live entry of a group was found.
+    pub(super) fn has_found_all(&self, id: RaftGroupId, group: &GroupState) -> bool {
+        self.found.get(&id).copied().unwrap_or(0) == group.runs().count()
+    }
+
+    /// The runs that are in memory and still live, each with its group and its entries.
+    pub(super) fn loaded_runs<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = (RaftGroupId, Run, &'a [Entry])> {
+        self.loaded
+            .iter()
+            .filter_map(|((id, first), entries)| Some((*id, table.get(*id)?.run_of(*first)?, &entries[..])))
+    }
+
+    /// The size of the live entries in each file whose entries are all in memory.
+    pub(super) fn loaded_files(&self, table: &Table) -> BTreeMap<u64, u64> {
+        let mut bytes_in: BTreeMap<u64, u64> = BTreeMap::new();
+        for (_, run, entries) in self.loaded_runs(table) {
+            *bytes_in.entry(run.sequence).or_default() += rewritten_bytes(entries);
+        }
+        bytes_in.retain(|sequence, _| self.files.get(sequence).is_some_and(|file| !file.is_deferred));
+        bytes_in
+    }
+
+    /// Returns the entries of the groups that have all of them in memory, and a reader for the other groups.
+    pub(super) fn finish(&mut self, table: &Table, salt: Salt) -> (BTreeMap<RaftGroupId, Vec<Entry>>, Deferred) {
+        let (mut complete, mut deferred) = (BTreeMap::new(), Deferred::new(salt));
+        for (id, group) in table.groups() {
+            let (Some(first), Some(last)) = (group.runs().next(), group.runs().next_back()) else { continue };
+            let is_complete = group.runs().all(|run| self.loaded.contains_key(&(id, run.first)));
+            let runs = group.runs().filter_map(|run| self.loaded.remove(&(id, run.first)));
+            if is_complete {
+                complete.insert(id, runs.flatten().collect());
+            } else {
+                deferred.add_group(id, first.first..=last.last, runs);
+            }
+        }
+        let files = std::mem::take(&mut self.files).into_iter();
+        let files = files.filter(|(sequence, file)| file.is_deferred && table.needs(*sequence));
+        deferred.add_chunks(files.flat_map(|(_, file)| file.chunks));
+        (complete, deferred)
+    }
+}
