@@ -60,6 +60,28 @@ fn rebalance_on_a_full_disk_times_out_and_completes_once_there_is_space() {
 }
 
 #[test]
+fn other_requests_do_not_wait_for_the_clients_timeout_on_a_full_disk() {
+    let mut desk = GroupFixture::alone();
+    desk.member(join("g"));
+    exhaust_space(&mut desk);
+    desk.house.slow = |_| true;
+    let timeout_ms = 60_000;
+    let topic = CreatableTopic { name: "new".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 0 }];
+    let records = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let conns = [
+        desk.send(5, CreateTopicsRequest { topics: vec![topic], timeout_ms, validate_only: false }),
+        desk.send(5, DeleteTopicsRequest { topic_names: vec!["u".into()], timeout_ms, ..Default::default() }),
+        desk.send(2, DeleteRecordsRequest { topics: records, timeout_ms }),
+        desk.send(4, InitProducerIdRequest { transactional_id: None, ..Default::default() }),
+        desk.send(3, FindCoordinatorRequest { key: "g".into(), ..Default::default() }),
+        desk.send(4, ListGroupsRequest::default()),
+    ];
+    desk.pass(desk.house.settings.request_timeout.as_millis());
+    assert_eq!(conns.map(|conn| desk.heard(conn).is_some()), [true; 6]);
+}
+
+#[test]
 fn requests_behind_a_stuck_write_time_out_and_are_not_applied_later() {
     let mut desk = GroupFixture::alone();
     desk.ask(8, commit("old", &[("t", 0, 1)]));

@@ -1,5 +1,6 @@
 //! Idempotent producers and record validation.
 
+mod idle_producers;
 mod in_flight_batches;
 mod producer_state;
 mod recompression;

@@ -208,7 +208,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "group.max.size",
-        default: Literal("2000"),
+        default: Literal("2147483647"),
         doc: "The maximum number of members of a consumer group.",
         parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.groups.size_max = n as u32 },
     },

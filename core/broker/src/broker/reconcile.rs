@@ -61,7 +61,7 @@ impl Broker {
     /// Passes changed topic configs to the running replicas.
     fn reconfigure_replicas(&mut self) {
         let Some(image) = self.current_image() else { return };
-        let defaults = &self.config.settings.topics;
+        let defaults = &image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
         let mut changed = Vec::new();
         for topic in image.topics().values() {
             let config = topic.config(defaults);
@@ -77,7 +77,7 @@ impl Broker {
     pub(super) fn unstarted_replicas(&self, count: usize) -> Vec<(Assignment, PartitionName)> {
         let Some(image) = self.current_image() else { return Vec::new() };
         let (node, mutants) = (self.config.node, self.config.mutants);
-        let defaults = &self.config.settings.topics;
+        let defaults = &image.topic_defaults(self.config.node, &self.config.settings.topics).merged();
         let partitions = image
             .topics()
             .values()

@@ -109,6 +109,10 @@ impl View for BrokerView<'_> {
         self.replicas.get(group)?.machine.log.epoch_end(epoch)
     }
 
+    fn has_full_journal(&self) -> bool {
+        self.journal_full
+    }
+
     fn accepts_any_sequence(&self, group: RaftGroupId, batch: &Batch) -> bool {
         self.replicas.get(group).is_some_and(|replica| replica.machine.starts_mid_sequence(batch))
     }

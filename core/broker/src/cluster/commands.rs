@@ -13,6 +13,8 @@ use crate::time::{Duration, Instant};
 
 /// The most commands accepted from one envelope.
 pub(crate) const COMMANDS_PER_ENVELOPE_MAX: usize = 1_000;
+/// Only this many of the oldest commands are sent, so that a request for many topics is applied over several steps.
+const IN_FLIGHT_MAX: usize = 200;
 /// The interval at which a pending command is resent.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -36,7 +38,7 @@ struct Submission {
 /// The commands that this broker has submitted and not yet seen applied.
 #[derive(Default, Debug)]
 pub(crate) struct Commands {
-    /// Whether a command was submitted in this step and has not been sent yet.
+    /// Whether a command was submitted or got its turn in this step, and has not been sent yet.
     pub(crate) has_unsent: bool,
     open: BTreeMap<u64, Submission>,
 }
@@ -58,7 +60,7 @@ impl Commands {
 
     /// Returns the commands to send or resend now, and schedules their next retry.
     pub(crate) fn due(&mut self, now: Instant) -> Vec<Bytes> {
-        let due = self.open.values_mut().filter(|open| open.next_send <= now);
+        let due = self.open.values_mut().take(IN_FLIGHT_MAX).filter(|open| open.next_send <= now);
         due.map(|submission| {
             submission.next_send = now + RETRY_AFTER;
             submission.command.clone()
@@ -68,6 +70,7 @@ impl Commands {
 
     /// Removes an applied command of this broker and returns its purpose, if it was still pending.
     pub(crate) fn applied(&mut self, origin: Origin) -> Option<Purpose> {
+        self.has_unsent |= self.open.len() > IN_FLIGHT_MAX;
         self.open.remove(&origin.sequence).map(|submission| submission.purpose)
     }
 
@@ -102,7 +105,8 @@ impl Commands {
     /// Asserts after a tick of a registered broker that no send or deadline is overdue. Returns the number of commands
     /// sent.
     pub(crate) fn check_tick(&self, now: Instant) -> usize {
-        assert!(self.open.values().all(|open| now < open.deadline.min(open.next_send)), "no command is overdue");
+        assert!(self.open.values().all(|open| now < open.deadline), "no command outlives its deadline");
+        assert!(self.open.values().take(IN_FLIGHT_MAX).all(|open| now < open.next_send), "no command is overdue");
         self.open.values().filter(|open| open.next_send == now + RETRY_AFTER).count()
     }
 }
@@ -125,5 +129,20 @@ mod tests {
         assert_eq!(commands.take_expired(after(499)), []);
         assert_eq!(commands.take_expired(after(500)), [purpose]);
         assert_eq!(sent(&mut commands, 1_000), 0);
+    }
+
+    #[test]
+    fn command_beyond_the_limit_is_sent_when_an_earlier_one_is_applied() {
+        let origin = |sequence| Origin { node: NodeId(1), boot: 1, sequence };
+        let command = |sequence| Command::AllocateProducerIds(AllocateProducerIds { origin: origin(sequence) });
+        let (mut commands, now, last) = (Commands::default(), Instant(0), IN_FLIGHT_MAX as u64);
+        for sequence in 0..=last {
+            commands.submit(&command(sequence), Purpose::RenewReplicas, now, Instant(u64::MAX));
+        }
+        assert_eq!(commands.due(now).len(), IN_FLIGHT_MAX);
+        commands.has_unsent = false;
+        commands.applied(origin(0));
+        assert!(commands.has_unsent);
+        assert_eq!(commands.due(now), [command(last).encode()]);
     }
 }

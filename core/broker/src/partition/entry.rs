@@ -20,6 +20,8 @@ pub(crate) enum EntryKind {
     LogStart(Offset),
     /// Advances the compaction goal. The entry has no data.
     Compact(Goal),
+    /// Removes the state of idle producers. The entry has no data.
+    ExpireProducers,
 }
 
 /// The header of a Raft entry.
@@ -56,6 +58,7 @@ impl EntryHead {
             EntryKind::Groups => 3,
             EntryKind::LogStart(_) => 4,
             EntryKind::Compact(_) => 5,
+            EntryKind::ExpireProducers => 6,
         };
         let log_start = if let EntryKind::LogStart(offset) = self.kind { offset.0 } else { 0 };
         let rolls = self.rolls.map_or(0, |rolls| 1 + u32::from(rolls));
@@ -78,6 +81,7 @@ impl EntryHead {
             2 => EntryKind::Command,
             3 => EntryKind::Groups,
             4 if log_start >= 0 => EntryKind::LogStart(Offset(log_start)),
+            6 => EntryKind::ExpireProducers,
             _ => return None,
         };
         if log_start != 0 && !matches!(kind, EntryKind::LogStart(_)) {
@@ -112,6 +116,7 @@ mod tests {
             LogStart(Offset(7)),
             Compact(goal(0, 0)),
             Compact(goal(2, 3)),
+            ExpireProducers,
         ] {
             for rolls in [None, Some(false), Some(true)] {
                 let head = EntryHead { kind, stamp: Timestamp(9), rolls };
@@ -127,7 +132,7 @@ mod tests {
         for wire in [
             of(0),
             of(5),
-            of(6),
+            of(7),
             Wire { rolls: 3, ..of(1) },
             Wire { log_start: 1, ..of(1) },
             Wire { log_start: -1, ..of(4) },

@@ -267,13 +267,15 @@ impl Producers {
         if self.mutants.planted(Mutant::NeverExpires) {
             return;
         }
-        while let Some((last_used, _)) = self.by_use.first() {
-            let idle = u64::try_from(group_time.0.saturating_sub(last_used.0)).unwrap_or(0);
-            if idle < after_ms {
-                return;
-            }
+        while self.has_idle(group_time, after_ms) {
             self.evict_least_recently_used();
         }
+    }
+
+    /// Returns whether any producer has been idle for at least `after_ms`.
+    pub(crate) fn has_idle(&self, now: Timestamp, after_ms: u64) -> bool {
+        let idle_ms = |last_used: Timestamp| u64::try_from(now.0.saturating_sub(last_used.0)).unwrap_or(0);
+        self.by_use.first().is_some_and(|(last_used, _)| idle_ms(*last_used) >= after_ms)
     }
 
     fn evict_least_recently_used(&mut self) {

@@ -98,6 +98,8 @@ enum Content {
     LogStart(Timestamp, bool, Offset),
     /// A new compaction goal.
     Compact(Timestamp, Goal),
+    /// The expiry of idle producers.
+    ExpireProducers(Timestamp),
 }
 
 impl Content {
@@ -122,6 +124,8 @@ impl Content {
             EntryKind::LogStart(offset) => Self::LogStart(stamp, rolls == Some(true), offset),
             EntryKind::Compact(_) if !newest.formats().retention || !entry.data.is_empty() => return None,
             EntryKind::Compact(goal) => Self::Compact(stamp, goal),
+            EntryKind::ExpireProducers if newest < FeatureLevel::BROKER_STATE || !entry.data.is_empty() => return None,
+            EntryKind::ExpireProducers => Self::ExpireProducers(stamp),
         })
     }
 }
@@ -396,14 +400,16 @@ impl Machine {
                 self.apply_group_changes(entry, rolls, &parts)
             }
             Content::LogStart(stamp, rolls, offset) => {
-                self.group_time = self.group_time.max(stamp);
-                self.last_batch = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
+                self.advance_time_without_batch(stamp);
                 self.advance_log_start(entry.index, rolls, offset)
             }
             Content::Compact(stamp, goal) => {
-                self.group_time = self.group_time.max(stamp);
-                self.last_batch = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
+                self.advance_time_without_batch(stamp);
                 self.set_compaction_goal(entry.index, goal)
+            }
+            Content::ExpireProducers(stamp) => {
+                self.advance_time_without_batch(stamp);
+                self.expire_producers(entry.index)
             }
         };
         let result_hash = match &outcome {
@@ -421,6 +427,29 @@ impl Machine {
                 .iter()
                 .fold(self.digest, |digest, value| mix(digest.rotate_left(29) ^ mix(*value)));
         Ok(outcome)
+    }
+
+    fn advance_time_without_batch(&mut self, stamp: Timestamp) {
+        self.group_time = self.group_time.max(stamp);
+        self.last_batch = Some(AppliedBatch { stamp, sequence: None, count: 0, fate: BatchOutcome::NoBatch });
+    }
+
+    fn expire_producers(&mut self, index: Index) -> Outcome {
+        let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
+        partition.producers.expire(self.group_time, self.bounds.silence_ms);
+        Outcome::Nothing
+    }
+
+    /// Returns whether a producer would expire at `now`.
+    pub(crate) fn has_idle_producers(&self, now: Timestamp) -> bool {
+        let ReplicatedState::Partition(partition) = &self.replicated else { return false };
+        partition.producers.has_idle(now, self.bounds.silence_ms)
+    }
+
+    /// Returns the producer limit, if the partition has reached it.
+    pub(crate) fn reached_producer_limit(&self) -> Option<usize> {
+        let ReplicatedState::Partition(partition) = &self.replicated else { return None };
+        Some(self.bounds.producers).filter(|limit| partition.producers.len() >= *limit)
     }
 
     fn produce(&mut self, entry: &Committed, stamp: Timestamp, rolls: Option<bool>) -> Outcome {

@@ -124,7 +124,7 @@ impl Replica {
                     start = Some(offset);
                 }
                 EntryKind::Compact(goal) => compact = Some(goal.compacted.to),
-                EntryKind::Produce | EntryKind::Command | EntryKind::Groups => {}
+                EntryKind::Produce | EntryKind::Command | EntryKind::Groups | EntryKind::ExpireProducers => {}
             }
         }
         self.check_retained(&segments, start, now);

@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::{Cx, Replica, Replicas};
 use crate::controller::configs::TopicConfig;
+use crate::event::Event;
 use crate::id::{Offset, RaftGroupId};
+use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::{Expired, expired};
@@ -58,6 +60,23 @@ impl Replicas {
         }
     }
 
+    /// Has a leader expire idle producers, which otherwise expire only when the next batch arrives. Also warns if the
+    /// partition has reached its producer limit.
+    fn review_producers(&mut self, group: RaftGroupId, now: Option<Timestamp>, cx: &mut Cx<'_>) {
+        let may_propose = self.level() >= FeatureLevel::BROKER_STATE && !cx.journal.is_full();
+        let Some(replica) = self.running.get_mut(&group).filter(|replica| replica.raft.serving()) else { return };
+        if let Some(stamp) = now.filter(|now| may_propose && replica.machine.has_idle_producers(*now)) {
+            let head = EntryHead { kind: EntryKind::ExpireProducers, stamp, rolls: None };
+            replica.raft.propose(Waiter::NOTHING.into(), head.encode(), Bytes::new());
+            self.dirty.insert(group);
+        } else if let Some(limit) = replica.machine.reached_producer_limit() {
+            cx.out.event(Event::Note(format!(
+                "a partition has reached the limit of {limit} producers, so each new producer evicts the one that has \
+                 been idle longest"
+            )));
+        }
+    }
+
     /// Runs on each tick. Checks the next few replicas, and has leaders delete the segments that exceed the time or
     /// size retention. `now` is `None` while the wall clock is not trusted, which pauses time-based retention.
     pub(crate) fn retention_tick(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &mut Cx<'_>) {
@@ -73,6 +92,7 @@ impl Replicas {
         let next: Vec<RaftGroupId> = next.map(|(group, _)| *group).collect();
         self.retention_cursor = next.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
         for group in next {
+            self.review_producers(group, now.map(|now| now.min(stamp)), cx);
             let Some(replica) = self.running.get_mut(&group) else { continue };
             let by_group_time = cx.config.mutants.planted(Mutant::DueByGroupTimeAlone);
             let time = if by_group_time { Some(replica.machine.group_time) } else { now };

@@ -5,7 +5,7 @@
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders};
+use super::topics::{CONTROLLER_TIMEOUT_MESSAGE, has_leaders, warn_of_limit};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::alter::{self, Step};
 use crate::controller::command::Origin;
@@ -61,6 +61,10 @@ impl Alteration {
 
     /// Sends the response. Commands that are not known to be applied get REQUEST_TIMED_OUT.
     fn respond(self, cx: &mut Cx<'_>) {
+        let mut rejections = self.parts.iter().filter_map(|part| part.result.as_ref()?.as_ref().err());
+        if rejections.any(|rejection| rejection.error == ErrorCode::PolicyViolation) {
+            warn_of_limit(cx);
+        }
         let timed_out = || Err(Rejection::new(ErrorCode::RequestTimedOut, CONTROLLER_TIMEOUT_MESSAGE));
         let results = self.parts.into_iter().map(|part| (part.kind, part.name, part.result.unwrap_or_else(timed_out)));
         match self.api {

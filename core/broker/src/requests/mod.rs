@@ -240,10 +240,12 @@ impl Cx<'_> {
         self.config.mutants.planted(mutant)
     }
 
-    /// Converts a client's timeout to a deadline, clamped to between 1 ms and [`CLIENT_WAIT_MS_MAX`].
+    /// Converts a client's timeout to a deadline, clamped to between 1 ms and [`CLIENT_WAIT_MS_MAX`]. On a full disk a
+    /// write may wait indefinitely, so the broker's own request timeout is the upper limit.
     fn deadline(&self, timeout_ms: i32) -> Instant {
-        let timeout = u64::try_from(timeout_ms).unwrap_or(0);
-        self.now.mono + Duration::from_millis(timeout.clamp(1, CLIENT_WAIT_MS_MAX))
+        let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0).clamp(1, CLIENT_WAIT_MS_MAX));
+        let is_full = self.view.has_full_journal();
+        self.now.mono + if is_full { timeout.min(self.config.settings.request_timeout) } else { timeout }
     }
 }
 

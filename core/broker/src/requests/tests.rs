@@ -88,6 +88,10 @@ impl View for FakeView {
         Some((epoch, Offset(100)))
     }
 
+    fn has_full_journal(&self) -> bool {
+        false
+    }
+
     fn accepts_any_sequence(&self, _: RaftGroupId, _: &Batch) -> bool {
         false
     }

@@ -12,12 +12,15 @@ use crate::controller::command::{Command, TopicKind, TopicRef};
 use crate::controller::describe;
 use crate::controller::image::{Applied, Rejection};
 use crate::controller::topics::{self, CreateStep, DeleteStep};
+use crate::controller::{COMMAND_BYTES_MAX, PARTITIONS_TOTAL_MAX};
+use crate::event::Event;
 use crate::id::TopicId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse, DeletableTopicResult, DeleteTopicsRequest,
     DeleteTopicsResponse,
 };
+use crate::limits::TOPIC_PARTITIONS_MAX;
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
@@ -94,7 +97,10 @@ impl TopicsRequest {
                         ..CreatableTopicResult::default()
                     })
                 };
-                let topics = topics.into_iter().map(result).collect();
+                let topics: Vec<_> = topics.into_iter().map(result).collect();
+                if topics.iter().any(|topic| topic.error_code == ErrorCode::PolicyViolation.code()) {
+                    warn_of_limit(cx);
+                }
                 cx.respond(&self.caller, CreateTopicsResponse { topics, ..CreateTopicsResponse::default() });
             }
             Parts::Delete(topics) => {
@@ -106,6 +112,14 @@ impl TopicsRequest {
             }
         }
     }
+}
+
+/// Logs that a limit rejected a topic change. The text is constant, so that the node can suppress repetitions.
+pub(super) fn warn_of_limit(cx: &mut Cx<'_>) {
+    cx.out.event(Event::Note(format!(
+        "rejected a topic change that exceeds a limit: {TOPIC_PARTITIONS_MAX} partitions per topic or request, \
+         {PARTITIONS_TOTAL_MAX} partitions in the cluster, or {COMMAND_BYTES_MAX} bytes of assignments and configs"
+    )));
 }
 
 /// Returns whether every partition of a topic has a leader, except those that cannot elect one because too many of their

@@ -97,6 +97,8 @@ pub(crate) trait View {
     /// The largest leader epoch not above `epoch`, and its end offset.
     fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)>;
 
+    /// Whether this broker's journal is short of disk space.
+    fn has_full_journal(&self) -> bool;
     /// Whether the partition would accept this batch as its producer's first, although it starts in mid-sequence.
     fn accepts_any_sequence(&self, group: RaftGroupId, batch: &Batch) -> bool;
 
