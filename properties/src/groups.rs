@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::client::{Assignor, Subscription, decode_assignment};
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
 use tidelog_core::kafka::messages::{
-    JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
+    JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
 };
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
@@ -101,7 +101,11 @@ struct Group {
     members: BTreeMap<String, i32>,
     /// The member ids assigned to each group instance id.
     names: BTreeMap<String, Vec<StaticMember>>,
+    /// The protocol metadata, such as a subscription, with which each member is part of each generation.
+    metadata: BTreeMap<(i32, String), Vec<u8>>,
     commits: BTreeMap<RaftGroupId, Vec<Write>>,
+    /// The sequence number at which the offset of each partition last expired.
+    expired: BTreeMap<RaftGroupId, u64>,
     /// Offsets committed for topics that the broker did not know at the time of the request.
     unresolved_offsets: BTreeSet<i64>,
     /// The latest period in which heartbeats show that the group had members throughout, in microseconds.
@@ -126,6 +130,33 @@ impl Group {
     fn was_active(&self, from: u64, to: u64) -> bool {
         self.active.is_some_and(|(since, last)| since <= from && to.saturating_sub(last) <= HEARTBEAT_GAP_US)
     }
+
+    /// Whether a fetch that completes at `now` may find that the offset of `target` has expired.
+    fn may_have_expired(&self, expiry: Expiry, target: RaftGroupId, fetch: (u64, Connection), now: u64) -> bool {
+        let writes = self.commits.get(&target).into_iter().flatten();
+        match expiry {
+            Expiry::Never => false,
+            Expiry::WhenEmpty => {
+                let last = writes.filter(|write| write.ended.is_some()).map(|write| write.at).max();
+                !last.is_some_and(|last| self.was_active(last, now))
+            }
+            Expiry::Reported => self.expired.get(&target).is_some_and(|expired| {
+                let later: Vec<Write> = writes.filter(|write| write.began > *expired).copied().collect();
+                is_legal(&later, -1, fetch)
+            }),
+        }
+    }
+}
+
+/// When committed offsets may expire.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Expiry {
+    #[default]
+    Never,
+    /// Whenever the group may have been empty.
+    WhenEmpty,
+    /// Only as reported to [`ConsumerGroups::expired`].
+    Reported,
 }
 
 /// A request that awaits its response.
@@ -144,8 +175,8 @@ struct PendingRequest {
 pub struct ConsumerGroups {
     seq: u64,
     now: u64,
-    /// Whether the offsets of empty groups may expire.
-    expire: bool,
+    /// Unless this is `Never`, an empty group may also expire as a whole.
+    expiry: Expiry,
     open: BTreeMap<(Connection, RequestId), PendingRequest>,
     groups: BTreeMap<String, Group>,
     /// Partitions of topics whose deletion was requested. Their committed offsets may disappear.
@@ -161,7 +192,19 @@ impl ConsumerGroups {
 
     /// Allows the offsets of empty groups to expire, for brokers whose offset retention is shorter than the run.
     pub fn expiring(self) -> Self {
-        Self { expire: true, ..self }
+        Self { expiry: Expiry::WhenEmpty, ..self }
+    }
+
+    /// Like [`ConsumerGroups::expiring`], but an offset may be missing only after a call to
+    /// [`ConsumerGroups::expired`]. [`OffsetExpiry`](crate::OffsetExpiry) checks that it was due.
+    pub fn expiring_as_reported(self) -> Self {
+        Self { expiry: Expiry::Reported, ..self }
+    }
+
+    /// Records that a group's committed offset for the partition `target` expired.
+    pub fn expired(&mut self, group: &str, target: RaftGroupId) {
+        self.seq += 1;
+        self.groups.entry(group.to_owned()).or_default().expired.insert(target, self.seq);
     }
 
     /// Sets the current time, in microseconds.
@@ -217,6 +260,7 @@ impl ConsumerGroups {
         self.track_activity(&body, &response.body, now);
         match (body, &response.body) {
             (RequestBody::JoinGroup(request), ResponseBody::JoinGroup(response)) if response.error_code == 0 => {
+                self.check_subscriptions(&request, response);
                 if let Some(name) = request.group_instance_id {
                     let (id, responded_at, broker) = (response.member_id.clone(), self.seq, connection.0);
                     let group = self.groups.entry(request.group_id.clone()).or_default();
@@ -295,7 +339,7 @@ impl ConsumerGroups {
         let group = self.groups.entry(name.to_owned()).or_default();
         let is_older = group.first_seen.last_key_value().is_some_and(|(last, _)| *last > number);
         // A delayed response with an old generation does not mean that the group expired (seed 0xb71b0f).
-        let expires = self.expire && !(is_older && requested_at < group.newest_requested_at);
+        let expires = self.expiry != Expiry::Never && !(is_older && requested_at < group.newest_requested_at);
         if expires && is_older && !group.was_active(group.joined, self.now) {
             // The group expired and was recreated.
             (group.generations, group.first_seen) = (BTreeMap::new(), BTreeMap::new());
@@ -343,6 +387,28 @@ impl ConsumerGroups {
                 );
                 (message, vec![format!("{before:?}"), format!("{new:?}")])
             });
+        }
+    }
+
+    /// Checks that the leader of a generation receives the metadata with which each member joined that generation. A
+    /// member that changes its subscription therefore needs a new generation.
+    fn check_subscriptions(&mut self, request: &JoinGroupRequest, response: &JoinGroupResponse) {
+        let (name, number) = (&request.group_id, response.generation_id);
+        let group = self.groups.entry(name.clone()).or_default();
+        let selected = request.protocols.iter().find(|it| Some(&it.name) == response.protocol_name.as_ref());
+        let own = selected.map(|protocol| (&response.member_id, &protocol.metadata));
+        for (member, metadata) in own.into_iter().chain(response.members.iter().map(|it| (&it.member_id, &it.metadata)))
+        {
+            let known = group.metadata.entry((number, member.clone())).or_insert_with(|| metadata.to_vec());
+            if known[..] != metadata[..] {
+                self.violations.add("stale-subscription", name.clone(), || {
+                    let message = format!(
+                        "Member {member} of consumer group {name} is part of generation {number} with two different \
+                         subscriptions, so its assignment may lack a topic."
+                    );
+                    (message, Vec::new())
+                });
+            }
         }
     }
 
@@ -430,7 +496,7 @@ impl ConsumerGroups {
         let Some(group) = self.groups.get_mut(&request.group_id) else { return };
         let Some(generation) = group.generations.get_mut(&request.generation_id) else { return };
         // If the checker assumed that the group expired, it may have dropped the SyncGroup request that took effect.
-        if generation.syncs.is_empty() || (self.expire && generation.membership.is_none()) {
+        if generation.syncs.is_empty() || (self.expiry != Expiry::Never && generation.membership.is_none()) {
             return;
         }
         // A static member that rejoined has a different member id from the one in the leader's assignment, and the old
@@ -506,9 +572,7 @@ impl ConsumerGroups {
                     };
                     let writes = known.commits.get(&target).map(Vec::as_slice).unwrap_or_default();
                     let offset = one.committed_offset;
-                    let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
-                    let expired =
-                        self.expire && offset < 0 && !last.is_some_and(|last| known.was_active(last, self.now));
+                    let expired = offset < 0 && known.may_have_expired(self.expiry, target, fetch, self.now);
                     let deleting = offset < 0 && self.deleting.contains(&target);
                     if deleting
                         || expired
@@ -552,8 +616,7 @@ impl ConsumerGroups {
             });
             let listed: Vec<(Option<RaftGroupId>, i64)> = listed.collect();
             for (target, writes) in &known.commits {
-                let last = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.at).max();
-                let expired = self.expire && !last.is_some_and(|last| known.was_active(last, self.now));
+                let expired = known.may_have_expired(self.expiry, *target, fetch, self.now);
                 // A broker also returns offsets for topics that it does not know yet. Those are matched by their value.
                 let fits = |(of, offset): &(Option<RaftGroupId>, i64)| {
                     of.map_or_else(|| is_legal(writes, *offset, fetch), |of| of == *target)

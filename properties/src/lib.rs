@@ -53,6 +53,8 @@
 //! | [`gaps`] | fetched batches | stored sequence numbers are contiguous |
 //! | [`timestamps`] | produced and fetched records | timestamp limits of topics |
 //! | [`tables`] | writes and full reads | compacted topics keep the last value of each key |
+//! | [`retention`] | batches, leaders' decisions, fetches | records are removed only as the topic's configs allow |
+//! | [`offset_expiry`] | the records of `__consumer_offsets` | committed offsets do not expire early |
 //! | [`rows`] | input and output files | connectors deliver every line at least once |
 //! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
@@ -62,8 +64,10 @@ pub mod gaps;
 pub mod groups;
 pub mod history;
 pub mod model;
+pub mod offset_expiry;
 pub mod producers;
 pub mod responses;
+pub mod retention;
 pub mod rows;
 pub mod sequences;
 pub mod tables;
@@ -78,8 +82,10 @@ pub use client::judge;
 pub use gaps::Gaps;
 pub use groups::ConsumerGroups;
 pub use history::History;
+pub use offset_expiry::OffsetExpiry;
 pub use producers::Producers;
 pub use responses::Responses;
+pub use retention::Retention;
 pub use rows::Rows;
 pub use sequences::Sequences;
 pub use tables::Tables;

@@ -5,8 +5,8 @@
 //!
 //! Each key must be written by one client, one record at a time, and not again after a write with an unknown outcome.
 //!
-//! With `cleanup.policy=compact,delete`, DeleteRecords may also remove the oldest records. Readers then need not see
-//! those records, and must not see them once the deletion has completed.
+//! With `cleanup.policy=compact,delete`, DeleteRecords and retention may also remove the oldest records. Readers then
+//! need not see those records, and must not see them once the deletion has completed.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl Tables {
         writes.filter(|write| write.version == version).for_each(|write| write.acked = Some(offset.unwrap_or(0)));
     }
 
-    /// Records a request to delete all records below `before`.
+    /// Records that the records below `before` may be deleted, by a request or by retention.
     pub fn deletes(&mut self, before: i64) {
         self.deletes_below = self.deletes_below.max(before);
     }
@@ -100,6 +100,21 @@ impl Tables {
                      written or is older than the version it read before ({before:?})."
                 );
                 (message, vec![format!("version was written: {known}")])
+            });
+        }
+    }
+
+    /// Checks that a record that a reader received has a null value exactly if it was written as a tombstone.
+    pub fn check_value(&mut self, key: &str, version: u64, is_null: bool) {
+        let mut writes = self.writes.get(key).into_iter().flatten();
+        if writes.any(|write| write.version == version && write.deletes != is_null) {
+            self.violations.add("wrong-tombstone", key.to_owned(), || {
+                let (written, read) = if is_null { ("value", "tombstone") } else { ("tombstone", "value") };
+                let message = format!(
+                    "Version {version} of key {key} of a compacted topic was written as a {written}, but read as a \
+                     {read}."
+                );
+                (message, Vec::new())
             });
         }
     }
@@ -187,6 +202,16 @@ mod tests {
         assert_eq!(check(true, &[], true), [""; 0], "the key was compacted away");
         assert_eq!(check(true, &[1], true), ["undeleted-key"]);
         assert_eq!(check(true, &[1], false), [""; 0]);
+    }
+
+    #[test]
+    fn only_tombstones_have_null_values() {
+        for (deletes, is_null) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut tables = Tables::default();
+            tables.sent("key", 1, deletes);
+            tables.check_value("key", 1, is_null);
+            assert_eq!(kinds(&tables.violations()).contains(&"wrong-tombstone"), deletes != is_null);
+        }
     }
 
     #[test]

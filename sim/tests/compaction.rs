@@ -2,7 +2,7 @@
 
 use std::sync::{LazyLock, mpsc};
 
-use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
+use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, TimedFault, Variations, Verdict, World};
 
 /// Three brokers with a compacted topic and a minimal workload.
 fn scenario() -> Scenario {
@@ -16,7 +16,7 @@ fn scenario() -> Scenario {
     scenario.consumers.truncate(1);
     (scenario.groups, scenario.raw, scenario.connect, scenario.changes) = (Vec::new(), Vec::new(), None, None);
     (scenario.inquiries, scenario.full_starts, scenario.held) = (0, 0, 0);
-    scenario.ending = Vec::new();
+    (scenario.ending, scenario.variations) = (Vec::new(), Variations::default());
     scenario.clone()
 }
 

@@ -250,3 +250,39 @@ fn delayed_join_response_does_not_imply_expiry() {
         assert_eq!(fixture.kinds(), kinds);
     }
 }
+
+#[test]
+fn offset_may_be_missing_only_after_its_expiry_was_reported() {
+    let check = |steps: &[&str]| {
+        let mut fixture = Fixture { checker: ConsumerGroups::default().expiring_as_reported(), last: 0 };
+        for step in steps {
+            if *step == "expire" {
+                fixture.checker.expired("g", RaftGroupId(7));
+            } else {
+                let commit = fixture.commit(-1, 5);
+                fixture.commit_response(commit, ErrorCode::None);
+            }
+        }
+        let read = fixture.read();
+        fixture.fetch_response(read, -1);
+        fixture.kinds()
+    };
+    assert_eq!(check(&["commit"]), ["lost-commit"]);
+    assert_eq!(check(&["commit", "expire"]), [""; 0]);
+    assert_eq!(check(&["commit", "expire", "commit"]), ["lost-commit"]);
+}
+
+#[test]
+fn changed_subscription_needs_a_new_generation() {
+    use tidelog_core::kafka::messages::JoinGroupRequestProtocol;
+    let mut fixture = Fixture::default();
+    let mut join = |generation_id, subscription: &'static str| {
+        let protocols = vec![JoinGroupRequestProtocol { name: "range".into(), metadata: subscription.into() }];
+        let id = fixture.request(JoinGroupRequest { group_id: "g".into(), protocols, ..Default::default() });
+        let (member_id, protocol_name) = ("a".into(), Some("range".into()));
+        fixture.respond(id, JoinGroupResponse { generation_id, member_id, protocol_name, ..Default::default() });
+        fixture.kinds()
+    };
+    assert_eq!([join(1, "orders"), join(1, "orders"), join(2, "payments")].concat(), [""; 0]);
+    assert_eq!(join(2, "orders"), ["stale-subscription"]);
+}

@@ -1,5 +1,6 @@
 //! Collects the findings of a run in the order in which they are reported.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use tidelog_core::id::NodeId;
@@ -10,17 +11,21 @@ use crate::report::verdict::Verdict;
 
 /// The findings reported so far, including those of disabled rules.
 #[derive(Debug, Default)]
-pub(crate) struct Findings(Vec<(Verdict, Finding)>);
+pub(crate) struct Findings {
+    found: Vec<(Verdict, Finding)>,
+    /// The rare situations that the oracles have observed, for [`Tally::marks`](crate::Tally::marks).
+    pub(crate) situations: BTreeSet<&'static str>,
+}
 
 impl Findings {
     /// Reports that broker `node` violated an invariant.
     pub(crate) fn invariant(&mut self, rule: &str, node: impl Display, message: String) {
-        self.0.push((Verdict::Invariant, Finding::of_broker(rule, node, message)));
+        self.found.push((Verdict::Invariant, Finding::of_broker(rule, node, message)));
     }
 
     /// Reports that broker `node` failed to make progress.
     pub(crate) fn liveness(&mut self, rule: &str, node: impl Display, message: String) {
-        self.0.push((Verdict::Liveness, Finding::of_broker(rule, node, message)));
+        self.found.push((Verdict::Liveness, Finding::of_broker(rule, node, message)));
     }
 
     /// Reports that `problem` persisted for `limit` microseconds although no fault interfered.
@@ -31,7 +36,7 @@ impl Findings {
 
     /// Reports an invariant violation that a checker of `tidelog_properties` found.
     pub(crate) fn violation(&mut self, violation: Violation) {
-        self.0.push((Verdict::Invariant, Finding::from(violation)));
+        self.found.push((Verdict::Invariant, Finding::from(violation)));
     }
 
     /// Reports a finding about any `subjects` (see [`Finding::about`]). The first subject is part of the fingerprint.
@@ -43,14 +48,14 @@ impl Findings {
             about: subjects,
             around: None,
         };
-        self.0.push((verdict, finding));
+        self.found.push((verdict, finding));
     }
 
     pub(crate) fn push(&mut self, verdict: Verdict, finding: Finding) {
-        self.0.push((verdict, finding));
+        self.found.push((verdict, finding));
     }
 
     pub(super) fn as_slice(&self) -> &[(Verdict, Finding)] {
-        &self.0
+        &self.found
     }
 }

@@ -1,27 +1,33 @@
-//! Checks consumer groups: generations, assignments, committed offsets, and the reasons for removing a member.
+//! Checks consumer groups: generations, assignments, committed offsets and their expiry, and the reasons for removing a
+//! member.
 
 use tidelog_core::event::{Event, Missed};
-use tidelog_core::id::ConnId;
+use tidelog_core::id::{ConnId, RaftGroupId};
 use tidelog_properties::Violation;
 use tidelog_properties::groups::ConsumerGroups;
 
-use super::hooks::{Context, Emitted, Oracle, Received, Responded};
+use super::findings::Findings;
+use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run};
+use super::offset_expiry::OffsetsLog;
 use crate::scenario::Scenario;
 
 pub(super) struct GroupsOracle {
     checker: ConsumerGroups,
+    /// Set if offsets can expire during the run.
+    offsets_log: Option<OffsetsLog>,
 }
 
 impl Oracle for GroupsOracle {
     fn rules() -> &'static str {
         "assignment-split commit-regress double-owner fence-lost generation-repeated lost-commit stale-commit \
-         group-skip pause-blamed static-missed"
+         group-skip pause-blamed static-missed expired-early stale-subscription"
     }
 
     fn new(scenario: &Scenario) -> Self {
         let offsets_expire = scenario.groups.iter().any(|group| group.kept > 0);
         let checker = ConsumerGroups::new();
-        Self { checker: if offsets_expire { checker.expiring() } else { checker } }
+        let checker = if offsets_expire { checker.expiring_as_reported() } else { checker };
+        Self { checker, offsets_log: offsets_expire.then(|| OffsetsLog::new(scenario)) }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -29,6 +35,14 @@ impl Oracle for GroupsOracle {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let (Some(log), Event::Applied { group, next_offset, .. }) = (&mut self.offsets_log, emitted.event) {
+            match *group {
+                RaftGroupId::CONTROLLER => log.read_metadata(emitted.broker.inspect()),
+                group => {
+                    log.on_applied((group, *next_offset), emitted.broker.inspect(), &mut self.checker, cx.findings)
+                }
+            }
+        }
         let Event::MemberRemoved { group, member, named, missed } = emitted.event else { return };
         let rule = match missed {
             // The coordinator has not yet read the heartbeats that arrived during its own pause.
@@ -45,6 +59,9 @@ impl Oracle for GroupsOracle {
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
         self.checker.at(cx.now);
+        if let Some(log) = &mut self.offsets_log {
+            log.on_request(&received.request.body);
+        }
         if !received.is_model_check() {
             self.checker.asked((cx.node, received.conn), received.id, received.request, received.raft_groups);
         }
@@ -56,6 +73,10 @@ impl Oracle for GroupsOracle {
 
     fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         self.checker.closed(cx.node, conn);
+    }
+
+    fn on_finish(&mut self, _: &Run<'_>, findings: &mut Findings) {
+        findings.situations.extend(self.offsets_log.iter().flat_map(|log| log.checker.situations()));
     }
 
     fn is_clean(&self) -> bool {

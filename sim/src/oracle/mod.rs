@@ -13,6 +13,7 @@
 //! If no hook provides the input that you need, add a method to [`Oracle`] and call it with [`Oracles::notify`].
 
 pub(crate) mod ablation;
+mod cleanup;
 mod cluster_state;
 mod consensus;
 mod deadlines;
@@ -25,6 +26,7 @@ mod findings;
 mod full_disks;
 mod groups;
 mod hooks;
+mod offset_expiry;
 mod producers;
 mod readiness;
 mod responses;
@@ -44,6 +46,7 @@ dispatch::register! {
     groups: groups::GroupsOracle,
     producers: producers::ProducersOracle,
     timestamps: timestamps::TimestampsOracle,
+    cleanup: cleanup::CleanupOracle,
     readiness: readiness::Readiness,
     disks: disks::DisksOracle,
     isr: cluster_state::ClusterStateOracle,
@@ -69,7 +72,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ("drills", "misrecovered"),
     ("formats", "misread"),
     ("model", "unlike-model"),
-    ("tables", "deleted-record lost-key table-disorder undeleted-key"),
+    ("tables", "deleted-record lost-key table-disorder undeleted-key wrong-tombstone"),
     ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
     ("progress", "stuck lost-leader-awaited"),
     (

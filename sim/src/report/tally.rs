@@ -12,7 +12,8 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
 const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exam_passed formats_garbled lists_differ \
-    messages_forged older_version_refused";
+    messages_forged older_version_refused compacted_past_retention empty_value_kept offsets_expired records_expired \
+    tombstone_removed unsubscribed_offsets_expired";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

@@ -12,6 +12,7 @@ mod raw;
 mod single_broker;
 mod tables;
 mod timeouts;
+mod variations;
 
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;
@@ -25,6 +26,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 pub use timeouts::ClientTimeouts;
+pub use variations::Variations;
 
 use crate::network::NetworkFaults;
 use crate::random::streams;
@@ -103,6 +105,9 @@ pub struct Scenario {
     /// The Connect workload, if any.
     #[serde(default)]
     pub connect: Option<ConnectSpec>,
+    /// The variations of the workloads.
+    #[serde(default)]
+    pub variations: Variations,
     /// The mean time between two requests of the rare-requests workload, in microseconds. 0 disables that workload.
     #[serde(default)]
     pub inquiries: u64,
@@ -391,6 +396,7 @@ impl Scenario {
         scenario.draw_connect();
         scenario.patience = ClientTimeouts::draw(seed, scenario.clients());
         scenario.ending = liveness::draw(&scenario);
+        scenario.draw_variations();
         scenario
     }
 
@@ -437,6 +443,7 @@ impl Scenario {
             changes: None,
             table: None,
             connect: None,
+            variations: Variations::default(),
             inquiries: 0,
             ending: Vec::new(),
             full_starts: 0,

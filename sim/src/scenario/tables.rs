@@ -41,6 +41,11 @@ pub struct TableSpec {
     pub cuts: u64,
 }
 
+impl TableSpec {
+    /// The name of the topic. It is not in the shared topic list, so other workloads do not use it.
+    pub(crate) const TOPIC: &str = "table";
+}
+
 impl Scenario {
     /// Adds a compacted topic to some runs. It needs compaction from the start, so upgrade runs have none.
     pub(super) fn draw_table(&mut self) {

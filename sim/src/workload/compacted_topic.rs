@@ -12,11 +12,11 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use crate::scenario::{Scenario, TableSpec};
+use crate::random::streams;
+use crate::scenario::{Scenario, TableSpec, Variations};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
-/// The name of the topic. It is not in the shared topic list, so other workloads do not use it.
-const TOPIC: &str = "table";
+const TOPIC: &str = TableSpec::TOPIC;
 /// The header that holds the version of a record's key. It cannot be in the value, because tombstones have none.
 const VERSION: &str = "version";
 /// The delay before a retry, in microseconds.
@@ -33,6 +33,7 @@ enum WriterCall {
     },
     /// Deletes all records below this offset.
     DeleteRecords(i64),
+    Alter,
 }
 
 /// Creates the topic and writes to it.
@@ -42,8 +43,11 @@ pub(super) struct Writer {
     replicas: i16,
     config: Config,
     rng: Rng,
+    variations: Variations,
+    variations_rng: Rng,
     topic_created: bool,
     /// A suffix for each key. It changes after a write with an unknown outcome, so that the key is never written again.
+    /// The keys in use are followed by [`Writer::lasting_key`] and [`Writer::empty_key`].
     names: Vec<u64>,
     pending: PendingCalls<WriterCall>,
     /// The highest acknowledged offset.
@@ -56,13 +60,15 @@ impl Writer {
         config.idempotent = true;
         config.acks = -1;
         config.linger = Duration::from_millis(0);
-        let names = vec![0; spec.keys as usize];
+        let names = vec![0; spec.keys as usize + 2];
         let replicas = scenario.brokers.min(3) as i16;
         Self {
             spec,
             replicas,
             config,
             rng,
+            variations: scenario.variations,
+            variations_rng: Rng::stream(scenario.seed, &[streams::VARIATIONS, 1]),
             topic_created: false,
             names,
             pending: PendingCalls::default(),
@@ -71,30 +77,65 @@ impl Writer {
         }
     }
 
+    /// The key whose suffix changes with every write, so that each of its values must stay forever.
+    fn lasting_key(&self) -> u64 {
+        self.spec.keys
+    }
+
+    /// The key that is empty until its suffix changes.
+    fn empty_key(&self) -> u64 {
+        self.spec.keys + 1
+    }
+
     fn create(&self) -> Operation {
+        let Variations { table_retention_ms, table_retention_bytes, compaction_lag_ms, .. } = self.variations;
         let dirty = format!("0.{:03}", self.spec.dirty);
         let policy = if self.spec.cuts > 0 { "compact,delete" } else { "compact" };
         let configs = [
             ("cleanup.policy", policy.to_owned()),
-            ("retention.ms", "-1".to_owned()),
+            ("retention.ms", if table_retention_ms > 0 { table_retention_ms.to_string() } else { "-1".to_owned() }),
             ("delete.retention.ms", self.spec.tombstones_stay_ms.to_string()),
             ("min.cleanable.dirty.ratio", dirty),
             ("segment.ms", self.spec.segment_ms.to_string()),
             ("message.timestamp.after.max.ms", i64::MAX.to_string()),
         ];
+        let optional = [("retention.bytes", table_retention_bytes), ("min.compaction.lag.ms", compaction_lag_ms)];
+        let optional =
+            optional.into_iter().filter(|(_, value)| *value > 0).map(|(name, value)| (name, value.to_string()));
         Operation::CreateTopic {
             name: TOPIC.to_owned(),
             partitions: 1,
             replication_factor: self.replicas,
-            configs: configs.map(|(name, value)| (name.to_owned(), value)).into(),
+            configs: configs.into_iter().chain(optional).map(|(name, value)| (name.to_owned(), value)).collect(),
         }
     }
 
+    /// Changes one of the limits that the topic was created with. `delete.retention.ms` never falls below its first
+    /// value, on which the reader relies.
+    fn alter(&mut self, cx: &mut WorkloadContext<'_>) {
+        let Variations { table_retention_ms, table_retention_bytes, compaction_lag_ms, .. } = self.variations;
+        let mut limits = vec![
+            ("delete.retention.ms", self.spec.tombstones_stay_ms, self.spec.tombstones_stay_ms),
+            ("retention.ms", table_retention_ms / 2, table_retention_ms),
+            ("retention.bytes", table_retention_bytes / 2, table_retention_bytes),
+            ("min.compaction.lag.ms", 0, compaction_lag_ms),
+        ];
+        limits.retain(|(.., first)| *first > 0);
+        let change = self.variations_rng.pick(&limits).map(|(name, least, first)| {
+            ((*name).to_owned(), Some(self.variations_rng.between(*least, 2 * first).to_string()))
+        });
+        let operation = Operation::AlterTopic { name: TOPIC.to_owned(), configs: change.into_iter().collect() };
+        self.pending.begin(WriterCall::Alter, operation, cx);
+    }
+
     fn write(&mut self, key: u64, cx: &mut WorkloadContext<'_>) {
-        let name = format!("{key}.{}", self.names[key as usize]);
+        let suffix = self.names[key as usize];
+        let name = if key == self.empty_key() && suffix == 0 { String::new() } else { format!("{key}.{suffix}") };
+        self.names[key as usize] += u64::from(key == self.lasting_key());
         let version = cx.recorder.value();
-        let deletes = self.rng.per_mille(self.spec.deletions);
+        let deletes = self.rng.per_mille(self.spec.deletions) && key < self.spec.keys;
         let len = if self.rng.per_mille(50) { self.rng.between(1_000, 6_000) } else { self.rng.between(0, 300) };
+        let len = if self.variations_rng.per_mille(self.variations.empty_values) { 0 } else { len };
         let record = Record {
             key: Some(Bytes::from(name.clone())),
             value: (!deletes).then(|| Bytes::from(vec![b'v'; len as usize])),
@@ -145,6 +186,16 @@ impl Program for Writer {
         if let Some(last) = self.last.take().filter(|_| self.spec.cuts > 0 && self.rng.per_mille(self.spec.cuts)) {
             return self.delete_records(last, cx);
         }
+        if self.variations_rng.per_mille(self.variations.table_alterations) {
+            return self.alter(cx);
+        }
+        let is_first = self.variations.lasting_keys > 0 && self.names[self.lasting_key() as usize] == 0;
+        if is_first || self.variations_rng.per_mille(self.variations.lasting_keys) {
+            self.write(self.lasting_key(), cx);
+        }
+        if self.variations_rng.per_mille(self.variations.empty_keys) {
+            self.write(self.empty_key(), cx);
+        }
         // Records that are written together form one batch, which compaction later removes in part.
         let several = if self.rng.per_mille(300) { self.rng.between(2, 8) } else { 1 };
         let first = self.rng.below(self.spec.keys);
@@ -161,7 +212,7 @@ impl Program for Writer {
             (WriterCall::Creating, Err(_)) => cx.wake = Some(cx.now + RETRY_BACKOFF),
             (WriterCall::DeleteRecords(before), Ok(_)) => cx.recorder.tables().deleted(before),
             // The records may or may not have been deleted.
-            (WriterCall::DeleteRecords(_), Err(_)) => {}
+            (WriterCall::DeleteRecords(_), Err(_)) | (WriterCall::Alter, _) => {}
             (WriterCall::Record { key, name, version, deletes }, Ok(outcome)) => {
                 if let Outcome::Produced { offset, .. } = outcome {
                     cx.recorder.tables().acked(&name, version, offset.map(|offset| offset.0));
@@ -243,12 +294,16 @@ pub(super) struct Reader {
     pending: PendingCalls<ReaderCall>,
     read: Option<Scan>,
     offsets: BTreeSet<Offset>,
+    /// Whether retention deletes from the topic. The `cleanup` oracle checks that it deletes only what it may.
+    has_retention: bool,
     draining: bool,
 }
 
 impl Reader {
-    pub(super) fn new(spec: TableSpec, config: Config, rng: Rng) -> Self {
+    pub(super) fn new(scenario: &Scenario, spec: TableSpec, config: Config, rng: Rng) -> Self {
+        let Variations { table_retention_ms, table_retention_bytes, .. } = scenario.variations;
         Self {
+            has_retention: spec.cuts > 0 && (table_retention_ms > 0 || table_retention_bytes > 0),
             spec,
             config,
             rng,
@@ -263,7 +318,8 @@ impl Reader {
         assert!(self.offsets.insert(record.offset), "a consumer received offset {} twice", record.offset);
         let version = record.headers.iter().find(|(name, _)| name == VERSION).and_then(|(_, value)| value.as_deref());
         let version = version.and_then(|value| value.try_into().ok()).map_or(0, u64::from_be_bytes);
-        let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
+        let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or(b"(null)")).into_owned();
+        cx.recorder.tables().check_value(&key, version, record.value.is_none());
         cx.recorder.tables().seen(reader, &key, version, record.offset.0);
     }
 }
@@ -317,6 +373,9 @@ impl Program for Reader {
                 }
             }
             (ReaderCall::Assign, Ok(Outcome::Assigned { progress })) => {
+                if let Some(start) = progress.first().filter(|_| self.has_retention) {
+                    cx.recorder.tables().deletes(start.position.0);
+                }
                 if let Some(read) = &mut self.read {
                     read.position = progress.first().map(|progress| progress.position);
                 }

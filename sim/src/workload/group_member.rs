@@ -1,5 +1,5 @@
 //! A member of a consumer group. Every record that a poll returns counts as consumed. Offsets are committed explicitly
-//! or by auto-commit.
+//! or by auto-commit. To change its subscription, the member unsubscribes first.
 //!
 //! After the faults have ended and all other members have left, a final member resumes from the committed offsets and
 //! reads every partition to its end. A record that no member has consumed by then was skipped.
@@ -14,6 +14,7 @@ use tidelog_core::time::Duration;
 use crate::scenario::GroupSpec;
 use crate::workload::incarnations::number;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::subscriptions::Subscriptions;
 
 /// The delay before a retry, in microseconds.
 const RETRY_BACKOFF: u64 = 100_000;
@@ -40,6 +41,8 @@ pub(super) struct MemberSlot {
 pub(super) struct GroupMember {
     slot: MemberSlot,
     spec: GroupSpec,
+    subscriptions: Subscriptions,
+    /// The topics of the latest subscription.
     topics: Vec<String>,
     config: Config,
     rng: Rng,
@@ -52,11 +55,18 @@ pub(super) struct GroupMember {
 }
 
 impl GroupMember {
-    pub(super) fn new(slot: MemberSlot, spec: GroupSpec, topics: Vec<String>, config: Config, rng: Rng) -> Self {
+    pub(super) fn new(
+        slot: MemberSlot,
+        spec: GroupSpec,
+        subscriptions: Subscriptions,
+        config: Config,
+        rng: Rng,
+    ) -> Self {
         Self {
             slot,
             spec,
-            topics,
+            subscriptions,
+            topics: Vec::new(),
             config,
             rng,
             pending: PendingCalls::default(),
@@ -67,7 +77,13 @@ impl GroupMember {
         }
     }
 
-    fn subscription(&self) -> Operation {
+    /// Whether the member must subscribe to other topics.
+    fn is_outdated(&self, now: u64) -> bool {
+        self.subscriptions.change() && self.topics != self.subscriptions.at(now, self.slot.nth)
+    }
+
+    fn subscription(&mut self, now: u64) -> Operation {
+        self.topics = self.subscriptions.at(now, self.slot.nth);
         let instance = self.slot.nth.filter(|_| self.spec.named).map(|nth| format!("member-{nth}"));
         let session = Duration::from_micros(self.spec.session);
         let group = GroupConfig {
@@ -126,8 +142,11 @@ impl Program for GroupMember {
         } else if self.draining && !self.subscribed {
             return;
         } else if !self.subscribed {
-            (Call::Subscribe, self.subscription())
-        } else if self.draining || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves)) {
+            (Call::Subscribe, self.subscription(cx.now))
+        } else if self.draining
+            || self.is_outdated(cx.now)
+            || (self.slot.nth.is_some() && self.rng.per_mille(self.spec.leaves))
+        {
             (Call::Leave, Operation::Unsubscribe { for_good: false })
         } else if self.rng.per_mille(self.spec.commits) {
             (Call::Commit, Operation::Commit { at: None })

@@ -1,8 +1,9 @@
 //! Consumer group members that misuse the protocol in ways that no client library does.
 //!
 //! In a group of their own, they disconnect before they receive a member id, skip SyncGroup, share instance ids, keep
-//! using old generations, and send requests to former coordinators. The workload checks nothing itself:
-//! [`tidelog_properties::ConsumerGroups`] checks the responses.
+//! using old generations, and send requests to former coordinators. In some runs they also change their subscription
+//! without leaving the group. The workload checks nothing itself: [`tidelog_properties::ConsumerGroups`] checks the
+//! responses.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
@@ -12,7 +13,9 @@ use super::raw_connections::RawConnections;
 use super::raw_member::{
     COMMIT_VERSION, FETCH_VERSION, JOIN_VERSION, RawMember, coordinator, find_coordinator, offset_fetch,
 };
-use crate::scenario::GroupSpec;
+use super::subscriptions::Subscriptions;
+use crate::random::streams;
+use crate::scenario::{GroupSpec, Scenario};
 use crate::workload::program::{Program, WorkloadContext};
 
 const FIND_VERSION: i16 = 6;
@@ -43,6 +46,8 @@ pub(super) struct MisbehavingMembers {
     brokers: u32,
     config: Config,
     rng: Rng,
+    /// The source of random subscriptions, if the members have any.
+    subscriptions: Option<(Subscriptions, Rng)>,
     connections: RawConnections<Purpose>,
     coordinator: Option<i32>,
     members: Vec<Member>,
@@ -54,7 +59,11 @@ pub(super) struct MisbehavingMembers {
 }
 
 impl MisbehavingMembers {
-    pub(super) fn new(spec: GroupSpec, group: u32, brokers: u32, config: Config, rng: Rng) -> Self {
+    pub(super) fn new(scenario: &Scenario, group: u32, config: Config, rng: Rng) -> Self {
+        let (spec, brokers) = (scenario.groups[group as usize].clone(), scenario.brokers);
+        let subscriptions = Some(Subscriptions::new(scenario, group)).filter(Subscriptions::change);
+        let subscriptions =
+            subscriptions.zip(Some(Rng::stream(scenario.seed, &[streams::SUBSCRIPTIONS, group.into()])));
         let group = format!("strays-{group}");
         let (connections, members) = (RawConnections::new(), Vec::new());
         Self {
@@ -63,6 +72,7 @@ impl MisbehavingMembers {
             brokers,
             config,
             rng,
+            subscriptions,
             connections,
             coordinator: None,
             members,
@@ -83,6 +93,7 @@ impl MisbehavingMembers {
             let (session, rebalance) = (millis(self.spec.session), millis(self.spec.rebalance));
             let mut consumer = RawMember::new(self.group.clone(), session, rebalance);
             consumer.instance = self.rng.per_mille(400).then(|| format!("name-{}", self.rng.below(INSTANCE_IDS)));
+            consumer.topics = self.subscriptions.as_mut().map(|(topics, rng)| topics.any(rng));
             self.members.push(Member { number: self.last_number, consumer, conn: None, request_pending: false });
         }
     }
@@ -113,7 +124,10 @@ impl MisbehavingMembers {
                 (self.rng.between(oldest, JOIN_VERSION as u64) as i16, consumer.join())
             }
             _ if consumer.generation < 0 => (JOIN_VERSION, consumer.join()),
-            30..60 => (JOIN_VERSION, consumer.join()),
+            30..60 => {
+                consumer.topics = self.subscriptions.as_mut().map(|(topics, rng)| topics.any(rng));
+                (JOIN_VERSION, consumer.join())
+            }
             _ if !consumer.assigned && chance < 800 => (5, consumer.sync()),
             60..400 => (4, consumer.heartbeat()),
             400..430 => (5, consumer.leave()),

@@ -26,6 +26,7 @@ pub(crate) mod sequence_gaps;
 pub(crate) mod shared_state;
 mod stalled_rebalance;
 mod static_member_fencing;
+mod subscriptions;
 mod topic_admin;
 mod topic_lifecycle;
 mod topic_round_trip;
@@ -74,12 +75,12 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         let mut rng = stream();
         let mut config = client_config(scenario, "producer", &mut rng);
         apply_long_timeouts(programs.len(), &mut config);
-        let timestamps = producer::BadTimestamps::new(scenario, nth);
+        let unusual = producer::UnusualRecords::new(scenario, nth);
         programs.push(Box::new(producer::Producer::new(
             spec.clone(),
             config,
             rng,
-            timestamps,
+            unusual,
             scenario.expires_producers(),
         )));
     }
@@ -131,13 +132,7 @@ fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mut
     if spec.strays > 0 {
         let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), MISBEHAVING_MEMBERS]);
         let config = client_config(scenario, "strays", &mut rng);
-        programs.push(Box::new(misbehaving_members::MisbehavingMembers::new(
-            spec.clone(),
-            group,
-            scenario.brokers,
-            config,
-            rng,
-        )));
+        programs.push(Box::new(misbehaving_members::MisbehavingMembers::new(scenario, group, config, rng)));
         let mut rng = Rng::stream(scenario.seed, &[streams::GROUPS, group.into(), STATIC_MEMBER_FENCING]);
         let config = client_config(scenario, "twins", &mut rng);
         programs.push(Box::new(static_member_fencing::StaticMemberFencing::new(
@@ -166,7 +161,7 @@ fn compacted_topic_clients(scenario: &Scenario, spec: &TableSpec) -> [Box<dyn Pr
     let writer = compacted_topic::Writer::new(scenario, spec.clone(), config, rng);
     let mut rng = Rng::stream(scenario.seed, &[streams::TABLES, 2]);
     let config = client_config(scenario, "table-reader", &mut rng);
-    [Box::new(writer), Box::new(compacted_topic::Reader::new(spec.clone(), config, rng))]
+    [Box::new(writer), Box::new(compacted_topic::Reader::new(scenario, spec.clone(), config, rng))]
 }
 
 fn group_member(scenario: &Scenario, slot: group_member::MemberSlot) -> Box<dyn Program> {
@@ -177,9 +172,9 @@ fn group_member(scenario: &Scenario, slot: group_member::MemberSlot) -> Box<dyn 
         // Like the final reader, the final member may have to read the whole log.
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
     }
-    let topics = scenario.topics.iter().map(|topic| topic.name.clone()).collect();
+    let subscriptions = subscriptions::Subscriptions::new(scenario, slot.group);
     let spec = scenario.groups[slot.group as usize].clone();
-    Box::new(group_member::GroupMember::new(slot, spec, topics, config, rng))
+    Box::new(group_member::GroupMember::new(slot, spec, subscriptions, config, rng))
 }
 
 /// Creates the final member of each group, which resumes from the committed offsets after all others have left.

@@ -9,7 +9,7 @@ use tidelog_core::time::{Duration, Timestamp};
 use tidelog_properties::history::OpId;
 
 use crate::random::streams;
-use crate::scenario::{ProducerSpec, Scenario};
+use crate::scenario::{ProducerSpec, Scenario, Variations};
 use crate::workload::history::SendOptions;
 use crate::workload::program::{Calls, Program, WorkloadContext, config_for_incarnation};
 
@@ -24,23 +24,43 @@ pub(super) struct Producer {
     calls: Calls,
     waiting: BTreeMap<CallId, OpId>,
     draining: bool,
-    bad_timestamps: BadTimestamps,
+    unusual: UnusualRecords,
     /// Whether partitions expire producer state. If so, a retried record may be stored twice, and a delayed duplicate
     /// may break a sequence.
     producers_expire: bool,
 }
 
-/// Generates out-of-range timestamps for topics that reject them.
+/// Generates unusual records: with timestamps that are out of order or that the topic rejects, and with empty fields.
 #[derive(Debug)]
-pub(super) struct BadTimestamps {
+pub(super) struct UnusualRecords {
+    /// The topics that limit timestamps.
     topics: BTreeSet<String>,
     rng: Rng,
+    variations: Variations,
+    variations_rng: Rng,
 }
 
-impl BadTimestamps {
+impl UnusualRecords {
     pub(super) fn new(scenario: &Scenario, producer: u64) -> Self {
         let topics = scenario.topics.iter().filter(|topic| topic.bounds_times()).map(|topic| topic.name.clone());
-        Self { topics: topics.collect(), rng: Rng::stream(scenario.seed, &[streams::TIMESTAMPS, producer]) }
+        Self {
+            topics: topics.collect(),
+            rng: Rng::stream(scenario.seed, &[streams::TIMESTAMPS, producer]),
+            variations: scenario.variations,
+            variations_rng: Rng::stream(scenario.seed, &[streams::VARIATIONS, 2, producer]),
+        }
+    }
+
+    /// Applies the scenario's variations to a record.
+    fn vary(&mut self, record: &mut Record) {
+        let (rng, spread) = (&mut self.variations_rng, self.variations.timestamp_spread_ms);
+        if rng.per_mille(self.variations.empty_keys) {
+            record.key = Some(Bytes::new());
+            record.headers.push((String::new(), Some(Bytes::new())));
+        }
+        if let Some(timestamp) = record.timestamp.as_mut().filter(|_| rng.per_mille(OUT_OF_ORDER_PER_MILLE)) {
+            timestamp.0 += rng.between(0, 2 * spread) as i64 - spread as i64;
+        }
     }
 
     /// Returns the timestamp for a record that is sent to `topic` now.
@@ -56,6 +76,8 @@ impl BadTimestamps {
 
 /// The share of records with an out-of-range timestamp, in topics that limit timestamps.
 const BAD_TIMESTAMPS_PER_MILLE: u64 = 30;
+/// The share of records that are backdated or postdated, in runs with a timestamp spread.
+const OUT_OF_ORDER_PER_MILLE: u64 = 100;
 
 /// Builds a record that carries the unique number `value`. Its key, headers and padding are derived from that number
 /// too.
@@ -79,7 +101,7 @@ impl Producer {
         spec: ProducerSpec,
         mut config: Config,
         mut rng: Rng,
-        bad_timestamps: BadTimestamps,
+        unusual: UnusualRecords,
         producers_expire: bool,
     ) -> Self {
         config.idempotent = spec.idempotent;
@@ -96,7 +118,7 @@ impl Producer {
             calls: Calls::default(),
             waiting: BTreeMap::new(),
             draining: false,
-            bad_timestamps,
+            unusual,
             producers_expire,
         }
     }
@@ -108,8 +130,9 @@ impl Producer {
         };
         let value = cx.recorder.value();
         let padding = self.rng.below(u64::from(self.spec.padding) + 1);
-        let stamp = self.bad_timestamps.stamp(&topic, cx.clocks.wall);
+        let stamp = self.unusual.stamp(&topic, cx.clocks.wall);
         let mut record = record(value, padding, stamp, &mut self.rng);
+        self.unusual.vary(&mut record);
         let permanent = cx.shared.topic(&topic).filter(|known| !known.recreated);
         let by_key = self.spec.keyed && permanent.is_some();
         let mut partition = partition;

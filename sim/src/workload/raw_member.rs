@@ -6,6 +6,7 @@ use tidelog_core::kafka::messages::{
     LeaveGroupRequest, MemberIdentity, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     OffsetFetchRequest, OffsetFetchRequestGroup, SyncGroupRequest, SyncGroupRequestAssignment,
 };
+use tidelog_core::kafka::wire::Writer;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 /// The newest API versions that identify members, and topics by name, as these requests do.
@@ -27,6 +28,8 @@ pub(super) struct RawMember {
     pub(super) members: Vec<String>,
     /// Whether the member has received its assignment for `generation`.
     pub(super) assigned: bool,
+    /// The subscription, if the member uses the consumer protocol type.
+    pub(super) topics: Option<Vec<String>>,
     pub(super) session_ms: i32,
     pub(super) rebalance_ms: i32,
 }
@@ -34,18 +37,29 @@ pub(super) struct RawMember {
 impl RawMember {
     pub(super) fn new(group: String, session_ms: i32, rebalance_ms: i32) -> Self {
         let (id, generation, members) = (String::new(), -1, Vec::new());
-        Self { group, instance: None, id, generation, members, assigned: false, session_ms, rebalance_ms }
+        Self { group, instance: None, id, generation, members, assigned: false, topics: None, session_ms, rebalance_ms }
+    }
+
+    fn protocol_type(&self) -> String {
+        if self.topics.is_some() { "consumer" } else { "by-hand" }.to_owned()
     }
 
     pub(super) fn join(&self) -> RequestBody {
-        let protocols = vec![JoinGroupRequestProtocol { name: "by-hand".to_owned(), ..Default::default() }];
+        let mut metadata = Writer::new(0, false);
+        if let Some(topics) = &self.topics {
+            // Version 0 of `ConsumerProtocolSubscription`, with null user data.
+            metadata.put(&0_i16);
+            metadata.put(topics);
+            metadata.put(&-1_i32);
+        }
+        let protocols = vec![JoinGroupRequestProtocol { name: "by-hand".to_owned(), metadata: metadata.into_bytes() }];
         let request = JoinGroupRequest {
             group_id: self.group.clone(),
             member_id: self.id.clone(),
             group_instance_id: self.instance.clone(),
             session_timeout_ms: self.session_ms,
             rebalance_timeout_ms: self.rebalance_ms,
-            protocol_type: "by-hand".to_owned(),
+            protocol_type: self.protocol_type(),
             protocols,
             reason: None,
         };
@@ -63,7 +77,7 @@ impl RawMember {
             generation_id: self.generation,
             member_id: self.id.clone(),
             group_instance_id: self.instance.clone(),
-            protocol_type: Some("by-hand".to_owned()),
+            protocol_type: Some(self.protocol_type()),
             protocol_name: Some("by-hand".to_owned()),
             assignments: self.members.iter().map(assignment).collect(),
         };

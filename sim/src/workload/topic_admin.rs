@@ -1,4 +1,4 @@
-//! Alters topics while other clients use them: deletes records, changes `retention.ms` and `segment.ms`, and adds
+//! Alters topics while other clients use them: deletes records, changes their retention and `segment.ms`, and adds
 //! partitions.
 
 use tidelog_core::client::{CallId, Config, Failure, OffsetSpec, Operation, Outcome};
@@ -7,6 +7,7 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, Op, OpId, Which};
 
+use crate::random::streams;
 use crate::scenario::{ChangeSpec, Scenario, TopicSpec};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
@@ -30,6 +31,8 @@ pub(super) struct TopicAdmin {
     keyed: bool,
     config: Config,
     rng: Rng,
+    /// Draws the changes of `retention.bytes`, in runs that have them.
+    sizes: Option<Rng>,
     pending: PendingCalls<Call>,
     draining: bool,
 }
@@ -43,6 +46,10 @@ impl TopicAdmin {
             keyed: scenario.producers.iter().any(|producer| producer.keyed),
             config,
             rng,
+            sizes: scenario
+                .variations
+                .alters_retention_bytes
+                .then(|| Rng::stream(scenario.seed, &[streams::VARIATIONS, 3])),
             pending: PendingCalls::default(),
             draining: false,
         }
@@ -50,6 +57,12 @@ impl TopicAdmin {
 
     /// Draws a config of the topic and its new value. `None` restores the default.
     fn change(&mut self, spec: &TopicSpec) -> (String, Option<String>) {
+        if let Some(rng) = self.sizes.as_mut().filter(|_| spec.kept_bytes > 0)
+            && rng.per_mille(400)
+        {
+            let value = rng.per_mille(800).then(|| rng.between(4 * 1024, 96 * 1024).to_string());
+            return ("retention.bytes".to_owned(), value);
+        }
         let kept = spec.kept_ms > 0 && self.rng.per_mille(600);
         let (name, least, most) = match kept {
             true => ("retention.ms", 1_000, 30_000),

@@ -20,6 +20,7 @@ impl World {
         if !cut_short && !self.oracles.has_safety_findings() {
             self.audit(self.oracles.has_findings());
             self.notify_run(|oracle, run, findings| oracle.on_finish(run, findings));
+            self.oracles.findings.situations.iter().for_each(|name| self.tally.mark(name));
             self.check_consumer_groups();
         }
         let mut findings: Vec<(Verdict, Finding)> = self.oracles.enabled_findings().collect();

@@ -9,7 +9,9 @@ use tidelog_core::level::FeatureLevel;
 use crate::network::NetworkFaults;
 use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
-use crate::scenario::{ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec};
+use crate::scenario::{
+    ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec, Variations,
+};
 
 /// The location of an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +43,7 @@ const KIB: u64 = 1024;
 pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     fields(scenario)?;
     sizes(scenario)?;
+    check_variations(&scenario.variations).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
         check_topic(scenario, topic).map_err(|reason| (location, reason))?;
@@ -131,6 +134,22 @@ fn sizes(scenario: &Scenario) -> Result<(), Invalid> {
     let location = Location::Field("sizes");
     all.into_iter()
         .try_for_each(|(label, value, range)| within(label, value, range).map_err(|reason| (location, reason)))
+}
+
+fn check_variations(variations: &Variations) -> Result<(), String> {
+    let millis = 0..=DURATION_MAX / 1_000;
+    let all = [
+        ("empty_keys (per thousand)", variations.empty_keys, PER_MILLE),
+        ("empty_values (per thousand)", variations.empty_values, PER_MILLE),
+        ("lasting_keys (per thousand)", variations.lasting_keys, PER_MILLE),
+        ("table_retention_ms", variations.table_retention_ms, millis.clone()),
+        ("table_retention_bytes", variations.table_retention_bytes, 0..=KIB * KIB * KIB),
+        ("compaction_lag_ms", variations.compaction_lag_ms, millis.clone()),
+        ("table_alterations (per thousand)", variations.table_alterations, PER_MILLE),
+        ("timestamp_spread_ms", variations.timestamp_spread_ms, millis),
+        ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
+    ];
+    all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }
 
 fn check_topic(scenario: &Scenario, topic: &TopicSpec) -> Result<(), String> {

@@ -178,3 +178,13 @@ fn invalid_values_are_rejected_with_their_line() {
     let doubled = example() + &(line(&example(), "scenario topics+").1 + "\n");
     assert!(parse(&doubled).unwrap_err().contains("duplicate topic"));
 }
+
+#[test]
+fn variations_are_optional_and_validated() {
+    let text = example();
+    let (number, variations) = line(&text, "scenario variations");
+    let (scenario, _) = parse(&text.replace(&variations, "")).expect("older runs have no variations");
+    assert_eq!(scenario.variations, crate::Variations::default());
+    let error = parse(&text.replace(&variations, r#"scenario variations {"empty_values":1001}"#)).unwrap_err();
+    assert!(error.starts_with(&format!("line {number}: empty_values (per thousand) is 1001")), "{error}");
+}

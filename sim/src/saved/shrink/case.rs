@@ -7,7 +7,7 @@ use crate::network::NetworkFaults;
 use crate::report::digest::Digest;
 use crate::saved::failure;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
-use crate::scenario::{ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec};
+use crate::scenario::{ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec, Variations};
 
 /// The time by which a cluster has normally formed and created its topics.
 const FORMED: u64 = SECOND;
@@ -30,6 +30,10 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.connect = None,
     |it| it.table = None,
     |it| it.changes = None,
+    |it| it.variations = Variations::default(),
+    |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
+    |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
+    |it| it.variations.resubscribe_after = 0,
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),
@@ -89,6 +93,7 @@ impl Case {
         self.scenario.topics.iter_mut().for_each(|topic| scale(&mut topic.late));
         self.scenario.groups.iter_mut().for_each(|group| scale(&mut group.glitch));
         self.scenario.changes.iter_mut().for_each(|changes| scale(&mut changes.glitch));
+        scale(&mut self.scenario.variations.resubscribe_after);
         self.heal_at(chaos);
     }
 

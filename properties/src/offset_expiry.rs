@@ -1,0 +1,173 @@
+//! Checks that committed offsets expire only as `offsets.retention.minutes` allows (KIP-211, KIP-496).
+//!
+//! | the group | an offset may expire |
+//! |---|---|
+//! | never had members | one retention time after its commit |
+//! | is empty | one retention time after its commit or after the last member left, whichever is later |
+//! | has consumers, none of which subscribes to the topic | one retention time after its commit |
+//! | has any other members | never |
+//!
+//! Call it with the records of `__consumer_offsets`, in the order of each partition. All times are the timestamps of
+//! those records. Each comes from the clock of the coordinator that wrote the record, so clock skew and clock jumps need
+//! no tolerance. The times inside the values, on which the coordinator relies, are not used.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::client::Subscription;
+use tidelog_core::kafka::Flaw;
+use tidelog_core::kafka::batch::Record;
+use tidelog_core::kafka::wire::Reader;
+use tidelog_core::time::Timestamp;
+
+use crate::violation::Violation;
+
+/// The key version of a group's metadata. Lower versions are keys of committed offsets.
+const GROUP_KEY: i16 = 2;
+
+/// The partition that a group committed an offset for.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub struct OffsetKey {
+    /// The consumer group.
+    pub group: String,
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+}
+
+/// The members of a group's latest generation.
+#[derive(Debug)]
+enum Members {
+    /// The group has been empty since this time.
+    Empty(Timestamp),
+    /// Consumers, which subscribe to these topics.
+    Consumers(BTreeSet<String>),
+    /// Members of another protocol type, whose topics are unknown.
+    Other,
+}
+
+/// The offset expiry checker. See the [module documentation](self).
+#[derive(Debug, Default)]
+pub struct OffsetExpiry {
+    retention_ms: i64,
+    topics: BTreeSet<String>,
+    exempt: BTreeSet<String>,
+    members: BTreeMap<String, Members>,
+    committed_at: BTreeMap<OffsetKey, Timestamp>,
+    situations: BTreeSet<&'static str>,
+}
+
+impl OffsetExpiry {
+    /// Creates a checker for the offsets of `topics`, which must never be deleted.
+    pub fn new(retention_ms: i64, topics: BTreeSet<String>) -> Self {
+        Self { retention_ms, topics, ..Self::default() }
+    }
+
+    /// Stops checking a group, because a client deletes its offsets or commits them with its own retention time.
+    pub fn exempt(&mut self, group: &str) {
+        self.exempt.insert(group.to_owned());
+    }
+
+    /// Checks the next record of `__consumer_offsets`. Returns the offset that it removes, if any.
+    ///
+    /// # Errors
+    ///
+    /// `expired-early` if the record removes an offset or a group that must be kept, and `unexplained` if it cannot be
+    /// decoded.
+    pub fn appended(&mut self, record: &Record) -> Result<Option<OffsetKey>, Violation> {
+        let malformed = |flaw: Flaw| {
+            let sentence =
+                format!("The record at offset {} of __consumer_offsets is malformed: {flaw}.", record.offset.0);
+            Violation { kind: "unexplained", sentence, evidence: Vec::new() }
+        };
+        let mut key = Reader::new(record.key.clone().unwrap_or_default(), 0, false);
+        let version: i16 = key.get().map_err(malformed)?;
+        let group: String = key.get().map_err(malformed)?;
+        if version == GROUP_KEY {
+            let value = record.value.clone().map(|value| Reader::new(value, 0, false));
+            match value.map(|value| read_members(value, record.timestamp)).transpose().map_err(malformed)? {
+                Some(members) => drop(self.members.insert(group, members)),
+                None => self.group_removed(&group)?,
+            }
+            return Ok(None);
+        }
+        let key = OffsetKey { group, topic: key.get().map_err(malformed)?, partition: key.get().map_err(malformed)? };
+        if record.value.is_some() {
+            self.committed_at.insert(key, record.timestamp);
+            return Ok(None);
+        }
+        self.offset_removed(&key, record.timestamp).map(|()| Some(key))
+    }
+
+    fn group_removed(&mut self, group: &str) -> Result<(), Violation> {
+        let is_empty = matches!(self.members.remove(group), None | Some(Members::Empty(_)));
+        if is_empty || self.exempt.contains(group) {
+            return Ok(());
+        }
+        let sentence = format!("Consumer group {group} expired although it has members.");
+        Err(Violation { kind: "expired-early", sentence, evidence: Vec::new() })
+    }
+
+    fn offset_removed(&mut self, key: &OffsetKey, now: Timestamp) -> Result<(), Violation> {
+        let OffsetKey { group, topic, partition } = key;
+        let is_checked = self.topics.contains(topic) && !self.exempt.contains(group);
+        let Some(committed_at) = self.committed_at.remove(key).filter(|_| is_checked) else { return Ok(()) };
+        let retention = self.retention_ms;
+        let too_recent = |event: &str, at: Timestamp| {
+            let age = now.0.saturating_sub(at.0);
+            (age < retention).then(|| format!("{event} only {age} ms ago and offsets are retained for {retention} ms"))
+        };
+        let reason_to_keep = match self.members.get(group) {
+            None => None,
+            Some(Members::Empty(since)) => too_recent("its last member left", *since),
+            Some(Members::Consumers(topics)) if topics.contains(topic) => {
+                Some(format!("a member subscribes to {topic}"))
+            }
+            Some(Members::Consumers(_)) => {
+                self.situations.insert("unsubscribed_offsets_expired");
+                None
+            }
+            Some(Members::Other) => Some("the group has members".to_owned()),
+        };
+        self.situations.insert("offsets_expired");
+        let Some(reason) = reason_to_keep.or_else(|| too_recent("it was committed", committed_at)) else {
+            return Ok(());
+        };
+        let sentence = format!(
+            "The committed offset of consumer group {group} for {topic}-{partition} expired, although {reason}."
+        );
+        Err(Violation { kind: "expired-early", sentence, evidence: Vec::new() })
+    }
+
+    /// Returns the names of the situations that have occurred, which show that the checks were not vacuous.
+    pub fn situations(&self) -> impl Iterator<Item = &'static str> + '_ {
+        self.situations.iter().copied()
+    }
+}
+
+/// Decodes the members in Kafka's `GroupMetadataValue` up to version 3, which was written at `at`.
+fn read_members(mut value: Reader, at: Timestamp) -> Result<Members, Flaw> {
+    let version: i16 = value.get()?;
+    let protocol_type: String = value.get()?;
+    let _generation: i32 = value.get()?;
+    let _protocol_and_leader: [Option<String>; 2] = [value.get()?, value.get()?];
+    let _since: i64 = value.get_if(version >= 2, -1)?;
+    let count: i32 = value.get()?;
+    if count == 0 {
+        return Ok(Members::Empty(at));
+    }
+    if protocol_type != "consumer" {
+        return Ok(Members::Other);
+    }
+    let mut topics = BTreeSet::new();
+    for _ in 0..count {
+        let _id: String = value.get()?;
+        let _instance: Option<String> = value.get_if(version >= 3, None)?;
+        let _client_id_and_host: [String; 2] = [value.get()?, value.get()?];
+        let _timeouts: [i32; 2] = [value.get_if(version >= 1, -1)?, value.get()?];
+        let [subscription, _assignment] = [value.get()?, value.get()?];
+        topics.extend(Subscription::decode(&subscription).topics);
+    }
+    Ok(Members::Consumers(topics))
+}

@@ -1,0 +1,315 @@
+//! Checks that retention and compaction remove a record only when the topic's configs allow it: `cleanup.policy`,
+//! `retention.ms`, `retention.bytes`, `min.compaction.lag.ms` and `delete.retention.ms`.
+//!
+//! A [`Retention`] follows one partition. Call it with every batch in offset order, and with every decision of a leader
+//! to remove records. A decision is checked against that leader's own clock and its own view of the configs, so clock
+//! skew, clock jumps and stale metadata need no tolerance. The checker then verifies that no more is removed than was
+//! decided. It does not know where segments end, and does not require that anything is ever removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::kafka::batch::Record;
+use tidelog_core::time::{Duration, Instant, Timestamp};
+
+use crate::violation::Violation;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The topic configs that allow records to be removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Policy {
+    deletes: bool,
+    compacts: bool,
+    retention_ms: i64,
+    retention_bytes: i64,
+    min_compaction_lag_ms: i64,
+    delete_retention_ms: i64,
+}
+
+impl Policy {
+    /// Parses a topic's config overrides, independently of the broker. Missing configs have Kafka's defaults.
+    pub fn of(overrides: &BTreeMap<String, String>) -> Self {
+        let number = |name, default| overrides.get(name).and_then(|value| value.trim().parse().ok()).unwrap_or(default);
+        let cleanup = overrides.get("cleanup.policy").map_or("delete", String::as_str);
+        let includes = |policy| cleanup.split(',').any(|part| part.trim() == policy);
+        Self {
+            deletes: includes("delete"),
+            compacts: includes("compact"),
+            retention_ms: number("retention.ms", 7 * DAY_MS),
+            retention_bytes: number("retention.bytes", -1),
+            min_compaction_lag_ms: number("min.compaction.lag.ms", 0),
+            delete_retention_ms: number("delete.retention.ms", DAY_MS),
+        }
+    }
+
+    fn is_past_retention(&self, since: Timestamp, now: Timestamp) -> bool {
+        self.retention_ms >= 0 && age_ms(since, now) > self.retention_ms
+    }
+}
+
+/// The circumstances in which a leader decided to remove records.
+#[derive(Clone, Copy, Debug)]
+pub struct Decision<'a> {
+    wall: Timestamp,
+    mono: Instant,
+    policies: &'a [Policy],
+}
+
+impl<'a> Decision<'a> {
+    /// Describes a decision at `wall` on the leader's wall clock. `mono` is read from one clock for all decisions,
+    /// which must advance at least as fast as the monotonic clock of every broker. `policies` holds the topic's configs
+    /// as the leader knew them: more than one if they changed at that moment.
+    pub fn new(wall: Timestamp, mono: Instant, policies: &'a [Policy]) -> Self {
+        Self { wall, mono, policies }
+    }
+
+    fn violation(&self, kind: &'static str, sentence: String) -> Violation {
+        let evidence = self.policies.iter().map(|policy| format!("the leader's configs: {policy:?}"));
+        Violation { kind, sentence, evidence: evidence.collect() }
+    }
+}
+
+/// What the checker remembers of a record.
+#[derive(Clone, Copy, Debug)]
+struct StoredRecord {
+    timestamp: Timestamp,
+    /// The leader's wall clock at the append.
+    appended: Timestamp,
+    /// The size of the log up to and including the record's batch, before any compaction.
+    log_bytes: u64,
+    /// The length of the value. `None` for a tombstone.
+    value_bytes: Option<usize>,
+    /// Whether a later record has the same key.
+    superseded: bool,
+}
+
+impl StoredRecord {
+    fn is_latest_tombstone(&self) -> bool {
+        self.value_bytes.is_none() && !self.superseded
+    }
+}
+
+/// The retention and compaction checker for one partition. See the [module documentation](self).
+#[derive(Debug, Default)]
+pub struct Retention {
+    name: String,
+    /// All records, indexed by offset.
+    records: Vec<StoredRecord>,
+    /// The latest offset of each key.
+    latest: BTreeMap<Vec<u8>, usize>,
+    /// A DeleteRecords request or an earlier decision allows deleting the records below this offset.
+    deletable_below: i64,
+    log_start: i64,
+    /// The ascending offsets up to which leaders decided to compact, each with the time of the first such decision.
+    compactions: Vec<(i64, Instant)>,
+    /// Leaders decided to remove the tombstones below this offset.
+    tombstones_below: i64,
+    situations: BTreeSet<&'static str>,
+}
+
+impl Retention {
+    /// Creates a checker for an empty partition. Messages refer to it by `name`.
+    pub fn new(name: String) -> Self {
+        Self { name, ..Self::default() }
+    }
+
+    /// Returns the offset at which the next batch must start.
+    pub fn end(&self) -> i64 {
+        self.records.len() as i64
+    }
+
+    /// Records the next batch, which takes `bytes` in the log and was appended at `at` on the leader's wall clock.
+    pub fn appended(&mut self, records: &[Record], bytes: u64, at: Timestamp) {
+        let log_bytes = self.log_bytes() + bytes;
+        for Record { timestamp, key, value, .. } in records {
+            if let Some(earlier) = key.as_ref().and_then(|key| self.latest.insert(key.to_vec(), self.records.len())) {
+                self.records[earlier].superseded = true;
+            }
+            let (timestamp, value_bytes) = (*timestamp, value.as_deref().map(<[u8]>::len));
+            self.records.push(StoredRecord { timestamp, appended: at, log_bytes, value_bytes, superseded: false });
+        }
+    }
+
+    /// Records that a DeleteRecords request reached a broker. An offset of -1 means the end of the log.
+    pub fn deletion_requested(&mut self, before: i64) {
+        self.deletable_below = self.deletable_below.max(if before == -1 { self.end() } else { before });
+    }
+
+    /// Checks a leader's decision to delete the records below `before`.
+    ///
+    /// # Errors
+    ///
+    /// `deleted-early`, if neither DeleteRecords nor retention allows deleting one of them.
+    pub fn deletion_decided(&mut self, before: i64, decision: &Decision<'_>) -> Result<(), Violation> {
+        let from = self.deletable_below;
+        if before <= from {
+            return Ok(());
+        }
+        self.deletable_below = before;
+        self.situations.insert("records_expired");
+        let now = decision.wall;
+        // A segment whose largest timestamp is in the future ages from its last append instead.
+        let has_future = self.between(0, before).any(|(_, record)| record.timestamp > now);
+        let is_allowed = |offset: i64, record: &StoredRecord, policy: &Policy| {
+            let by_size = u64::try_from(policy.retention_bytes).is_ok_and(|kept| self.bytes_after(record) >= kept);
+            let by_age = policy.is_past_retention(record.timestamp, now)
+                || (has_future && policy.is_past_retention(record.appended, now));
+            // A record that compaction has removed no longer keeps its segment.
+            let compacted = offset < self.compacted_below() && (record.superseded || record.value_bytes.is_none());
+            policy.deletes && (by_size || by_age || compacted)
+        };
+        let early = self
+            .between(from, before)
+            .filter(|(offset, record)| !decision.policies.iter().any(|policy| is_allowed(*offset, record, policy)));
+        let Some((offset, record)) = early.last() else { return Ok(()) };
+        let sentence = format!(
+            "The leader of {} deletes the records below offset {before}, although the topic's configs retain the \
+             record at offset {offset}: it is {} ms old, and {} bytes follow it.",
+            self.name,
+            age_ms(record.timestamp, now),
+            self.bytes_after(record)
+        );
+        Err(decision.violation("deleted-early", sentence))
+    }
+
+    /// Checks the log start offset of a replica.
+    ///
+    /// # Errors
+    ///
+    /// `deleted-early`, if it is above every offset that was requested or decided.
+    pub fn log_starts_at(&mut self, offset: i64) -> Result<(), Violation> {
+        self.log_start = self.log_start.max(offset);
+        if offset <= self.deletable_below {
+            return Ok(());
+        }
+        let sentence = format!(
+            "The log start offset of {} is {offset}, but only the records below offset {} were to be deleted.",
+            self.name, self.deletable_below
+        );
+        Err(Violation { kind: "deleted-early", sentence, evidence: Vec::new() })
+    }
+
+    /// Checks a leader's decision to compact the records below `to`, and to remove the tombstones below
+    /// `tombstones_to`.
+    ///
+    /// # Errors
+    ///
+    /// `compacted-early` if a record is younger than `min.compaction.lag.ms`, and `tombstone-early` if a tombstone was
+    /// first compacted less than `delete.retention.ms` ago (KIP-534).
+    pub fn compaction_decided(
+        &mut self,
+        to: i64,
+        tombstones_to: i64,
+        decision: &Decision<'_>,
+    ) -> Result<(), Violation> {
+        let result = self.check_lag(to, decision).and_then(|()| self.check_tombstones(tombstones_to, decision));
+        if to > self.compacted_below() {
+            self.compactions.push((to, decision.mono));
+        }
+        self.tombstones_below = self.tombstones_below.max(tombstones_to);
+        let is_old = |policy: &Policy| {
+            self.records.first().is_some_and(|first| policy.is_past_retention(first.timestamp, decision.wall))
+        };
+        if decision.policies.iter().any(|policy| !policy.deletes && is_old(policy)) {
+            self.situations.insert("compacted_past_retention");
+        }
+        result
+    }
+
+    fn check_lag(&self, to: i64, decision: &Decision<'_>) -> Result<(), Violation> {
+        let is_allowed = |record: &StoredRecord, policy: &Policy| {
+            let lag = policy.min_compaction_lag_ms;
+            policy.compacts && (lag == 0 || age_ms(record.appended, decision.wall) >= lag)
+        };
+        let early = self
+            .between(self.compacted_below().max(self.log_start), to)
+            .filter(|(_, record)| !decision.policies.iter().any(|policy| is_allowed(record, policy)));
+        let Some((offset, record)) = early.last() else { return Ok(()) };
+        let sentence = format!(
+            "The leader of {} compacts the records below offset {to}, although the topic's configs exclude the record \
+             at offset {offset}: it was appended {} ms ago.",
+            self.name,
+            age_ms(record.appended, decision.wall)
+        );
+        Err(decision.violation("compacted-early", sentence))
+    }
+
+    fn check_tombstones(&self, to: i64, decision: &Decision<'_>) -> Result<(), Violation> {
+        let records = self.between(self.tombstones_below.max(self.log_start), to);
+        let Some((offset, _)) = records.filter(|(_, record)| record.is_latest_tombstone()).last() else {
+            return Ok(());
+        };
+        let first_compaction = self.compactions.iter().find(|(to, _)| offset < *to);
+        let kept = first_compaction.map_or(Duration(0), |(_, at)| decision.mono.since(*at)).as_millis();
+        if decision.policies.iter().any(|policy| kept >= policy.delete_retention_ms.unsigned_abs()) {
+            return Ok(());
+        }
+        let sentence = format!(
+            "The leader of {} removes the tombstone at offset {offset} at most {kept} ms after it was first compacted, \
+             which is less than delete.retention.ms.",
+            self.name
+        );
+        Err(decision.violation("tombstone-early", sentence))
+    }
+
+    /// Checks a fetch at offset `from` that returned the records at the ascending `offsets`.
+    ///
+    /// # Errors
+    ///
+    /// `lost-key` if the fetch skipped the latest value of a key. `compacted-early` or `tombstone-early` if it skipped
+    /// another record that no decision covers.
+    pub fn fetched(&mut self, from: i64, offsets: &[i64]) -> Result<(), Violation> {
+        let mut next = from.max(0);
+        for &offset in offsets.iter().filter(|offset| **offset >= from) {
+            (next..offset.min(self.end())).try_for_each(|skipped| self.check_skipped(skipped))?;
+            next = offset + 1;
+            let is_empty = self.between(offset, next).any(|(_, record)| record.value_bytes == Some(0));
+            if is_empty && offset < self.tombstones_below {
+                self.situations.insert("empty_value_kept");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_skipped(&mut self, offset: i64) -> Result<(), Violation> {
+        let record = self.records[offset as usize];
+        let (kind, problem) = match record.value_bytes {
+            _ if offset >= self.compacted_below() => ("compacted-early", "no leader decided to compact".to_owned()),
+            _ if record.superseded => return Ok(()),
+            Some(bytes) => ("lost-key", format!("holds the latest value of its key ({bytes} bytes)")),
+            None if offset >= self.tombstones_below => ("tombstone-early", "is a tombstone that is not due".to_owned()),
+            None => {
+                self.situations.insert("tombstone_removed");
+                return Ok(());
+            }
+        };
+        let sentence = format!("A fetch from {} skipped the record at offset {offset}, which {problem}.", self.name);
+        Err(Violation { kind, sentence, evidence: Vec::new() })
+    }
+
+    /// Returns the names of the situations that have occurred, which show that the checks were not vacuous.
+    pub fn situations(&self) -> impl Iterator<Item = &'static str> + '_ {
+        self.situations.iter().copied()
+    }
+
+    fn compacted_below(&self) -> i64 {
+        self.compactions.last().map_or(0, |(to, _)| *to)
+    }
+
+    fn log_bytes(&self) -> u64 {
+        self.records.last().map_or(0, |last| last.log_bytes)
+    }
+
+    fn bytes_after(&self, record: &StoredRecord) -> u64 {
+        self.log_bytes() - record.log_bytes
+    }
+
+    /// Returns the records in `from..to`, with their offsets.
+    fn between(&self, from: i64, to: i64) -> impl Iterator<Item = (i64, &StoredRecord)> {
+        (from.max(0)..to.min(self.end())).map(|offset| (offset, &self.records[offset as usize]))
+    }
+}
+
+fn age_ms(since: Timestamp, now: Timestamp) -> i64 {
+    now.0.saturating_sub(since.0)
+}

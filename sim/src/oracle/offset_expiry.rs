@@ -1,0 +1,84 @@
+//! Follows `__consumer_offsets` for the `groups` oracle, in runs in which committed offsets can expire.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::broker::Inspection;
+use tidelog_core::controller::command::TopicKind;
+use tidelog_core::id::{Offset, RaftGroupId};
+use tidelog_core::kafka::RequestBody;
+use tidelog_core::kafka::batch::{Check, views};
+use tidelog_properties::groups::ConsumerGroups;
+use tidelog_properties::offset_expiry::OffsetExpiry;
+
+use super::findings::Findings;
+use crate::report::finding::Finding;
+use crate::report::verdict::Verdict;
+use crate::scenario::Scenario;
+
+pub(super) struct OffsetsLog {
+    pub(super) checker: OffsetExpiry,
+    /// The offset up to which each partition of `__consumer_offsets` has been checked.
+    ends: BTreeMap<RaftGroupId, Offset>,
+    /// The Raft groups of each other partition: one for each incarnation of its topic.
+    raft_groups: BTreeMap<(String, i32), BTreeSet<RaftGroupId>>,
+}
+
+impl OffsetsLog {
+    pub(super) fn new(scenario: &Scenario) -> Self {
+        let retention_ms = scenario.settings().groups.offsets_retention.as_millis().try_into().unwrap_or(i64::MAX);
+        let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0).map(|topic| topic.name.clone());
+        let checker = OffsetExpiry::new(retention_ms, lasting.collect());
+        Self { checker, ends: BTreeMap::new(), raft_groups: BTreeMap::new() }
+    }
+
+    /// Exempts the groups whose offsets a request removes, or gives another retention time.
+    pub(super) fn on_request(&mut self, request: &RequestBody) {
+        match request {
+            RequestBody::DeleteGroups(delete) => delete.groups_names.iter().for_each(|it| self.checker.exempt(it)),
+            RequestBody::OffsetDelete(delete) => self.checker.exempt(&delete.group_id),
+            RequestBody::OffsetCommit(commit) if commit.retention_time_ms >= 0 => self.checker.exempt(&commit.group_id),
+            _ => {}
+        }
+    }
+
+    /// Learns new partitions from a broker's metadata.
+    pub(super) fn read_metadata(&mut self, broker: Inspection<'_>) {
+        for topic in broker.image().into_iter().flat_map(|image| image.topics().values()) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if topic.kind == TopicKind::Offsets {
+                    self.ends.entry(partition.group).or_insert(Offset(0));
+                } else {
+                    self.raft_groups.entry((topic.name.clone(), index)).or_default().insert(partition.group);
+                }
+            }
+        }
+    }
+
+    /// Checks the records below `end` that no replica of `partition` has applied before, and reports the offsets that
+    /// they remove to `groups`.
+    pub(super) fn on_applied(
+        &mut self,
+        (partition, end): (RaftGroupId, Offset),
+        broker: Inspection<'_>,
+        groups: &mut ConsumerGroups,
+        findings: &mut Findings,
+    ) {
+        let Some(next) = self.ends.get_mut(&partition) else { return };
+        while *next < end
+            && let Some(bytes) = broker.recent_batch(partition, *next)
+            && let Some(Ok(batch)) = views(bytes, Check::Header).next()
+        {
+            *next = Offset(batch.last_offset().0 + 1);
+            for record in batch.records().unwrap_or_default() {
+                match self.checker.appended(&record) {
+                    Ok(None) => {}
+                    Ok(Some(removed)) => {
+                        let targets = self.raft_groups.get(&(removed.topic, removed.partition));
+                        targets.into_iter().flatten().for_each(|target| groups.expired(&removed.group, *target));
+                    }
+                    Err(violation) => findings.push(Verdict::History, Finding::from(violation)),
+                }
+            }
+        }
+    }
+}

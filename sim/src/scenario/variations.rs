@@ -1,0 +1,73 @@
+//! Variations of the workloads: unusual records, the configs that decide when data is removed, and subscriptions that
+//! change.
+
+use serde::{Deserialize, Serialize};
+use tidelog_core::rng::Rng;
+
+use super::{LivenessCheck, SECOND, Scenario};
+use crate::random::streams;
+
+/// Variations of the workloads. Each is disabled by default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Variations {
+    /// The share of records, per thousand, whose key is empty but not null. Producers also add an empty header to them.
+    pub empty_keys: u64,
+    /// The share of the compacted topic's values, per thousand, that are empty but not null.
+    pub empty_values: u64,
+    /// The share of writes to the compacted topic, per thousand, that add a key which is never written again. If above
+    /// 0, so does the first write.
+    pub lasting_keys: u64,
+    /// The compacted topic's `retention.ms`. 0 means no limit.
+    pub table_retention_ms: u64,
+    /// The compacted topic's `retention.bytes`. 0 means no limit.
+    pub table_retention_bytes: u64,
+    /// The compacted topic's `min.compaction.lag.ms`.
+    pub compaction_lag_ms: u64,
+    /// The share of writes to the compacted topic, per thousand, that are followed by a change of its configs.
+    pub table_alterations: u64,
+    /// Whether the topic admin workload also alters `retention.bytes`.
+    pub alters_retention_bytes: bool,
+    /// The most by which producers backdate or postdate some of their records, in milliseconds.
+    pub timestamp_spread_ms: u64,
+    /// The time after which group members subscribe to other topics, in microseconds. 0 keeps them subscribed to all.
+    pub resubscribe_after: u64,
+}
+
+impl Scenario {
+    /// Draws the variations. The workloads and the liveness checks must have been drawn before.
+    pub(super) fn draw_variations(&mut self) {
+        let mut rng = Rng::stream(self.seed, &[streams::VARIATIONS]);
+        let mut some = |per_mille: u64, low: u64, high: u64| match rng.per_mille(per_mille) {
+            true => rng.between(low, high),
+            false => 0,
+        };
+        let mut variations = Variations {
+            empty_keys: some(500, 10, 100),
+            empty_values: some(750, 50, 400),
+            lasting_keys: some(750, 5, 30),
+            table_retention_ms: some(750, 2_000, 20_000),
+            table_retention_bytes: some(300, 2 * 1024, 32 * 1024),
+            compaction_lag_ms: some(600, 1_000, 10_000),
+            table_alterations: some(400, 5, 30),
+            alters_retention_bytes: some(600, 1, 1) > 0,
+            timestamp_spread_ms: some(400, 500, 10_000),
+            resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
+        };
+        // The deadlines of these checks leave no time for cleanup that the configs postpone.
+        let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
+        if self.ending.iter().any(is_timed) {
+            (variations.compaction_lag_ms, variations.table_alterations) = (0, 0);
+            if self.table.as_ref().is_some_and(|table| table.cuts > 0) {
+                (variations.table_retention_ms, variations.table_retention_bytes) = (0, 0);
+            }
+        }
+        self.variations = variations;
+        // Short offset retention is otherwise too rare for its many rules. A clock glitch would suspend it.
+        let (kept, can_expire) = (some(300, 2 * SECOND, 8 * SECOND), self.glitch().is_none());
+        if let Some(group) = self.groups.first_mut().filter(|_| kept > 0 && can_expire) {
+            (group.kept, group.look) = (kept, SECOND / 2);
+        }
+    }
+}
