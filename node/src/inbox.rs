@@ -1,16 +1,18 @@
 //! The driver's message queue.
 
 use bytes::Bytes;
-use tidelog_core::broker::Status;
+use tidelog_core::broker::{MetricsScan, Status};
 use tidelog_core::disk::DiskResult;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::Request;
 use tidelog_core::peer::Envelope;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::timeout;
 
 use crate::disk::Report;
 use crate::host::{Receiver, Sender, channel};
+use crate::limits::HEALTH_WAIT_MAX;
 use crate::link::Link;
 
 /// A message to the driver.
@@ -27,8 +29,15 @@ pub(crate) enum Message {
     Peer { from: NodeId, envelope: Envelope, permit: OwnedSemaphorePermit },
     /// A client connection closed. This is the last message about it.
     Closed { conn: ConnId },
-    /// A query for the broker's status.
+    /// A query for the broker's status. Its cost grows with the numbers of partitions and consumer groups.
+    #[cfg_attr(madsim, allow(dead_code, reason = "only `server` sends it"))]
     Status(oneshot::Sender<Status>),
+    /// A query whether the driver responds at all.
+    Ping(oneshot::Sender<()>),
+    /// A query for the reason why the broker is not ready, if there is one.
+    WaitingFor(oneshot::Sender<Option<String>>),
+    /// A request to continue a scan of the broker's metrics for a short time, and to return it.
+    Metrics(Box<MetricsScan>, oneshot::Sender<Box<MetricsScan>>),
     /// A request for a notification when the broker is ready.
     WhenReady(oneshot::Sender<()>),
     /// Stops the driver immediately, as `kill -9` would.
@@ -61,6 +70,13 @@ impl Inbox {
     /// Sends a message to the driver. Returns false if the driver has stopped.
     pub(crate) fn send(&self, message: Message) -> bool {
         self.sender.send(message).is_ok()
+    }
+
+    /// Sends a query and waits for its reply. Returns `None` if the driver has stopped or does not respond in time.
+    pub(crate) async fn query<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Option<T> {
+        let (sender, receiver) = oneshot::channel();
+        self.send(message(sender));
+        timeout(HEALTH_WAIT_MAX, receiver).await.ok()?.ok()
     }
 
     /// Returns a guard that notifies the driver if the thread or task that holds it panics.

@@ -70,6 +70,7 @@ mod compat;
 mod fd_budget;
 mod inbox;
 mod link;
+mod metrics;
 mod net;
 mod tasks;
 
@@ -81,6 +82,8 @@ mod compute;
 pub mod connect;
 #[cfg(not(madsim))]
 mod disk_full;
+#[cfg(not(madsim))]
+mod disk_monitor;
 #[cfg(not(madsim))]
 mod host;
 #[cfg(all(test, not(madsim)))]

@@ -40,6 +40,10 @@ pub const COMPUTE_THREADS: usize = 2;
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a health check waits for the driver.
 pub const HEALTH_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a scrape may take to read the broker's metrics. Prometheus's default timeout is ten seconds.
+pub(crate) const METRICS_SCAN_MAX: Duration = Duration::from_secs(7);
+/// The driver interrupts a scan of the metrics after this long, to handle other messages.
+pub(crate) const METRICS_SLICE_MAX: tidelog_core::time::Duration = tidelog_core::time::Duration::from_millis(2);
 /// The maximum size of a request to the admin port.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 8 * 1024;
 /// The maximum number of connections to the admin port. A low open file limit reduces it.

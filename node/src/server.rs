@@ -23,17 +23,18 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
-use crate::admin::{self, Counters};
 use crate::advertise::Advertise;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
 use crate::disk_full::DiskFullWaiter;
+use crate::disk_monitor::{TimedReport, report_disk_space};
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
 use crate::fd_budget::FdBudget;
 use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
+use crate::metrics::Counters;
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;
@@ -111,8 +112,11 @@ fn start_machine<M: Machine>(
 
     let thread_error = |error| StartError::file("start threads for", directory.path(), error);
     let (inbox, messages) = Inbox::new(options.record.is_some());
-    let disk = Disk::start(directory.path(), fd_budget.data, inbox.clone()).map_err(thread_error)?;
-    let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
+    let syncs = Arc::default();
+    let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs) };
+    let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
+    let disk_space_task = report_disk_space(directory.path(), inbox.clone());
+    let counters = Counters { disk: Arc::clone(disk.counts()), syncs, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &advertised);
     options.describe_to(&mut broker, address, peer_address);
@@ -120,7 +124,8 @@ fn start_machine<M: Machine>(
     let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
-    let mut driver = Driver::new(options.node, machine, peers, disk, compute, port_signal);
+    let elections = Arc::clone(&counters.elections);
+    let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
     if let Some(recorder) = recorder {
         driver.record(recorder);
@@ -139,6 +144,7 @@ fn start_machine<M: Machine>(
     };
     let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
     drop(entered);
+    runtime.spawn(disk_space_task);
     info!("{fd_budget}");
     Ok(Server {
         address,
@@ -179,7 +185,7 @@ impl Server {
 
     /// Returns the broker's status, or `None` if the broker has stopped or does not respond in time.
     pub fn status(&self) -> Option<Status> {
-        self.runtime().block_on(admin::status(&self.inbox))
+        self.runtime().block_on(self.inbox.query(Message::Status))
     }
 
     /// Waits until the broker is ready and the client port is open. Returns false if the broker stops first.

@@ -11,10 +11,11 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::admin::{self, Counters};
+use crate::admin;
 use crate::host::{Reserved, TcpListener};
 use crate::inbox::Inbox;
 use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
+use crate::metrics::{Counters, Scraper};
 use crate::net::{Listener, Port, RequestMemory, all_closed};
 use crate::peer::Links;
 
@@ -88,6 +89,7 @@ impl NetworkTasks {
             inbox: inbox.clone(),
             memory: RequestMemory::new(bounds.frames_bytes, bounds.inbox_bytes),
             slots: Arc::clone(&slots),
+            counters: Arc::clone(&counters.clients),
             open_port,
             shutdown: Arc::clone(&shutdown),
             port: sender,
@@ -95,7 +97,8 @@ impl NetworkTasks {
         let listener = tokio::spawn(listener.run("--listen"));
         let links = links.run(sockets.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counters.peers_refused);
         if let Some(admin) = sockets.admin {
-            tokio::spawn(admin::serve(admin, bounds.health, inbox.clone(), port.clone(), counters));
+            let scraper = Scraper::new(inbox.clone(), counters, bounds.connections);
+            tokio::spawn(admin::serve(admin, bounds.health, inbox.clone(), port.clone(), scraper));
         }
         Self { listener, links, slots, bounds, shutdown, port }
     }

@@ -31,6 +31,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::Peer { .. }
         | Input::Lost { .. }
         | Input::DiskDone { .. }
+        | Input::DiskSpace(_)
         | Input::Computed { .. } => {}
     }
 }

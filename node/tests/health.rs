@@ -13,7 +13,7 @@ use tidelog_core::halt::Halt;
 use crate::common;
 use crate::common::{Scratch, Script, options};
 
-fn http(address: SocketAddr, request: &str) -> (String, String) {
+pub(crate) fn http(address: SocketAddr, request: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.write_all(request.as_bytes()).expect("it reads");
     let mut answer = String::new();

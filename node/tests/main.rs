@@ -11,6 +11,8 @@ mod end_to_end;
 mod few_files;
 mod flags;
 mod health;
+mod log_format;
+mod metrics;
 mod open_port;
 mod peer_port;
 mod processes;

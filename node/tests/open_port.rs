@@ -46,6 +46,7 @@ impl Machine for Reluctant {
             | Input::Peer { .. }
             | Input::Lost { .. }
             | Input::DiskDone { .. }
+            | Input::DiskSpace(_)
             | Input::Computed { .. } => {}
         }
         if self.asked_to_end && self.answered >= 2 {

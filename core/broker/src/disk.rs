@@ -87,3 +87,20 @@ pub enum DiskError {
     /// Any other failure, with the operating system's message.
     Io(String),
 }
+
+/// The size and the free space of the file system that holds the data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DiskSpace {
+    /// The size of the file system.
+    pub total_bytes: u64,
+    /// The free space that the broker may use.
+    pub usable_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Creates a measurement.
+    pub const fn new(total_bytes: u64, usable_bytes: u64) -> Self {
+        Self { total_bytes, usable_bytes }
+    }
+}

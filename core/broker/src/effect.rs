@@ -5,7 +5,7 @@
 //! one connection must stay in order. Wherever else order matters, the core emits the second effect only after the
 //! first has completed.
 
-use crate::disk::{DiskCommand, DiskResult};
+use crate::disk::{DiskCommand, DiskResult, DiskSpace};
 use crate::event::Event;
 use crate::halt::Halt;
 use crate::id::{ConnId, JobId, NodeId, OpId, RequestId};
@@ -77,6 +77,8 @@ pub enum Input {
     /// The operator requested a shutdown. The broker transfers leadership and emits [`Effect::Halt`] within a bounded
     /// time.
     Stop,
+    /// The host measured the disk space. The broker only reports it to operators, so a host need not send it.
+    DiskSpace(DiskSpace),
 }
 
 /// An action that the host must perform for the broker.

@@ -687,6 +687,7 @@ mod tests {
                 stopping: Some(3),
                 lists_all_leaders: true,
                 out_of_sync: vec![(RaftGroupId(4), NodeId(2)), (RaftGroupId(4), NodeId(3))],
+                high_watermarks: Some(vec![(RaftGroupId(4), Offset(17)), (RaftGroupId(6), Offset(1 << 40))]),
             })),
             copies: [
                 SnapshotBody::Offer(Offer {

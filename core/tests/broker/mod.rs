@@ -2,6 +2,7 @@
 
 mod accepts_clients;
 mod backpressure;
+mod metrics;
 mod operator_messages;
 mod pending_requests;
 mod regressions;

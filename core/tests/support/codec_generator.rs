@@ -1,5 +1,6 @@
 //! Generates Rust code from `core/protocol/src/kafka/schema.txt`: the message types with their codecs, the list of
-//! APIs, and random message generators for tests. The output depends only on the schema.
+//! APIs, the search for errors in a response, and random message generators for tests. The output depends only on the
+//! schema.
 //!
 //! Run it with `cargo run -p tidelog-core --example generate_codec`. `protocol/generated_code_is_current.rs` checks
 //! that the committed files match.
@@ -49,6 +50,7 @@ pub(crate) fn generate(schema: &str) -> Vec<(String, String)> {
     let apis = parse(schema);
     let mut files = vec![
         ("protocol/src/kafka/api.rs".to_owned(), api_file(&apis)),
+        ("protocol/src/kafka/response_errors.rs".to_owned(), errors_file(&apis)),
         ("protocol/src/kafka/messages/mod.rs".to_owned(), mod_file(&apis)),
         ("tests/support/draw_messages.rs".to_owned(), draw_file(&apis)),
     ];
@@ -553,6 +555,66 @@ fn body(out: &mut String, apis: &[Api], side: &str, doc: &str) {
         line!(out, "    }}");
         line!(out, "}}");
     }
+}
+
+// The errors in a response.
+
+fn errors_file(apis: &[Api]) -> String {
+    let out = &mut String::new();
+    line!(out, "//! Finds the error codes in a response, at any depth.");
+    line!(out, "//!");
+    line!(out, "//! {NOTE}");
+    line!(out);
+    line!(out, "use crate::kafka::messages::*;");
+    line!(out, "use crate::kafka::{{Response, ResponseBody}};");
+    line!(out);
+    line!(out, "impl Response {{");
+    line!(out, "    /// Calls `visit` with each nonzero error code that the response carries in its version.");
+    line!(out, "    pub fn for_each_error(&self, mut visit: impl FnMut(i16)) {{");
+    line!(out, "        let mut visit = |code| if code != 0 {{ visit(code) }};");
+    line!(out, "        match &self.body {{");
+    for api in apis {
+        let function = snake(&format!("{}Response", api.name));
+        line!(out, "            ResponseBody::{}(body) => {function}(body, self.api_version, &mut visit),", api.name);
+    }
+    line!(out, "        }}\n    }}\n}}");
+    for api in apis {
+        api.structs.iter().filter(|item| has_errors(api, &item.name)).for_each(|item| errors_fn(out, api, item));
+    }
+    std::mem::take(out)
+}
+
+fn is_error_code(field: &Field) -> bool {
+    field.name.ends_with("error_code")
+}
+
+/// Whether `kind` is a struct of this API with an error code at any depth.
+fn has_errors(api: &Api, kind: &str) -> bool {
+    let mut fields = api.structs.iter().filter(|item| item.name == kind).flat_map(|item| &item.fields);
+    fields.any(|field| is_error_code(field) || has_errors(api, field.element().unwrap_or(&field.kind)))
+}
+
+fn errors_fn(out: &mut String, api: &Api, item: &Struct) {
+    let (mut statements, mut uses_version) = (Vec::new(), false);
+    for field in &item.fields {
+        let (name, kind) = (&field.name, field.element().unwrap_or(&field.kind));
+        let statement = match (field.element(), field.nullable) {
+            _ if is_error_code(field) => format!("visit(this.{name});"),
+            _ if !has_errors(api, kind) => continue,
+            (None, None) => format!("{}(&this.{name}, v, visit);", snake(kind)),
+            (Some(_), Some(_)) => format!("this.{name}.iter().flatten().for_each(|it| {}(it, v, visit));", snake(kind)),
+            _ => format!("this.{name}.iter().for_each(|it| {}(it, v, visit));", snake(kind)),
+        };
+        let present = condition(field.present, api.served);
+        uses_version |= present.is_some() || !is_error_code(field);
+        statements.push(match present {
+            Some(present) => format!("if {present} {{\n        {statement}\n    }}"),
+            None => statement,
+        });
+    }
+    let (name, v) = (&item.name, if uses_version { "v" } else { "_" });
+    line!(out, "\nfn {}(this: &{name}, {v}: i16, visit: &mut impl FnMut(i16)) {{", snake(name));
+    line!(out, "    {}\n}}", statements.join("\n    "));
 }
 
 // Random message generators.

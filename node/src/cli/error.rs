@@ -3,8 +3,10 @@
 //! Rust ignores SIGPIPE, so a write to a closed pipe returns an error instead of killing the process. This module turns
 //! that error into the conventional silent exit.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::process::ExitCode;
+
+use super::log;
 
 /// The status that a shell reports for a process killed by SIGPIPE.
 const EXIT_BROKEN_PIPE: u8 = 141;
@@ -43,8 +45,7 @@ impl CommandError {
             Self::BrokenPipe => EXIT_BROKEN_PIPE.into(),
             Self::Reported => ExitCode::FAILURE,
             Self::Failed(message) => {
-                // If stderr cannot be written, the exit status still reports the failure.
-                let _ = writeln!(io::stderr(), "tidelog: {message}");
+                log::report_error(&message);
                 ExitCode::FAILURE
             }
         }

@@ -13,6 +13,7 @@ mod datetime;
 mod error;
 mod format;
 mod group;
+mod log;
 mod node;
 mod produce;
 mod replay;
@@ -25,7 +26,6 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use error::CommandError;
-use tracing_subscriber::EnvFilter;
 
 pub use client::ClientArgs;
 pub use cluster::{ClusterArgs, ClusterCommand};
@@ -34,6 +34,7 @@ pub use connector::{ConnectorArgs, ConnectorCommand};
 pub use consume::ConsumeArgs;
 pub use format::Format;
 pub use group::{GroupArgs, GroupCommand};
+pub use log::LogFormat;
 pub use node::NodeArgs;
 pub use produce::{Acks, ProduceArgs};
 pub use replay::ReplayArgs;
@@ -48,8 +49,11 @@ const EXIT_USAGE: u8 = 2;
 pub struct Cli {
     /// Set the level of the log on stderr: error, warn, info, debug or trace, optionally per module
     /// (warn,tidelog::net=debug)
-    #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = filter)]
+    #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = log::parse_filter)]
     pub log: String,
+    /// Set the format of the log on stderr
+    #[arg(long, global = true, value_name = "FORMAT", env = "TIDELOG_LOG_FORMAT", value_enum, default_value_t)]
+    pub log_format: LogFormat,
     /// The command to run.
     #[command(subcommand)]
     pub command: Command,
@@ -97,7 +101,7 @@ pub fn main() -> ExitCode {
 
 /// Runs a parsed command and returns the exit status.
 pub fn run(cli: Cli) -> ExitCode {
-    start_log(&cli.log);
+    log::start(&cli.log, cli.log_format);
     let result = match cli.command {
         Command::Node(args) => node::run(args),
         Command::Topic(args) => topic::run(args),
@@ -114,23 +118,4 @@ pub fn run(cli: Cli) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => error.exit_code(),
     }
-}
-
-fn filter(text: &str) -> Result<String, String> {
-    match EnvFilter::try_new(text) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(error) => Err(format!("{error}: expected a log level, or a list such as warn,tidelog::net=debug")),
-    }
-}
-
-fn start_log(filter: &str) {
-    let filter = EnvFilter::try_new(filter).expect("the filter was validated with the arguments");
-    // Fails if this process already has a subscriber, which then stays in place.
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
-        .log_internal_errors(false)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .try_init();
 }

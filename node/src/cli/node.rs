@@ -9,9 +9,10 @@ use std::time::Duration;
 use clap::{ArgAction, Args};
 use tidelog_core::broker;
 use tidelog_core::id::NodeId;
-use tracing::info;
+use tracing::{Level, info};
 
 use super::error::CommandError;
+use super::log;
 use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
@@ -194,12 +195,17 @@ fn banner(server: &Server, options: &Options) -> String {
     let address = server.advertised();
     let server_flag =
         if address.to_string() == "127.0.0.1:9092" { String::new() } else { format!(" --bootstrap-server {address}") };
-    let mut text = format!(
-        "tidelog {} listens on {}, data in {}. Try:\n\n",
+    let summary = format!(
+        "tidelog {} listens on {}, data in {}",
         env!("CARGO_PKG_VERSION"),
         server.address(),
         server.directory().path().display(),
     );
+    // Container runtimes merge stdout into the log.
+    if log::is_json() {
+        return log::json_line(Level::INFO, &summary);
+    }
+    let mut text = format!("{summary}. Try:\n\n");
     let lines = [
         format!("{program} topic create greetings{server_flag}"),
         format!("echo hello | {program} produce greetings{server_flag}"),

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use tidelog_core::disk::{DiskCommand, DiskResult};
 use tidelog_core::id::{FileId, FileKind, OpId};
@@ -170,10 +171,16 @@ impl<R: Report> Worker<R> {
             if self.syncer.is_some() {
                 commands.iter().for_each(|command| unsynced.add(command));
             }
+            let started = Instant::now();
             for (op, result) in ops.into_iter().zip(self.executor.run_all(commands)) {
                 report.done(op, result);
             }
             self.executor.sync_early(&early);
+            match self.lane {
+                Lane::Journal => report.synced(FileKind::Journal, started.elapsed()),
+                Lane::Sync => report.synced(FileKind::Segment, started.elapsed()),
+                Lane::Write | Lane::Read(_) | Lane::Space => {}
+            }
             if let (Some(syncer), Some(files)) = (&self.syncer, unsynced.take_if_due()) {
                 // Fails only if the sync thread has panicked, which is reported separately.
                 let _ = syncer.send(Work::EarlySync(files));
@@ -188,6 +195,9 @@ pub trait Report: Clone + Send + 'static {
     fn done(&self, op: OpId, result: DiskResult);
     /// Reports that the named thread has panicked. Its pending operations never complete.
     fn panicked(&self, thread: &'static str);
+    /// Reports the duration of a durable journal write, or of a sync of segments together with their indexes and state
+    /// files.
+    fn synced(&self, _kind: FileKind, _duration: Duration) {}
 }
 
 /// The threads that execute the core's disk commands.

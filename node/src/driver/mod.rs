@@ -12,10 +12,11 @@ mod leader_changes;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidelog_core::broker::{Broker, Status};
+use tidelog_core::broker::{Broker, MetricsScan, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
@@ -27,7 +28,9 @@ use crate::clock::Clock;
 use crate::compute::Compute;
 use crate::host::Disk;
 use crate::inbox::Message;
+use crate::limits::METRICS_SLICE_MAX;
 use crate::link::Link;
+use crate::metrics::Elections;
 use crate::peer::Peers;
 use crate::record::Recorder;
 use event_log::EventLog;
@@ -47,6 +50,15 @@ pub trait Machine: Send + 'static {
     fn partition_name(&self, _group: RaftGroupId) -> Option<String> {
         None
     }
+    /// See [`Broker::waiting_for`].
+    fn waiting_for(&self) -> Option<String> {
+        let status = self.status();
+        (!status.ready).then_some(status.waiting_for)
+    }
+    /// See [`Broker::scan_metrics`]. By default, only the consumer groups of [`Self::status`] are reported.
+    fn scan_metrics(&self, scan: &mut MetricsScan) {
+        *scan = self.status().consumer_groups.into();
+    }
 }
 
 impl Machine for Broker {
@@ -64,6 +76,14 @@ impl Machine for Broker {
 
     fn partition_name(&self, group: RaftGroupId) -> Option<String> {
         self.inspect().partition_name(group)
+    }
+
+    fn waiting_for(&self) -> Option<String> {
+        Broker::waiting_for(self)
+    }
+
+    fn scan_metrics(&self, scan: &mut MetricsScan) {
+        Broker::scan_metrics(self, scan);
     }
 }
 
@@ -110,6 +130,7 @@ pub(crate) struct Driver<M> {
     compute: Compute,
     recorder: Option<Recorder>,
     event_log: EventLog,
+    elections: Arc<Elections>,
     out: Effects,
 }
 
@@ -121,6 +142,7 @@ impl<M: Machine> Driver<M> {
         peers: Peers,
         disk: Disk,
         compute: Compute,
+        elections: Arc<Elections>,
         open_port: oneshot::Sender<()>,
     ) -> Self {
         Self {
@@ -136,6 +158,7 @@ impl<M: Machine> Driver<M> {
             compute,
             recorder: None,
             event_log: EventLog::new(node),
+            elections,
             out: Effects::default(),
         }
     }
@@ -189,11 +212,10 @@ impl<M: Machine> Driver<M> {
                 self.links.remove(&conn);
                 self.step(Input::Closed { conn })
             }
-            Some(Message::Status(reply)) => {
-                // The caller may have stopped waiting.
-                let _ = reply.send(self.machine.status());
-                None
-            }
+            Some(Message::Status(reply)) => respond(reply, || self.machine.status()),
+            Some(Message::Ping(reply)) => respond(reply, || ()),
+            Some(Message::WaitingFor(reply)) => respond(reply, || self.machine.waiting_for()),
+            Some(Message::Metrics(scan, reply)) => respond(reply, || self.scan_metrics(scan)),
             Some(Message::WhenReady(reply)) => {
                 self.ready_waiters.push(reply);
                 None
@@ -209,6 +231,17 @@ impl<M: Machine> Driver<M> {
         None
     }
 
+    /// Continues a scan until it is complete or its time slice has ended.
+    fn scan_metrics(&self, mut scan: Box<MetricsScan>) -> Box<MetricsScan> {
+        let until = self.clock.now().mono + METRICS_SLICE_MAX;
+        loop {
+            self.machine.scan_metrics(&mut scan);
+            if scan.is_complete() || self.clock.now().mono >= until {
+                return scan;
+            }
+        }
+    }
+
     /// Notifies the waiters if the broker is ready. The check is rate-limited because its cost grows with the number of
     /// partitions.
     fn notify_ready_waiters(&mut self) {
@@ -217,7 +250,7 @@ impl<M: Machine> Driver<M> {
         if self.ready_waiters.is_empty() || started < self.next_ready_check {
             return;
         }
-        if self.machine.status().ready {
+        if self.machine.waiting_for().is_none() {
             for reply in self.ready_waiters.drain(..) {
                 // The caller may have stopped waiting.
                 let _ = reply.send(());
@@ -249,6 +282,7 @@ impl<M: Machine> Driver<M> {
         if let Some(recorder) = &mut self.recorder {
             recorder.outcome(&self.out);
         }
+        self.elections.count(&self.out.events);
         self.event_log.log_step(self.out.events.drain(..), now.mono, &self.machine);
         let mut halt = None;
         for effect in self.out.effects.drain(..) {
@@ -295,4 +329,13 @@ impl<M: Machine> Driver<M> {
         }
         halt
     }
+}
+
+/// Responds to a query, unless its sender has stopped waiting. Returns `None`, because a query never halts the broker.
+fn respond<T>(reply: oneshot::Sender<T>, response: impl FnOnce() -> T) -> Option<Halt> {
+    if !reply.is_closed() {
+        // The sender may stop waiting in the meantime.
+        let _ = reply.send(response());
+    }
+    None
 }

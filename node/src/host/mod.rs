@@ -9,6 +9,7 @@ use std::path::Path;
 pub(crate) use std::sync::mpsc::{Receiver, Sender, channel};
 
 pub(crate) use rustix::net::sockopt;
+use tidelog_core::disk::DiskSpace;
 pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 
@@ -17,8 +18,23 @@ pub(crate) use reserved::{Reserved, close};
 
 /// Returns the bytes available on the file system that holds `path`, or `None` if the query fails.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    disk_space(path).map(|space| space.usable_bytes)
+}
+
+/// Returns the size and the free space of the file system that holds `path`, or `None` if the query fails.
+pub(crate) fn disk_space(path: &Path) -> Option<DiskSpace> {
     let found = rustix::fs::statvfs(path).ok()?;
-    found.f_bavail.checked_mul(found.f_frsize)
+    Some(DiskSpace::new(found.f_blocks.checked_mul(found.f_frsize)?, found.f_bavail.checked_mul(found.f_frsize)?))
+}
+
+/// Runs `work` on a thread that may block, so that it does not delay the network tasks.
+pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and is about to cancel the calling task too.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }
 
 /// Returns random bytes from the operating system.

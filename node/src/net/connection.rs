@@ -1,5 +1,8 @@
 //! Runs the reader and writer of one client connection, and closes it cleanly.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use tidelog_core::effect::Input;
 use tidelog_core::id::ConnId;
 use tokio::io::AsyncReadExt;
@@ -9,14 +12,16 @@ use tracing::{debug, info};
 use super::memory::RequestMemory;
 use super::reader::Reader;
 use super::session::Session;
+use super::timing::request_timer;
 use super::writer;
 use crate::host::{OwnedReadHalf, TcpStream};
 use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, READ_BYTES_MIN};
 use crate::link::{Link, Outgoing};
+use crate::metrics::ClientCounters;
 
 /// Serves a connection until it closes.
-pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: Inbox, memory: RequestMemory) {
+pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: Inbox, memory: RequestMemory, counters: &Arc<ClientCounters>) {
     let (mut read, write) = stream.into_split();
     let (link, gate, queue) = Link::new();
     let weak_queue = link.downgrade();
@@ -25,8 +30,9 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
     let flushed = move || {
         inbox.send(Message::Input(Input::Flushed { conn }));
     };
-    let mut writer = tokio::spawn(writer::run(write, queue, gate.clone(), flushed));
-    let reader = Reader { socket: &mut read, session: &session, gate, memory };
+    let (arrivals, completions) = request_timer(counters);
+    let mut writer = tokio::spawn(writer::run(write, queue, gate.clone(), completions, flushed));
+    let reader = Reader { socket: &mut read, session: &session, gate, memory, arrivals };
     tokio::select! {
         biased;
         end = &mut writer => {
@@ -37,6 +43,7 @@ pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: 
         }
         reason = reader.run() => {
             if reason.is_fault() {
+                counters.invalid_requests.fetch_add(1, Ordering::Relaxed);
                 info!(%conn, peer, reason = %reason, "closing client connection");
             } else {
                 debug!(%conn, reason = %reason, "closing client connection");

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_core::effect::Input;
@@ -18,6 +19,7 @@ use crate::error::StartError;
 use crate::host::{Reserved, TcpStream, sockopt};
 use crate::inbox::{Inbox, Message};
 use crate::limits::KEEPALIVE_AFTER;
+use crate::metrics::ClientCounters;
 
 /// The shortest interval between warnings about rejected connections.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,6 +47,7 @@ pub(crate) struct Listener {
     pub(crate) memory: RequestMemory,
     /// One permit per open connection.
     pub(crate) slots: Arc<Semaphore>,
+    pub(crate) counters: Arc<ClientCounters>,
     /// Fires when the broker can serve clients.
     pub(crate) open_port: oneshot::Receiver<()>,
     /// Starts a graceful shutdown: the listener closes the port, then stops the broker.
@@ -57,7 +60,7 @@ impl Listener {
     /// Runs the listener until shutdown. If listening fails, sends the driver an error that names `flag`, the
     /// command-line option for the port.
     pub(crate) async fn run(self, flag: &'static str) {
-        let Self { socket, address, inbox, memory, slots, open_port, shutdown, port } = self;
+        let Self { socket, address, inbox, memory, slots, counters, open_port, shutdown, port } = self;
         let _panic_guard = inbox.report_panics("listener");
         let opened = tokio::select! {
             biased;
@@ -79,7 +82,7 @@ impl Listener {
             info!(%address, "accepting client connections");
             port.send_replace(Port::Open);
             let mut acceptor = Acceptor::new(socket, "clients");
-            let mut admission = Admission::new(inbox.clone(), memory, slots);
+            let mut admission = Admission::new(inbox.clone(), memory, slots, counters);
             loop {
                 let (stream, peer) = tokio::select! {
                     biased;
@@ -105,6 +108,7 @@ struct Admission {
     inbox: Inbox,
     memory: RequestMemory,
     slots: Arc<Semaphore>,
+    counters: Arc<ClientCounters>,
     connections_max: usize,
     next: ConnId,
     last_admitted: Option<Instant>,
@@ -114,12 +118,13 @@ struct Admission {
 }
 
 impl Admission {
-    fn new(inbox: Inbox, memory: RequestMemory, slots: Arc<Semaphore>) -> Self {
+    fn new(inbox: Inbox, memory: RequestMemory, slots: Arc<Semaphore>, counters: Arc<ClientCounters>) -> Self {
         let connections_max = slots.available_permits();
         Self {
             inbox,
             memory,
             slots,
+            counters,
             connections_max,
             next: ConnId(1),
             last_admitted: None,
@@ -131,18 +136,22 @@ impl Admission {
     /// Serves a connection, or closes it if the connection limit is reached, as Apache Kafka does.
     fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
+            self.counters.rejected.fetch_add(1, Ordering::Relaxed);
             drop(stream);
             return self.log_rejection(peer);
         };
         let conn = self.next;
         self.next = ConnId(conn.0 + 1);
         self.last_admitted = Some(Instant::now());
-        let (inbox, memory) = (self.inbox.clone(), self.memory.clone());
+        let (inbox, memory, counters) = (self.inbox.clone(), self.memory.clone(), Arc::clone(&self.counters));
+        counters.accepted.fetch_add(1, Ordering::Relaxed);
+        counters.open.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             match prepare(&stream) {
-                Ok(()) => serve(stream, peer.to_string(), conn, inbox, memory).await,
+                Ok(()) => serve(stream, peer.to_string(), conn, inbox, memory, &counters).await,
                 Err(error) => warn!(%peer, %error, "cannot set socket options; closing client connection"),
             }
+            counters.open.fetch_sub(1, Ordering::Relaxed);
             drop(slot);
         });
     }

@@ -14,6 +14,7 @@ mod listener;
 mod memory;
 mod reader;
 mod session;
+mod timing;
 mod writer;
 
 pub(crate) use acceptor::Acceptor;

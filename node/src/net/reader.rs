@@ -4,6 +4,7 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tidelog_core::id::RequestId;
 use tidelog_core::kafka::{FrameReader, FrameTooLarge, Malformed, decode_request};
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 
 use super::memory::{RequestMemory, reserve_memory};
 use super::session::Session;
+use super::timing::Arrivals;
 use crate::host::OwnedReadHalf;
 use crate::limits::{CONNECTION_IDLE_MAX, FRAME_BYTES_FREE, FRAME_STALLED_MAX, READ_BYTES, READ_BYTES_MIN};
 use crate::link::Gate;
@@ -66,6 +68,7 @@ pub(super) struct Reader<'a> {
     pub(super) session: &'a Session,
     pub(super) gate: Arc<Gate>,
     pub(super) memory: RequestMemory,
+    pub(super) arrivals: Arrivals,
 }
 
 impl Reader<'_> {
@@ -84,12 +87,14 @@ impl Reader<'_> {
         let mut frame_permit: Option<OwnedSemaphorePermit> = None;
         loop {
             while let Some(frame) = frames.next_frame().map_err(CloseReason::Frame)? {
+                let arrived = Instant::now();
                 self.gate.open().await;
                 let permit = reserve_memory(&self.memory.inbox, frame.len()).await;
                 frame_permit = None;
                 let raw_frame = self.session.keeps_frames().then(|| frame.clone());
                 let request = decode_request(frame).map_err(CloseReason::Request)?;
                 last = RequestId(last.0 + 1);
+                self.arrivals.received(last, &request, arrived);
                 if !self.session.request(last, request, raw_frame, permit) {
                     return Err(CloseReason::DriverStopped);
                 }

@@ -9,6 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::timing::Completions;
 use crate::host::OwnedWriteHalf;
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
 use crate::link::{Gate, Outgoing};
@@ -19,6 +20,7 @@ pub(super) async fn run(
     mut socket: OwnedWriteHalf,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
     gate: Arc<Gate>,
+    mut completions: Completions,
     flushed: impl Fn(),
 ) -> io::Result<bool> {
     let mut pending = Pending::default();
@@ -31,6 +33,7 @@ pub(super) async fn run(
             match outgoing {
                 Outgoing::Response { id, response } => {
                     pending.extend(response.encode());
+                    completions.responded(id, &response);
                     sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
                 }
                 Outgoing::Flush => flush = true,

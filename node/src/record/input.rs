@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use tidelog_core::compute::Job;
-use tidelog_core::disk::{DiskError, DiskOutput, DiskResult};
+use tidelog_core::disk::{DiskError, DiskOutput, DiskResult, DiskSpace};
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, FileId, JobId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::decode_request;
@@ -57,6 +57,11 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
         Input::Flushed { conn } => {
             out.put_u8(9);
             out.put_u64_le(conn.0);
+        }
+        Input::DiskSpace(space) => {
+            out.put_u8(10);
+            out.put_u64_le(space.total_bytes);
+            out.put_u64_le(space.usable_bytes);
         }
         Input::Stop => out.put_u8(7),
         Input::Lost { node } => {
@@ -115,6 +120,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
         7 => Input::Stop,
         8 => Input::Lost { node: NodeId(r.u32()?) },
         9 => Input::Flushed { conn: ConnId(r.u64()?) },
+        10 => Input::DiskSpace(DiskSpace::new(r.u64()?, r.u64()?)),
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -169,6 +175,7 @@ mod tests {
             done(Err(DiskError::Io("why".to_owned()))),
             Input::Computed { job: JobId(5), output: Output::FoundTimestamp(None) },
             Input::Stop,
+            Input::DiskSpace(DiskSpace::new(9, 2)),
             Input::Lost { node: NodeId(3) },
         ] {
             let now = Now { mono: Instant(8), wall: Timestamp(-9) };

@@ -12,8 +12,8 @@ fn cli_page_is_current() {
     root.build();
     let mut page = Page::new("Command line", "node/src/cli");
     page.block(
-        "This page lists every `tidelog` command and flag. Every command also accepts `--log`, `--help` and \
-         `--version`.",
+        "This page lists every `tidelog` command and flag. Every command also accepts `--log`, `--log-format`, \
+         `--help` and `--version`.",
     );
     page.table(
         ["Exit status", "Meaning"],

@@ -1,15 +1,20 @@
-//! Renders `metrics.md` from the tables of the admin port.
+//! Renders `metrics.md` from the tables of routes and metrics.
+
+use tidelog_core::broker::Metrics;
 
 use super::{Page, code, escape};
-use crate::admin::{METRICS, ROUTES};
-use crate::limits::HEALTH_WAIT_MAX;
+use crate::admin::ROUTES;
+use crate::disk_monitor::DISK_SPACE_INTERVAL;
+use crate::limits::{HEALTH_WAIT_MAX, METRICS_SCAN_MAX};
+use crate::metrics::METRICS;
+use crate::metrics::histogram::{BOUNDS_MICROS, seconds};
 
 #[test]
 fn metrics_page_is_current() {
-    let mut page = Page::new("Metrics and health checks", "node/src/admin.rs");
+    let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics/table.rs");
     page.block(
         "A broker serves health checks and metrics over HTTP if it is started with `--admin-listen HOST:PORT`. The \
-         port has no authentication or TLS.",
+         port has no authentication or TLS. [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");
 
@@ -26,13 +31,56 @@ fn metrics_page_is_current() {
     ));
 
     page.block("## Metrics");
-    page.block(
-        "Each metric covers one broker, and counters restart from zero with the process. The consumer group metrics \
-         are omitted if the event loop does not respond in time.",
-    );
-    page.table(
-        ["Metric", "Type", "Description"],
-        METRICS.iter().map(|metric| [code(metric.name), metric.kind.to_owned(), escape(metric.help)]),
-    );
+    page.block(format!(
+        "Each metric covers one broker unless it mentions the cluster. Counters restart from zero with the process. \
+         Disk space is measured every {} seconds. Histograms have buckets with these upper bounds, in seconds: {}.",
+        DISK_SPACE_INTERVAL.as_secs(),
+        BOUNDS_MICROS.map(|bound| seconds(bound).to_string()).join(", ")
+    ));
+    for (heading, metrics) in METRICS {
+        page.block(format!("### {heading}"));
+        let rows = metrics.iter().map(|metric| {
+            let labels: Vec<_> = metric.labels.iter().map(|label| code(label)).collect();
+            [code(metric.name), metric.kind.as_str().to_owned(), labels.join(", "), escape(metric.help)]
+        });
+        page.table(["Metric", "Type", "Labels", "Description"], rows);
+    }
+    limits(&mut page);
     page.check("metrics.md");
+}
+
+fn limits(page: &mut Page) {
+    page.block("## Limits");
+    page.table(
+        ["Series", "Limit per broker", "Beyond the limit"],
+        [
+            [
+                "`tidelog_topic_*`".to_owned(),
+                format!("{} topics", Metrics::TOPICS_MAX),
+                "The topics with the smallest sum of bytes in, bytes out and log size are omitted. The metrics without \
+                 a `topic` label still include them."
+                    .to_owned(),
+            ],
+            [
+                code("tidelog_consumer_group_lag"),
+                format!("{} pairs of group and topic", Metrics::LAGS_MAX),
+                "The smallest lags are omitted.".to_owned(),
+            ],
+        ],
+    );
+    page.block(
+        "All other labels have a fixed set of values. A broker reports only the topics of which it has a replica. The \
+         series of a topic or group disappear when it is deleted.",
+    );
+    page.block(
+        "A coordinator without an in-sync replica of a partition learns its high watermark from the leader, about once \
+         a second. That needs feature level 5. At lower levels, the lag covers only the partitions of which the \
+         coordinator has a replica.",
+    );
+    page.block(format!(
+        "A scrape reads the broker's state in short slices between client requests, so its values are not from a \
+         single instant. If the event loop does not respond, or the slices take more than {} seconds in total, the \
+         scrape has only the metrics of requests, connections, elections and disk writes.",
+        METRICS_SCAN_MAX.as_secs()
+    ));
 }

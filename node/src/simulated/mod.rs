@@ -34,6 +34,11 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
+/// Runs `work` at once, because a simulated machine has no threads.
+pub(crate) async fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    work()
+}
+
 /// The free space of a simulated disk is not known.
 pub(crate) fn free_bytes(_: &std::path::Path) -> Option<u64> {
     None

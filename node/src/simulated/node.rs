@@ -10,11 +10,11 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::{Disk, MemoryDir, Receiver, Reserved, TcpListener, random};
-use crate::admin::Counters;
 use crate::compute::Compute;
 use crate::driver::{Driver, Ended, Machine};
 use crate::error::StartError;
 use crate::inbox::{Inbox, Message};
+use crate::metrics::Counters;
 use crate::options::{Options, resolve};
 use crate::peer;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
@@ -57,13 +57,14 @@ pub async fn run<M: Machine>(
     let boot = Boot { counter: dir.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let disk = Disk::start(dir, inbox.clone());
-    let counters = Counters { disk: Arc::clone(disk.counts()), peers_refused: Arc::default() };
+    let counters = Counters { disk: Arc::clone(disk.counts()), ..Counters::default() };
     let config = options.config(dir.directory(), &advertised);
     let recorder = options.recorder(&config, &Default::default(), &boot)?;
     let machine = machine(config, boot);
     let (peers, links) = peer::queues(options.node, dir.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
-    let mut driver = Driver::new(options.node, machine, peers, disk, Compute::start(&inbox), port_signal);
+    let (compute, elections) = (Compute::start(&inbox), Arc::clone(&counters.elections));
+    let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     if let Some(recorder) = recorder {
         driver.record(recorder);
     }

@@ -135,7 +135,7 @@ impl Seen {
                 self.losses += 1;
                 self.heard.remove(&(node, *lost));
             }
-            Input::Wake | Input::Flushed { .. } | Input::DiskDone { .. } | Input::Computed { .. } | Input::Stop => {}
+            Input::Wake | Input::Flushed { .. } | Input::DiskDone { .. } | Input::DiskSpace(_) | Input::Computed { .. } | Input::Stop => {}
         }
     }
 

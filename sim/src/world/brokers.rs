@@ -231,6 +231,7 @@ impl World {
             | Input::Peer { .. }
             | Input::Lost { .. }
             | Input::DiskDone { .. }
+            | Input::DiskSpace(_)
             | Input::Computed { .. }
             | Input::Stop => {}
         }

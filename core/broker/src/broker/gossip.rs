@@ -38,6 +38,7 @@ impl Broker {
             self.replicas.remove_from_isr_if_lagging(node);
         }
         self.cluster.announce(None, &status, &self.replicas, &self.config);
+        self.cluster.report_high_watermarks(&self.replicas, &self.config);
         self.cluster.preferred.update(now, &self.replicas);
         let settings = (&self.config, &self.options);
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {

@@ -55,12 +55,14 @@
 //! - `storage` owns the journal and tracks disk operations.
 //! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
 //!   ([`Inspection`]).
+//! - `metrics` reads the values for monitoring ([`Metrics`]).
 //! - `check` asserts that each step did exactly the work it had to.
 
 mod audit;
 mod check;
 mod controller;
 mod gossip;
+mod metrics;
 mod readiness;
 mod reconcile;
 mod recovery;
@@ -75,8 +77,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use crate::config::{Boot, Config, GroupSettings, Options, Settings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
+pub use crate::requests::traffic::Traffic;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
+pub use metrics::{ConsumerLag, Metrics, MetricsScan, TopicMetrics};
 pub use status::{GroupStatus, Status};
 
 #[doc(hidden)]
@@ -85,7 +89,7 @@ pub use self::{audit::DiskUsage as Space, check::BeforeStep as Before};
 use crate::cluster::Cluster;
 use crate::cluster::leaders::Route;
 use crate::controller::image::Image;
-use crate::disk::{DiskCommand, DiskError, DiskResult};
+use crate::disk::{DiskCommand, DiskError, DiskResult, DiskSpace};
 use crate::effect::{Effect, Effects, Input};
 use crate::event::Event;
 use crate::halt::Halt;
@@ -95,6 +99,7 @@ use crate::mutants::Mutant;
 use crate::raft::Token;
 use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
+use crate::requests::traffic::TrafficCounters;
 use crate::requests::{IdAllocator, Outcome, Requests, Wait, Waiter};
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use storage::{Owner, Storage};
@@ -139,6 +144,8 @@ pub struct Broker {
     connections: Connections,
     requests: Requests,
     numbers: IdAllocator,
+    traffic: TrafficCounters,
+    disk_space: Option<DiskSpace>,
     /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
     /// Background jobs in flight. Jobs are never cancelled.
@@ -191,6 +198,8 @@ impl Broker {
             cluster: Cluster::default(),
             replicas: Replicas::default(),
             requests: Requests::default(),
+            traffic: TrafficCounters::default(),
+            disk_space: None,
             reads: BTreeMap::new(),
             jobs: BTreeMap::new(),
             throttling: false,
@@ -255,6 +264,7 @@ impl Broker {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
             },
+            Input::DiskSpace(space) => self.disk_space = Some(space),
             Input::Stop => {
                 self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX));
                 if matches!(self.phase, Phase::Running) {
@@ -385,6 +395,12 @@ impl Broker {
             copies_refused: self.replicas.rejected_messages(),
             consumer_groups: self.requests.consumer_groups(&self.view()),
         }
+    }
+
+    /// Returns why the broker is not [ready](Status::ready), or `None` if it is. Unlike [`Broker::status`], this does not
+    /// visit the consumer groups.
+    pub fn waiting_for(&self) -> Option<String> {
+        Some(self.waits_for()).filter(|reason| !reason.is_empty())
     }
 
     /// Returns whether the broker has been [ready](Status::ready) at least once since it started. This stays true if it

@@ -83,6 +83,8 @@ impl Broker {
             view: &view,
             connections: &mut self.connections,
             ids: &mut self.numbers,
+            traffic: &mut self.traffic,
+            disk_space: self.disk_space,
             actions: asks,
             out,
         };

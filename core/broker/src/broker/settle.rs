@@ -16,7 +16,7 @@ use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
 use crate::log;
 use crate::mutants::Mutant;
-use crate::partition::state_machine::Outcome;
+use crate::partition::state_machine::{AppendInfo, Outcome};
 use crate::peer::Envelope;
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
 use crate::requests::{self, Requests};
@@ -149,6 +149,9 @@ impl Broker {
         for AppliedEntry { token, index, outcome } in applied {
             match (outcome, token) {
                 (Outcome::Produced(result), Some(token)) => {
+                    if let Ok(AppendInfo { duplicate: false, bytes, records, .. }) = result {
+                        self.traffic.appended(group, bytes, records);
+                    }
                     self.resume(token.into(), requests::Outcome::Applied { index, result }, out);
                 }
                 (Outcome::Command(origin, result), _) => {
@@ -251,6 +254,7 @@ impl Broker {
         let removed = self.with_replicas(out, |replicas, cx| replicas.remove(group, outstanding, cx));
         let Some(tokens) = removed else { return };
         self.cluster.leaders.remove(group);
+        self.traffic.remove(group);
         self.resume_all(tokens, out);
         if self.config.mutants.planted(Mutant::DroppedReadsForgotten) {
             return self.wake_fetches(group, out);

@@ -13,7 +13,9 @@ pub(crate) mod preferred_leaders;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::{Boot, Config};
+use crate::controller::command::TopicKind;
 use crate::controller::image::Image;
+use crate::coordinator;
 use crate::disk::DiskCommand;
 use crate::formation::{BootstrapRecord, Formation, Membership, Role, Setup};
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, RaftGroupId, ReplicaId};
@@ -256,6 +258,31 @@ impl Cluster {
         for other in self.others(config.node, replicas.image()) {
             if let Some(list) = replicas.list_for(other) {
                 self.envelope(config, other).quiescent = Some(list);
+            }
+        }
+    }
+
+    /// Adds [`BrokerStatus::high_watermarks`] to the statuses of this gossip round, if the cluster has consumer groups.
+    pub(crate) fn report_high_watermarks(&mut self, replicas: &Replicas, config: &Config) {
+        let offsets_topic = replicas.image().zip(coordinator::topic(TopicKind::Offsets));
+        if offsets_topic.and_then(|(image, name)| image.topic_named(name)).is_none() {
+            return;
+        }
+        let mut lists: Vec<_> = self.others(config.node, replicas.image()).into_iter().map(|to| (to, Vec::new())).collect();
+        if lists.is_empty() {
+            return;
+        }
+        for (group, replica) in replicas.iter().filter(|(_, replica)| replica.raft.serving()) {
+            let high_watermark = replica.machine.log.next_offset();
+            for (to, list) in &mut lists {
+                if high_watermark.0 > 0 && replica.raft.in_sync_followers().all(|(node, _)| node != *to) {
+                    list.push((group, high_watermark));
+                }
+            }
+        }
+        for (to, list) in lists {
+            if let Some(status) = &mut self.envelope(config, to).status {
+                status.high_watermarks = Some(list);
             }
         }
     }

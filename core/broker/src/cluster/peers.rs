@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::NodeId;
+use crate::id::{NodeId, Offset, RaftGroupId};
 use crate::peer::BrokerStatus;
 use crate::time::{Duration, Instant};
 
@@ -19,6 +19,8 @@ struct Peer {
     disk_full: bool,
     /// The boot counter of an incarnation that announced its shutdown.
     stopping: Option<u64>,
+    /// Its latest [`BrokerStatus::high_watermarks`].
+    high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
 }
 
 /// The observed state of the other brokers.
@@ -36,6 +38,9 @@ impl Peers {
         (peer.last_contact, peer.heard_at, peer.lost) = (Some(now), self.listening, false);
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
+            if status.high_watermarks.is_some() {
+                peer.high_watermarks.clone_from(&status.high_watermarks);
+            }
         }
     }
 
@@ -78,6 +83,16 @@ impl Peers {
     /// Returns whether a broker is connected, has sent a message within `timeout`, and is not shutting down.
     pub(crate) fn is_up(&self, node: NodeId, timeout: Duration) -> bool {
         self.peers.get(&node).is_some_and(|peer| !peer.lost && self.silence(peer) < timeout && peer.stopping.is_none())
+    }
+
+    /// Returns the highest high watermark of a partition in the brokers' latest reports.
+    pub(crate) fn high_watermark(&self, group: RaftGroupId) -> Option<Offset> {
+        let lists = self.peers.values().filter_map(|peer| peer.high_watermarks.as_deref());
+        lists.filter_map(|list| Some(list[list.binary_search_by_key(&group, |(of, _)| *of).ok()?].1)).max()
+    }
+
+    pub(crate) fn reports_high_watermarks(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.high_watermarks.is_some())
     }
 
     /// Returns the brokers that last reported a full disk.

@@ -48,6 +48,9 @@ pub(crate) struct AppendInfo {
     /// -1 unless the topic uses `LogAppendTime`.
     pub(crate) log_append_time: Timestamp,
     pub(crate) log_start: Offset,
+    /// The size of the batch, and the number of its records.
+    pub(crate) bytes: u32,
+    pub(crate) records: u32,
 }
 
 /// The result of applying an entry.
@@ -522,7 +525,8 @@ impl Machine {
         // The leader set the timestamp type in the batch header before proposing it.
         let stamped = batch.header().is_log_append_time();
         let log_append_time = if stamped { appended } else { Timestamp(NO_TIMESTAMP) };
-        Ok(AppendInfo { duplicate, base_offset, log_append_time, log_start: self.log.log_start() })
+        let (bytes, records) = (batch.len() as u32, batch.header().record_count.unsigned_abs());
+        Ok(AppendInfo { duplicate, base_offset, log_append_time, log_start: self.log.log_start(), bytes, records })
     }
 
     /// Applies consumer group changes in order, and appends the records of each accepted change to the log.

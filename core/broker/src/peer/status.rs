@@ -1,6 +1,6 @@
 //! The status that each broker sends to all others. It also serves as the broker's heartbeat for fencing.
 
-use crate::id::{NodeId, RaftGroupId};
+use crate::id::{NodeId, Offset, RaftGroupId};
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -14,6 +14,10 @@ pub struct BrokerStatus {
     pub lists_all_leaders: bool,
     /// The replicas that are not in the ISR, for the Raft groups that the same envelope lists in `leading`.
     pub out_of_sync: Vec<(RaftGroupId, NodeId)>,
+    /// The high watermark of each nonempty partition that the sender leads and of which the receiver has no in-sync
+    /// replica, in ascending order of Raft group. Coordinators need them for consumer lag. `None` leaves the previous
+    /// list in effect.
+    pub high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -26,6 +30,17 @@ pub(super) struct Wire {
     out_of_sync: Vec<WireReplica>,
     #[prost(bool, tag = "4")]
     lists_all_leaders: bool,
+    #[prost(message, optional, tag = "5")]
+    high_watermarks: Option<WireOffsets>,
+}
+
+/// Two lists of equal length.
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireOffsets {
+    #[prost(uint64, repeated, tag = "1")]
+    groups: Vec<u64>,
+    #[prost(int64, repeated, tag = "2")]
+    offsets: Vec<i64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -40,12 +55,19 @@ impl BrokerStatus {
     pub(super) fn to_wire(&self) -> Wire {
         let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
         let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
-        Wire { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect() }
+        let high_watermarks = self.high_watermarks.as_ref().map(|list| {
+            let (groups, offsets) = list.iter().map(|(group, offset)| (group.0, offset.0)).unzip();
+            WireOffsets { groups, offsets }
+        });
+        Wire { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect(), high_watermarks }
     }
 
     pub(super) fn from_wire(wire: Wire) -> Self {
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
         let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
-        Self { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect() }
+        let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
+            groups.into_iter().map(RaftGroupId).zip(offsets.into_iter().map(Offset)).collect()
+        });
+        Self { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect(), high_watermarks }
     }
 }

@@ -540,6 +540,9 @@ impl Fetch {
                 }
                 false => (part.error, part.records),
             };
+            if let Some(group) = part.group {
+                cx.traffic.fetched(group, &records);
+            }
             let (mut log_start, mut high) =
                 partition.map_or((Offset(-1), Offset(-1)), |partition| (partition.log_start, partition.next_offset));
             if cx.planted(Mutant::WatermarkSwapped) {

@@ -38,6 +38,7 @@ mod sequence_gaps;
 #[cfg(test)]
 mod tests;
 mod topics;
+pub(crate) mod traffic;
 mod unsupported;
 pub(crate) mod view;
 
@@ -48,6 +49,7 @@ use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin};
 use crate::controller::image::{Applied, Rejection};
 use crate::coordinator::ConsumerGroups;
+use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
@@ -60,6 +62,7 @@ use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use connections::{Connections, Reply};
 use handler::{Handler, register_handlers};
 pub(crate) use pending::{Key, Wait};
+use traffic::TrafficCounters;
 use view::View;
 
 // Hooks run in the order of these lines, and the tags end up in Raft tokens. Reordering the lines reorders effects,
@@ -221,6 +224,8 @@ pub(crate) struct Cx<'a> {
     pub(crate) view: &'a dyn View,
     pub(crate) connections: &'a mut Connections,
     pub(crate) ids: &'a mut IdAllocator,
+    pub(crate) traffic: &'a mut TrafficCounters,
+    pub(crate) disk_space: Option<DiskSpace>,
     pub(crate) actions: &'a mut Vec<Action>,
     pub(crate) out: &'a mut Effects,
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Caller, Cx};
 use crate::controller::names;
+use crate::disk::DiskSpace;
 use crate::id::{ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
@@ -44,9 +45,12 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         partitions.sort_unstable_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_owned(), partitions }
     });
+    let space = |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
     let directory = DescribeLogDirsResult {
         log_dir: cx.config.log_dir.clone(),
         topics: topics.collect(),
+        total_bytes: space(|it| it.total_bytes),
+        usable_bytes: space(|it| it.usable_bytes),
         ..DescribeLogDirsResult::default()
     };
     cx.respond(caller, DescribeLogDirsResponse { results: vec![directory], ..Default::default() });

@@ -230,6 +230,8 @@ impl Harness {
             view: &self.view,
             connections: &mut self.connections,
             ids: &mut self.ids,
+            traffic: &mut traffic::TrafficCounters::default(),
+            disk_space: None,
             actions: &mut actions,
             out: &mut out,
         };
@@ -339,6 +341,8 @@ fn applied_at(base_offset: i64) -> Outcome {
         base_offset: Offset(base_offset),
         log_append_time: Timestamp(-1),
         log_start: Offset(10),
+        bytes: 70,
+        records: 1,
     };
     Outcome::Applied { index: Index(50), result: Ok(appended) }
 }

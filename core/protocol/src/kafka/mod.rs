@@ -14,6 +14,8 @@ mod frame;
 #[rustfmt::skip]
 pub mod messages;
 mod narrow;
+#[rustfmt::skip]
+mod response_errors;
 #[doc(hidden)]
 pub mod wire;
 

@@ -1,0 +1,267 @@
+//! The broker's metrics, and the scan that reads them from its state.
+//!
+//! A broker can have millions of committed offsets, so [`Broker::scan_metrics`] reads a bounded part of the state and
+//! returns. The host can run steps between the calls. A scan changes nothing in the broker.
+
+mod largest;
+
+use std::ops::Bound;
+
+use super::Broker;
+use crate::controller::command::TopicKind;
+use crate::controller::image::{Image, PartitionInfo, TopicInfo};
+use crate::coordinator::groups::table::Groups;
+use crate::coordinator::{self, ConsumerGroups};
+use crate::disk::DiskSpace;
+use crate::id::{Offset, RaftGroupId, TopicId};
+use crate::requests::traffic::Traffic;
+use crate::requests::view::View;
+use largest::Largest;
+
+/// A call of [`Broker::scan_metrics`] returns once it has read this many partitions, groups and offsets. It always
+/// finishes the current topic or group.
+const ITEMS_PER_CALL: usize = 1_000;
+
+/// The state of a broker and its view of the cluster, for monitoring.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Metrics {
+    /// The number of brokers in the cluster.
+    pub brokers: u64,
+    /// The number of brokers that are fenced.
+    pub fenced_brokers: u64,
+    /// Whether this broker is the controller leader.
+    pub is_controller_leader: bool,
+    /// The number of partitions with a replica on this broker.
+    pub partitions: u64,
+    /// The number of partitions that this broker leads.
+    pub leaders: u64,
+    /// The number of led partitions with a replica that is not in sync.
+    pub under_replicated: u64,
+    /// The number of led partitions with fewer in-sync replicas than `min.insync.replicas`.
+    pub under_min_isr: u64,
+    /// The number of partitions in the cluster without a known leader.
+    pub offline: u64,
+    /// The latest disk space that the host reported.
+    pub disk_space: Option<DiskSpace>,
+    /// Whether allocations currently fail for lack of disk space.
+    pub is_disk_full: bool,
+    /// The size of the batches in all local replicas.
+    pub log_bytes: u64,
+    /// The size of the local segments below the compaction target that are not compacted yet.
+    pub compaction_backlog_bytes: u64,
+    /// The number of local replicas that have such segments.
+    pub compaction_backlog_partitions: u64,
+    /// The traffic of all topics, including deleted ones.
+    pub traffic: Traffic,
+    /// The topics with a replica on this broker: at most [`Self::TOPICS_MAX`], with the largest sum of traffic and log
+    /// size first.
+    pub topics: Vec<TopicMetrics>,
+    /// The number of topics that did not fit into `topics`.
+    pub omitted_topics: u64,
+    /// The consumer groups that this broker coordinates.
+    pub consumer_groups: ConsumerGroups,
+    /// The lags of those groups: at most [`Self::LAGS_MAX`], largest first.
+    pub lags: Vec<ConsumerLag>,
+    /// The number of lags that did not fit into `lags`.
+    pub omitted_lags: u64,
+}
+
+impl Metrics {
+    /// The most topics that are reported individually.
+    pub const TOPICS_MAX: usize = 2_000;
+    /// The most pairs of consumer group and topic that are reported.
+    pub const LAGS_MAX: usize = 10_000;
+}
+
+/// One broker's share of a topic.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TopicMetrics {
+    /// The topic's name.
+    pub name: String,
+    /// The topic's traffic through this broker.
+    pub traffic: Traffic,
+    /// The size of the batches in the local replicas.
+    pub log_bytes: u64,
+}
+
+/// How far a consumer group is behind in a topic.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct ConsumerLag {
+    /// The consumer group.
+    pub group: String,
+    /// The topic's name.
+    pub topic: String,
+    /// The high watermark minus the committed offset, summed over the partitions for which both are known.
+    pub lag: u64,
+}
+
+/// A scan in progress. Pass a default value to [`Broker::scan_metrics`] until it [is complete](Self::is_complete).
+#[derive(Debug, Default)]
+pub struct MetricsScan {
+    next: Cursor,
+    metrics: Metrics,
+    topics: Largest<TopicMetrics, { Metrics::TOPICS_MAX }>,
+    lags: Largest<ConsumerLag, { Metrics::LAGS_MAX }>,
+}
+
+/// Where a scan continues. It holds keys, which stay meaningful if the state changes between two calls.
+#[derive(Debug)]
+enum Cursor {
+    Topics { after: Option<TopicId> },
+    /// The groups of one partition of `__consumer_offsets`.
+    Groups { partition: usize, after: Option<String> },
+    End,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self::Topics { after: None }
+    }
+}
+
+impl MetricsScan {
+    /// Returns whether the whole state has been read.
+    pub fn is_complete(&self) -> bool {
+        matches!(self.next, Cursor::End)
+    }
+
+    /// Returns the metrics that have been read.
+    pub fn finish(self) -> Metrics {
+        let ((topics, omitted_topics), (lags, omitted_lags)) = (self.topics.finish(), self.lags.finish());
+        Metrics { topics, omitted_topics, lags, omitted_lags, ..self.metrics }
+    }
+}
+
+impl From<ConsumerGroups> for MetricsScan {
+    /// Creates a complete scan that found nothing but these groups.
+    fn from(consumer_groups: ConsumerGroups) -> Self {
+        Self { next: Cursor::End, metrics: Metrics { consumer_groups, ..Metrics::default() }, ..Self::default() }
+    }
+}
+
+impl Broker {
+    /// Continues a scan by a bounded amount of work.
+    pub fn scan_metrics(&self, scan: &mut MetricsScan) {
+        let cursor = std::mem::replace(&mut scan.next, Cursor::End);
+        scan.next = match (cursor, self.replicas.image()) {
+            (Cursor::Topics { after }, Some(image)) => self.scan_topics(image, after, scan),
+            (Cursor::Groups { partition, after }, Some(image)) => self.scan_groups(image, partition, after, scan),
+            (Cursor::End, _) | (_, None) => Cursor::End,
+        };
+        if scan.is_complete() {
+            self.read_totals(&mut scan.metrics);
+        }
+    }
+
+    /// Reads the metrics that need no scan.
+    fn read_totals(&self, metrics: &mut Metrics) {
+        if let Some(image) = self.replicas.image() {
+            metrics.brokers = image.brokers().len() as u64;
+            metrics.fenced_brokers = image.brokers().keys().filter(|node| image.is_fenced(**node)).count() as u64;
+        }
+        metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);
+        metrics.disk_space = self.disk_space;
+        metrics.is_disk_full = self.storage.full.is_some();
+        metrics.traffic = self.traffic.total;
+        metrics.consumer_groups = self.requests.consumer_groups(&self.view());
+    }
+
+    fn scan_topics(&self, image: &Image, after: Option<TopicId>, scan: &mut MetricsScan) -> Cursor {
+        let mut items = 0;
+        for (id, topic) in image.topics().range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)) {
+            self.read_topic(topic, scan);
+            items += topic.partitions.len();
+            if items >= ITEMS_PER_CALL {
+                return Cursor::Topics { after: Some(*id) };
+            }
+        }
+        Cursor::Groups { partition: 0, after: None }
+    }
+
+    fn read_topic(&self, topic: &TopicInfo, scan: &mut MetricsScan) {
+        let (mut traffic, mut log_bytes, mut is_local) = (Traffic::default(), 0, false);
+        let metrics = &mut scan.metrics;
+        for partition in &topic.partitions {
+            self.read_replication(partition, metrics);
+            if partition.replicas.iter().any(|(node, _)| *node == self.config.node) {
+                is_local = true;
+                metrics.partitions += 1;
+                traffic.add(self.traffic.of(partition.group));
+            }
+            let Some(replica) = self.replicas.get(partition.group) else { continue };
+            let (log, target) = (&replica.machine.log, replica.machine.goal().compacted.to);
+            log_bytes += log.total_bytes();
+            let compacted = log.compacted().to;
+            if compacted < target {
+                let due = log.extents().filter(|extent| compacted < extent.end && extent.end <= target);
+                metrics.compaction_backlog_bytes += due.map(|extent| extent.bytes).sum::<u64>();
+                metrics.compaction_backlog_partitions += 1;
+            }
+        }
+        metrics.log_bytes += log_bytes;
+        if is_local {
+            let weight = log_bytes.saturating_add(traffic.bytes_in).saturating_add(traffic.bytes_out);
+            scan.topics.offer(weight, || TopicMetrics { name: topic.name.clone(), traffic, log_bytes });
+        }
+    }
+
+    fn read_replication(&self, partition: &PartitionInfo, metrics: &mut Metrics) {
+        let view = self.view();
+        metrics.offline += u64::from(view.leader(partition.group).is_none());
+        if let Some(leader) = view.partition(partition.group).ok().filter(|replica| replica.serving_term.is_ok()) {
+            let min_in_sync = usize::try_from(leader.config.min_insync_replicas).unwrap_or(0).min(leader.voters);
+            metrics.leaders += 1;
+            metrics.under_replicated += u64::from(leader.in_sync < partition.replicas.len());
+            metrics.under_min_isr += u64::from(leader.in_sync < min_in_sync);
+        }
+    }
+
+    fn scan_groups(&self, image: &Image, index: usize, after: Option<String>, scan: &mut MetricsScan) -> Cursor {
+        let topic = coordinator::topic(TopicKind::Offsets).and_then(|name| image.topic_named(name));
+        let Some(&PartitionInfo { group: partition, .. }) = topic.and_then(|topic| topic.partitions.get(index)) else {
+            return Cursor::End;
+        };
+        let coordinator = self.replicas.get(partition).filter(|replica| replica.raft.serving());
+        if let Some(table) = coordinator.and_then(|replica| replica.machine.groups()) {
+            let mut items = 0;
+            for name in table.names_after(after.as_deref()) {
+                items += 1 + self.read_lags(image, table, name, scan);
+                if items >= ITEMS_PER_CALL {
+                    return Cursor::Groups { partition: index, after: Some(name.to_owned()) };
+                }
+            }
+        }
+        Cursor::Groups { partition: index + 1, after: None }
+    }
+
+    /// Reads a group's lag in each topic. Returns the number of its committed offsets.
+    fn read_lags(&self, image: &Image, table: &Groups, group: &str, scan: &mut MetricsScan) -> usize {
+        // The id leaves out the offsets of a deleted topic, even if its name is in use again.
+        let lags = table.offsets(group).filter_map(|(_, partition, entry)| {
+            let topic = image.topic(entry.offset.topic)?;
+            let end = self.high_watermark(topic.partitions.get(usize::try_from(partition).ok()?)?.group)?;
+            // A negative offset means that the consumer has no position.
+            (entry.offset.offset >= 0).then(|| (topic, u64::try_from(end.0.saturating_sub(entry.offset.offset)).unwrap_or(0)))
+        });
+        let mut lags = lags.peekable();
+        while let Some((topic, mut lag)) = lags.next() {
+            while let Some((_, more)) = lags.next_if(|(next, _)| next.id == topic.id) {
+                lag = lag.saturating_add(more);
+            }
+            scan.lags.offer(lag, || ConsumerLag { group: group.to_owned(), topic: topic.name.clone(), lag });
+        }
+        table.count(group)
+    }
+
+    /// Returns the highest high watermark of a partition that this broker knows, from its own replica or from a leader.
+    fn high_watermark(&self, group: RaftGroupId) -> Option<Offset> {
+        let local = self.replicas.get(group).map(|replica| replica.machine.log.next_offset());
+        let peers = &self.cluster.peers;
+        // Leaders do not report empty partitions.
+        let empty = || self.route(group).filter(|route| peers.reports_high_watermarks(route.node)).map(|_| Offset(0));
+        local.max(peers.high_watermark(group)).or_else(empty)
+    }
+}

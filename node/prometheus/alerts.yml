@@ -1,0 +1,121 @@
+# Prometheus alert rules for tidelog. List this file under `rule_files`, and scrape each cluster as one job whose name
+# starts with "tidelog". docs/operations.md explains what to do about each alert.
+groups:
+  - name: tidelog-availability
+    rules:
+      - alert: TidelogBrokerDown
+        expr: up{job=~"tidelog.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus cannot reach {{ $labels.instance }}.
+
+      - alert: TidelogBrokerUnresponsive
+        expr: tidelog_scrape_complete == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The event loop of {{ $labels.instance }} does not respond in time.
+
+      - alert: TidelogNoControllerLeader
+        expr: sum by (job) (tidelog_controller_leader) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} has no controller leader.
+
+      # A broker that is cut off knows none of the other brokers' leaders, so take the smallest count.
+      - alert: TidelogOfflinePartitions
+        expr: min by (job) (tidelog_offline_partitions and tidelog_brokers > 0) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} has {{ $value }} partitions without a leader.
+
+      - alert: TidelogUnderMinIsrPartitions
+        expr: sum by (job) (tidelog_under_min_isr_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} has {{ $value }} partitions that reject writes with acks=all.
+
+      - alert: TidelogUnderReplicatedPartitions
+        expr: sum by (job) (tidelog_under_replicated_partitions) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} has {{ $value }} under-replicated partitions.
+
+      - alert: TidelogFencedBrokers
+        expr: max by (job) (tidelog_fenced_brokers) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} has {{ $value }} fenced brokers.
+
+      - alert: TidelogFrequentControllerElections
+        expr: sum by (job) (increase(tidelog_leader_elections_total{kind="controller"}[15m])) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: The controller leader of cluster {{ $labels.job }} keeps changing.
+
+  - name: tidelog-storage
+    rules:
+      - alert: TidelogDiskFull
+        expr: tidelog_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} is full.
+
+      - alert: TidelogDiskSpaceLow
+        expr: tidelog_disk_free_bytes / tidelog_disk_size_bytes < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free.
+
+      - alert: TidelogSlowDisk
+        expr: histogram_quantile(0.99, rate(tidelog_disk_sync_duration_seconds_bucket{kind="journal"}[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 1% of the journal writes on {{ $labels.instance }} take over 250 ms.
+
+      - alert: TidelogCompactionBehind
+        expr: tidelog_compaction_backlog_bytes > 0 and deriv(tidelog_compaction_backlog_bytes[30m]) >= 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The compaction backlog of {{ $labels.instance }} has not shrunk for an hour.
+
+  - name: tidelog-clients
+    rules:
+      - alert: TidelogProduceErrors
+        expr: sum by (job, error) (rate(tidelog_request_errors_total{api="Produce"}[5m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Writes to cluster {{ $labels.job }} keep failing with {{ $labels.error }}.
+
+      - alert: TidelogSlowProduce
+        expr: histogram_quantile(0.99, rate(tidelog_request_duration_seconds_bucket{api="Produce"}[5m])) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 1% of the Produce requests to {{ $labels.instance }} take over a second.
+
+      - alert: TidelogConnectionsNearLimit
+        expr: tidelog_connections / tidelog_connections_limit > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Broker {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its client connections.
+
+      # The aggregation drops the instance, so the alert continues when another broker becomes the coordinator.
+      - alert: TidelogConsumerLag
+        expr: max by (job, group, topic) (tidelog_consumer_group_lag) > 100000
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }}.

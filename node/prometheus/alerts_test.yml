@@ -1,0 +1,211 @@
+# Run with `promtool test rules alerts_test.yml`. Each series has one value per minute. A check without `exp_alerts`
+# expects that the alert does not fire.
+rule_files: [alerts.yml]
+
+tests:
+  - name: one broker stops after five minutes
+    interval: 1m
+    input_series:
+      - series: up{job="tidelog",instance="a"}
+        values: 1x4 0x30
+      - series: up{job="other",instance="c"}
+        values: 0x35
+      - series: tidelog_fenced_brokers{job="tidelog",instance="b"}
+        values: 0x4 1x30
+      - series: tidelog_under_replicated_partitions{job="tidelog",instance="b"}
+        values: 0x4 12x30
+      - series: tidelog_under_min_isr_partitions{job="tidelog",instance="b"}
+        values: 0x4 3x30
+    alert_rule_test:
+      - { alertname: TidelogBrokerDown, eval_time: 6m }
+      - alertname: TidelogBrokerDown
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Prometheus cannot reach a. }
+      - { alertname: TidelogUnderMinIsrPartitions, eval_time: 4m }
+      - alertname: TidelogUnderMinIsrPartitions
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog }
+            exp_annotations: { summary: Cluster tidelog has 3 partitions that reject writes with acks=all. }
+      - { alertname: TidelogFencedBrokers, eval_time: 8m }
+      - alertname: TidelogFencedBrokers
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: Cluster tidelog has 1 fenced brokers. }
+      - { alertname: TidelogUnderReplicatedPartitions, eval_time: 12m }
+      - alertname: TidelogUnderReplicatedPartitions
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: Cluster tidelog has 12 under-replicated partitions. }
+
+  - name: broker a is cut off, then the majority is lost while broker c has no metadata yet
+    interval: 1m
+    input_series:
+      - series: tidelog_controller_leader{job="tidelog",instance="a"}
+        values: 0x20
+      - series: tidelog_controller_leader{job="tidelog",instance="b"}
+        values: 1x9 0x10
+      - series: tidelog_offline_partitions{job="tidelog",instance="a"}
+        values: 9x20
+      - series: tidelog_offline_partitions{job="tidelog",instance="b"}
+        values: 0x9 7x10
+      - series: tidelog_offline_partitions{job="tidelog",instance="c"}
+        values: 0x20
+      - series: tidelog_brokers{job="tidelog",instance="a"}
+        values: 3x20
+      - series: tidelog_brokers{job="tidelog",instance="b"}
+        values: 3x20
+      - series: tidelog_brokers{job="tidelog",instance="c"}
+        values: 0x20
+    alert_rule_test:
+      - { alertname: TidelogNoControllerLeader, eval_time: 9m }
+      - { alertname: TidelogOfflinePartitions, eval_time: 9m }
+      - alertname: TidelogNoControllerLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog }
+            exp_annotations: { summary: Cluster tidelog has no controller leader. }
+      - alertname: TidelogOfflinePartitions
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog }
+            exp_annotations: { summary: Cluster tidelog has 7 partitions without a leader. }
+
+  - name: an overloaded broker
+    interval: 1m
+    input_series:
+      - series: tidelog_scrape_complete{job="tidelog",instance="a"}
+        values: 1 0 1x12 0x15
+      - series: tidelog_leader_elections_total{job="tidelog",instance="a",kind="controller"}
+        values: 1x14 2+1x15
+      - series: tidelog_leader_elections_total{job="tidelog",instance="a",kind="partition"}
+        values: 0+100x30
+      - series: tidelog_connections{job="tidelog",instance="a"}
+        values: 500x14 950x15
+      - series: tidelog_connections_limit{job="tidelog",instance="a"}
+        values: 1000x30
+    alert_rule_test:
+      - { alertname: TidelogBrokerUnresponsive, eval_time: 3m }
+      - alertname: TidelogBrokerUnresponsive
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog, instance: a }
+            exp_annotations: { summary: The event loop of a does not respond in time. }
+      - { alertname: TidelogFrequentControllerElections, eval_time: 14m }
+      - alertname: TidelogFrequentControllerElections
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: The controller leader of cluster tidelog keeps changing. }
+      - { alertname: TidelogConnectionsNearLimit, eval_time: 14m }
+      - alertname: TidelogConnectionsNearLimit
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: Broker a uses 95% of its client connections. }
+
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - series: tidelog_disk_size_bytes{job="tidelog",instance="a"}
+        values: 1000x40
+      - series: tidelog_disk_free_bytes{job="tidelog",instance="a"}
+        values: 200x9 100x9 0x20
+      - series: tidelog_disk_full{job="tidelog",instance="a"}
+        values: 0x19 1x20
+      - series: tidelog_request_errors_total{job="tidelog",instance="a",api="Produce",error="KAFKA_STORAGE_ERROR"}
+        values: 0x19 5+5x20
+      - series: tidelog_request_errors_total{job="tidelog",instance="a",api="Produce",error="NOT_LEADER_OR_FOLLOWER"}
+        values: 0x19 50x20
+    alert_rule_test:
+      - { alertname: TidelogDiskSpaceLow, eval_time: 9m }
+      - alertname: TidelogDiskSpaceLow
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: The disk of a has 10% free. }
+      - { alertname: TidelogDiskFull, eval_time: 18m }
+      - alertname: TidelogDiskFull
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog, instance: a }
+            exp_annotations: { summary: The disk of a is full. }
+      - alertname: TidelogProduceErrors
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, error: KAFKA_STORAGE_ERROR }
+            exp_annotations: { summary: Writes to cluster tidelog keep failing with KAFKA_STORAGE_ERROR. }
+
+  - name: the disk of broker a is slow, and that of broker b is not
+    interval: 1m
+    input_series:
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="a",kind="journal",le="0.25"}
+        values: 0+900x20
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="a",kind="journal",le="0.5"}
+        values: 0+1000x20
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="a",kind="journal",le="+Inf"}
+        values: 0+1000x20
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="b",kind="journal",le="0.25"}
+        values: 0+999x20
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="b",kind="journal",le="0.5"}
+        values: 0+1000x20
+      - series: tidelog_disk_sync_duration_seconds_bucket{job="tidelog",instance="b",kind="journal",le="+Inf"}
+        values: 0+1000x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="a",api="Produce",le="1"}
+        values: 0+900x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="a",api="Produce",le="2.5"}
+        values: 0+1000x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="a",api="Produce",le="+Inf"}
+        values: 0+1000x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="b",api="Produce",le="1"}
+        values: 0+999x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="b",api="Produce",le="2.5"}
+        values: 0+1000x20
+      - series: tidelog_request_duration_seconds_bucket{job="tidelog",instance="b",api="Produce",le="+Inf"}
+        values: 0+1000x20
+    alert_rule_test:
+      - alertname: TidelogSlowDisk
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a, kind: journal }
+            exp_annotations: { summary: More than 1% of the journal writes on a take over 250 ms. }
+      - alertname: TidelogSlowProduce
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a, api: Produce }
+            exp_annotations: { summary: More than 1% of the Produce requests to a take over a second. }
+
+  - name: the compaction backlog grows on broker a and shrinks on broker b
+    interval: 1m
+    input_series:
+      - series: tidelog_compaction_backlog_bytes{job="tidelog",instance="a"}
+        values: 100+10x70
+      - series: tidelog_compaction_backlog_bytes{job="tidelog",instance="b"}
+        values: 1000-10x70
+    alert_rule_test:
+      - { alertname: TidelogCompactionBehind, eval_time: 30m }
+      - alertname: TidelogCompactionBehind
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: The compaction backlog of a has not shrunk for an hour. }
+
+  - name: a lagging group moves to another coordinator
+    interval: 1m
+    input_series:
+      - series: tidelog_consumer_group_lag{job="tidelog",instance="a",group="billing",topic="orders"}
+        values: 200000x9 stale
+      - series: tidelog_consumer_group_lag{job="tidelog",instance="b",group="billing",topic="orders"}
+        values: _x10 250000x10
+      - series: tidelog_consumer_group_lag{job="tidelog",instance="b",group="audit",topic="orders"}
+        values: 500x20
+    alert_rule_test:
+      - alertname: TidelogConsumerLag
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, group: billing, topic: orders }
+            exp_annotations: { summary: Group billing is 250000 records behind in orders. }

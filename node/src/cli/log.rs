@@ -1,0 +1,103 @@
+//! The log on stderr: its filter and its two formats.
+
+use std::io::{self, IsTerminal, Write as _};
+use std::sync::OnceLock;
+
+use clap::ValueEnum;
+use tracing::Level;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+
+/// The format of the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
+#[non_exhaustive]
+pub enum LogFormat {
+    /// Write lines for people to read
+    #[default]
+    Text,
+    /// Write one JSON object per line
+    Json,
+}
+
+/// The format of this process's log, once it has started.
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+/// Validates the value of `--log`.
+pub(super) fn parse_filter(text: &str) -> Result<String, String> {
+    const EXPECTED: &str = "use off, error, warn, info, debug or trace, optionally per module: warn,tidelog::net=debug";
+    // `EnvFilter` takes any bare word for a module name, so a misspelled level would disable the log.
+    let is_module = |word: &str| word.starts_with("tidelog") || word.contains("::");
+    let words = text.split(',').filter_map(|directive| match directive.rsplit_once('=') {
+        _ if directive.contains(['[', ']']) => None,
+        Some((_, level)) => Some(level),
+        None => Some(directive).filter(|word| !is_module(word)),
+    });
+    for word in words {
+        if word.parse::<LevelFilter>().is_err() {
+            return Err(format!("unknown log level \"{word}\": {EXPECTED}"));
+        }
+    }
+    EnvFilter::try_new(text).map(|_| text.to_owned()).map_err(|error| format!("{error}: {EXPECTED}"))
+}
+
+/// Starts the log. If this process already has a `tracing` subscriber, that one stays in place.
+pub(super) fn start(filter: &str, format: LogFormat) {
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(EnvFilter::new(filter))
+        .with_writer(io::stderr)
+        // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
+        .log_internal_errors(false);
+    let started = match format {
+        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).try_init(),
+        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+    };
+    if started.is_ok() && FORMAT.set(format).is_ok() && is_json() {
+        std::panic::set_hook(Box::new(|panic| {
+            let thread = std::thread::current();
+            let backtrace = std::backtrace::Backtrace::capture();
+            report_error(&format!("thread {} {panic}\nbacktrace: {backtrace}", thread.name().unwrap_or("<unnamed>")));
+        }));
+    }
+}
+
+/// Whether every line on stderr must be a JSON object.
+pub(super) fn is_json() -> bool {
+    FORMAT.get() == Some(&LogFormat::Json)
+}
+
+/// Prints an error to stderr in the format of the log, whatever the filter is.
+pub(super) fn report_error(message: &str) {
+    let line = if is_json() { json_line(Level::ERROR, message) } else { format!("tidelog: {message}\n") };
+    // If stderr cannot be written, the exit status still reports the failure.
+    let _ = io::stderr().write_all(line.as_bytes());
+}
+
+/// Formats a message like a line of the JSON log.
+pub(super) fn json_line(level: Level, message: &str) -> String {
+    let mut timestamp = String::new();
+    SystemTime.format_time(&mut Writer::new(&mut timestamp)).expect("writing to a String cannot fail");
+    let level = level.as_str();
+    format!("{}\n", serde_json::json!({ "timestamp": timestamp, "level": level, "message": message, "target": "tidelog" }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_accepts_levels_and_modules() {
+        for filter in ["off", "WARN", "3", "tidelog", "warn,tidelog::net", "info,ureq=debug", "[span]=debug", "info,"] {
+            assert_eq!(parse_filter(filter).as_deref(), Ok(filter));
+        }
+    }
+
+    #[test]
+    fn filter_rejects_unknown_levels() {
+        for filter in ["verbose", "info,verbose", "tidelog::net=verbose"] {
+            let error = parse_filter(filter).expect_err(filter);
+            assert!(error.starts_with("unknown log level \"verbose\": use off, error"), "{error}");
+        }
+    }
+}
