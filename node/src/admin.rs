@@ -92,7 +92,9 @@ impl Handler {
     /// Returns the body of a 200 response, or of a 503 response as the error.
     async fn run(&self, inbox: &Inbox, port: &watch::Receiver<Port>, scraper: &Scraper) -> Result<String, String> {
         match self {
-            Self::Liveness => inbox.query(Message::Ping).await.map(|()| "ok".to_owned()).ok_or_else(|| UNRESPONSIVE.to_owned()),
+            Self::Liveness => {
+                inbox.query(Message::Ping).await.map(|()| "ok".to_owned()).ok_or_else(|| UNRESPONSIVE.to_owned())
+            }
             Self::Readiness => readiness(inbox, port).await.map(|()| "ready".to_owned()),
             Self::Metrics => Ok(scraper.scrape().await.trim_end().to_owned()),
         }

@@ -96,7 +96,10 @@ fn invalid_request_is_counted() {
     let mut client = Client::connect(server.address());
     std::io::Write::write_all(&mut client.stream, &[0, 0, 0, 1, 0]).expect("the node reads");
     client.expect_end();
-    assert_values(&scrape(&server), &[("tidelog_invalid_requests_total", 1), ("tidelog_connections_accepted_total", 1)]);
+    assert_values(
+        &scrape(&server),
+        &[("tidelog_invalid_requests_total", 1), ("tidelog_connections_accepted_total", 1)],
+    );
 }
 
 #[test]

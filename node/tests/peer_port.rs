@@ -83,6 +83,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::Flushed { .. }
         | Input::Closed { .. }
         | Input::DiskDone { .. }
+        | Input::DiskSpace(_)
         | Input::Computed { .. } => {}
     };
     let address = other.0.local_addr().expect("a port");

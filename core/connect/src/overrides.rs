@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn connector_overrides_the_codec_and_the_level_separately() {
-        let worker = "producer.compression.type=gzip\nproducer.compression.gzip.level=1\nproducer.compression.zstd.level=-5";
+        let worker =
+            "producer.compression.type=gzip\nproducer.compression.gzip.level=1\nproducer.compression.zstd.level=-5";
         assert_eq!(compression("producer.linger.ms=1", "name=a"), (Compression::None, 0));
         assert_eq!(compression(worker, "name=a"), (Compression::Gzip, 1));
         assert_eq!(compression(worker, "producer.override.compression.gzip.level=9"), (Compression::Gzip, 9));

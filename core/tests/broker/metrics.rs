@@ -4,9 +4,9 @@ use tidelog_core::broker::{Metrics, MetricsScan};
 use tidelog_core::disk::{DiskCommand, DiskSpace};
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId};
+use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::ResponseBody;
 use tidelog_core::time::{Duration, Timestamp};
 
 use crate::support::disk::MemoryDisk;
@@ -156,7 +156,11 @@ fn stopped_broker_shows_as_fenced_and_its_partitions_as_degraded() {
     create(&mut cluster, ("strict", 3, 3), &[("min.insync.replicas", "3")]);
     create(&mut cluster, ("single", 3, 1), &[]);
     let health = |cluster: &TestCluster| {
-        let led = [sum(cluster, |it| it.leaders), sum(cluster, |it| it.under_replicated), sum(cluster, |it| it.under_min_isr)];
+        let led = [
+            sum(cluster, |it| it.leaders),
+            sum(cluster, |it| it.under_replicated),
+            sum(cluster, |it| it.under_min_isr),
+        ];
         assert_eq!(sum(cluster, |it| it.is_controller_leader.into()), 1);
         (led, of_each_broker(cluster, |it| (it.brokers, it.fenced_brokers, it.partitions, it.offline)))
     };

@@ -3,7 +3,7 @@
 use tidelog_core::id::{ConnId, NodeId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_core::limits::{OFFSET_COMMIT_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
+use tidelog_core::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX, OFFSET_COMMIT_BYTES_MAX};
 use tidelog_core::time::Duration;
 
 use crate::support::test_cluster::TestCluster;

@@ -574,12 +574,15 @@ fn errors_file(apis: &[Api]) -> String {
     line!(out, "        let mut visit = |code| if code != 0 {{ visit(code) }};");
     line!(out, "        match &self.body {{");
     for api in apis {
-        let function = snake(&format!("{}Response", api.name));
-        line!(out, "            ResponseBody::{}(body) => {function}(body, self.api_version, &mut visit),", api.name);
+        for variant in api.variants() {
+            let function = snake(&format!("{variant}Response"));
+            line!(out, "            ResponseBody::{variant}(body) => {function}(body, self.api_version, &mut visit),");
+        }
     }
     line!(out, "        }}\n    }}\n}}");
     for api in apis {
-        api.structs.iter().filter(|item| has_errors(api, &item.name)).for_each(|item| errors_fn(out, api, item));
+        let with_errors = api.structs.iter().filter(|item| has_errors(apis, &item.name));
+        with_errors.for_each(|item| errors_fn(out, apis, api, item));
     }
     std::mem::take(out)
 }
@@ -588,19 +591,20 @@ fn is_error_code(field: &Field) -> bool {
     field.name.ends_with("error_code")
 }
 
-/// Whether `kind` is a struct of this API with an error code at any depth.
-fn has_errors(api: &Api, kind: &str) -> bool {
-    let mut fields = api.structs.iter().filter(|item| item.name == kind).flat_map(|item| &item.fields);
-    fields.any(|field| is_error_code(field) || has_errors(api, field.element().unwrap_or(&field.kind)))
+/// Whether `kind` is a struct with an error code at any depth.
+fn has_errors(apis: &[Api], kind: &str) -> bool {
+    let structs = apis.iter().flat_map(|api| &api.structs);
+    let mut fields = structs.filter(|item| item.name == kind).flat_map(|item| &item.fields);
+    fields.any(|field| is_error_code(field) || has_errors(apis, field.element().unwrap_or(&field.kind)))
 }
 
-fn errors_fn(out: &mut String, api: &Api, item: &Struct) {
+fn errors_fn(out: &mut String, apis: &[Api], api: &Api, item: &Struct) {
     let (mut statements, mut uses_version) = (Vec::new(), false);
-    for field in &item.fields {
+    for field in item.members() {
         let (name, kind) = (&field.name, field.element().unwrap_or(&field.kind));
         let statement = match (field.element(), field.nullable) {
             _ if is_error_code(field) => format!("visit(this.{name});"),
-            _ if !has_errors(api, kind) => continue,
+            _ if !has_errors(apis, kind) => continue,
             (None, None) => format!("{}(&this.{name}, v, visit);", snake(kind)),
             (Some(_), Some(_)) => format!("this.{name}.iter().flatten().for_each(|it| {}(it, v, visit));", snake(kind)),
             _ => format!("this.{name}.iter().for_each(|it| {}(it, v, visit));", snake(kind)),

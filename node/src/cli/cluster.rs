@@ -170,37 +170,41 @@ async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> 
     Ok(ClusterState { id: cluster_id, brokers, topics, leader, epoch, committed, members, level, newest })
 }
 
+fn status_json(state: &ClusterState) -> serde_json::Value {
+    let (partitions, under_replicated, offline) = partition_counts(&state.topics);
+    let members = state.members.iter().map(|member| {
+        json!({
+            "node": member.node,
+            "directory": member.directory.to_string(),
+            "voter": member.voter,
+            "asks": awaits_admission(member),
+            "end": member.end,
+        })
+    });
+    let brokers = state.brokers.iter().map(|BrokerState { node, address, state, silent }| {
+        json!({"node": node, "address": address, "state": state, "silent_ms": silent.map(Duration::as_millis)})
+    });
+    json!({
+        "cluster": state.id,
+        "leader": state.leader,
+        "epoch": state.epoch,
+        "committed": state.committed,
+        "feature_level": state.level.0,
+        "brokers": brokers.collect::<Vec<_>>(),
+        "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
+        "controller": members.collect::<Vec<_>>(),
+    })
+}
+
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest } =
-        fetch_state(driver).await?;
-    let (partitions, under_replicated, offline) = partition_counts(&topics);
+    let state = fetch_state(driver).await?;
     let mut out = io::BufWriter::new(io::stdout().lock());
     if json {
-        let members = members.iter().map(|member| {
-            json!({
-                "node": member.node,
-                "directory": member.directory.to_string(),
-                "voter": member.voter,
-                "asks": awaits_admission(member),
-                "end": member.end,
-            })
-        });
-        let brokers = brokers.iter().map(|BrokerState { node, address, state, silent }| {
-            json!({"node": node, "address": address, "state": state, "silent_ms": silent.map(Duration::as_millis)})
-        });
-        let value = json!({
-            "cluster": id,
-            "leader": leader,
-            "epoch": epoch,
-            "committed": committed,
-            "feature_level": level.0,
-            "brokers": brokers.collect::<Vec<_>>(),
-            "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
-            "controller": members.collect::<Vec<_>>(),
-        });
-        print_json(&mut out, &value)?;
+        print_json(&mut out, &status_json(&state))?;
         return Ok(out.flush()?);
     }
+    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest } = state;
+    let (partitions, under_replicated, offline) = partition_counts(&topics);
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
     for BrokerState { node, address, state, silent } in &brokers {
         let silent = silent.filter(|_| *state != "up");

@@ -79,7 +79,10 @@ pub(super) fn json_line(level: Level, message: &str) -> String {
     let mut timestamp = String::new();
     SystemTime.format_time(&mut Writer::new(&mut timestamp)).expect("writing to a String cannot fail");
     let level = level.as_str();
-    format!("{}\n", serde_json::json!({ "timestamp": timestamp, "level": level, "message": message, "target": "tidelog" }))
+    format!(
+        "{}\n",
+        serde_json::json!({ "timestamp": timestamp, "level": level, "message": message, "target": "tidelog" })
+    )
 }
 
 #[cfg(test)]

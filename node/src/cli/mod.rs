@@ -38,7 +38,7 @@ pub use log::LogFormat;
 pub use node::NodeArgs;
 pub use produce::{Acks, ProduceArgs};
 pub use replay::ReplayArgs;
-pub use topic::{TopicArgs, TopicCommand};
+pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 
 /// The exit status for invalid arguments.
 const EXIT_USAGE: u8 = 2;

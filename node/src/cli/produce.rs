@@ -73,8 +73,13 @@ fn compressor(codec: Compression, level: Option<i32>) -> Result<Compressor, Stri
     let compressor = Compressor::new(codec);
     let Some(level) = level else { return Ok(compressor) };
     compressor.with_level(level).ok_or_else(|| match compressor.levels().map(|levels| levels.into_inner()) {
-        Some((min, max)) => format!("{} has no level {level}: --compression-level must be from {min} to {max}", codec.name()),
-        None => format!("codec {} has no levels: use --compression-level with --compression gzip, lz4 or zstd", codec.name()),
+        Some((min, max)) => {
+            format!("{} has no level {level}: --compression-level must be from {min} to {max}", codec.name())
+        }
+        None => format!(
+            "codec {} has no levels: use --compression-level with --compression gzip, lz4 or zstd",
+            codec.name()
+        ),
     })
 }
 

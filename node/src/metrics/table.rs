@@ -69,7 +69,9 @@ impl Metric {
             Source::NodeSeries(read) => read(&snapshot.node),
             Source::Broker(read) => vec![number([], read(broker?))],
             Source::BrokerSeries(read) => read(broker?),
-            Source::Topic(read) => broker?.topics.iter().map(|it| number([it.name.as_str().into()], read(it))).collect(),
+            Source::Topic(read) => {
+                broker?.topics.iter().map(|it| number([it.name.as_str().into()], read(it))).collect()
+            }
         })
     }
 }
@@ -172,7 +174,12 @@ const REQUESTS: &[Metric] = &[
 ];
 
 const CONNECTIONS: &[Metric] = &[
-    Metric::new("tidelog_connections", Gauge, "Open client connections.", Source::Node(|it| load(&it.node.clients.open))),
+    Metric::new(
+        "tidelog_connections",
+        Gauge,
+        "Open client connections.",
+        Source::Node(|it| load(&it.node.clients.open)),
+    ),
     Metric::new(
         "tidelog_connections_limit",
         Gauge,
@@ -200,7 +207,12 @@ const CONNECTIONS: &[Metric] = &[
 ];
 
 const REPLICATION: &[Metric] = &[
-    Metric::new("tidelog_brokers", Gauge, "Brokers in the cluster, including fenced ones.", Source::Broker(|it| it.brokers)),
+    Metric::new(
+        "tidelog_brokers",
+        Gauge,
+        "Brokers in the cluster, including fenced ones.",
+        Source::Broker(|it| it.brokers),
+    ),
     Metric::new(
         "tidelog_fenced_brokers",
         Gauge,
@@ -219,7 +231,12 @@ const REPLICATION: &[Metric] = &[
         "Partitions of which this broker has a replica.",
         Source::Broker(|it| it.partitions),
     ),
-    Metric::new("tidelog_partition_leaders", Gauge, "Partitions that this broker leads.", Source::Broker(|it| it.leaders)),
+    Metric::new(
+        "tidelog_partition_leaders",
+        Gauge,
+        "Partitions that this broker leads.",
+        Source::Broker(|it| it.leaders),
+    ),
     Metric::new(
         "tidelog_under_replicated_partitions",
         Gauge,

@@ -21,7 +21,14 @@ use crate::link::{Link, Outgoing};
 use crate::metrics::ClientCounters;
 
 /// Serves a connection until it closes.
-pub(super) async fn serve(stream: TcpStream, peer: String, conn: ConnId, inbox: Inbox, memory: RequestMemory, counters: &Arc<ClientCounters>) {
+pub(super) async fn serve(
+    stream: TcpStream,
+    peer: String,
+    conn: ConnId,
+    inbox: Inbox,
+    memory: RequestMemory,
+    counters: &Arc<ClientCounters>,
+) {
     let (mut read, write) = stream.into_split();
     let (link, gate, queue) = Link::new();
     let weak_queue = link.downgrade();

@@ -135,7 +135,12 @@ impl Seen {
                 self.losses += 1;
                 self.heard.remove(&(node, *lost));
             }
-            Input::Wake | Input::Flushed { .. } | Input::DiskDone { .. } | Input::DiskSpace(_) | Input::Computed { .. } | Input::Stop => {}
+            Input::Wake
+            | Input::Flushed { .. }
+            | Input::DiskDone { .. }
+            | Input::DiskSpace(_)
+            | Input::Computed { .. }
+            | Input::Stop => {}
         }
     }
 

@@ -193,7 +193,9 @@ impl Model {
             (RequestBody::JoinGroup(join), ResponseBody::JoinGroup(actual)) if actual.generation_id == 1 => {
                 vec![&join.group_id]
             }
-            (RequestBody::OffsetDelete(delete), ResponseBody::OffsetDelete(actual)) if actual.error_code == not_found => {
+            (RequestBody::OffsetDelete(delete), ResponseBody::OffsetDelete(actual))
+                if actual.error_code == not_found =>
+            {
                 vec![&delete.group_id]
             }
             (RequestBody::OffsetCommit(commit), ResponseBody::OffsetCommit(actual)) => {
@@ -202,7 +204,8 @@ impl Model {
                 is_missing.then_some(&commit.group_id).into_iter().collect()
             }
             (_, ResponseBody::DescribeGroups(actual)) => {
-                let typeless = actual.groups.iter().filter(|it| !it.group_state.is_empty() && it.protocol_type.is_empty());
+                let typeless =
+                    actual.groups.iter().filter(|it| !it.group_state.is_empty() && it.protocol_type.is_empty());
                 typeless.map(|it| &it.group_id).collect()
             }
             (_, ResponseBody::ListGroups(actual)) => {
@@ -325,7 +328,8 @@ impl Model {
             if it.group_id.starts_with(PREFIX) { own.remove(&it.group_id) } else { Some(it.clone()) }
         };
         let groups = actual.groups.iter().filter_map(expected).collect();
-        let may_be_dropped = |name: &&String| self.groups[*name].member.is_none() && self.groups[*name].offsets.is_empty();
+        let may_be_dropped =
+            |name: &&String| self.groups[*name].member.is_none() && self.groups[*name].offsets.is_empty();
         cx.require(own.keys().all(may_be_dropped), "every group is listed");
         ListGroupsResponse { groups, ..Default::default() }
     }

@@ -268,7 +268,8 @@ impl Cluster {
         if offsets_topic.and_then(|(image, name)| image.topic_named(name)).is_none() {
             return;
         }
-        let mut lists: Vec<_> = self.others(config.node, replicas.image()).into_iter().map(|to| (to, Vec::new())).collect();
+        let mut lists: Vec<_> =
+            self.others(config.node, replicas.image()).into_iter().map(|to| (to, Vec::new())).collect();
         if lists.is_empty() {
             return;
         }

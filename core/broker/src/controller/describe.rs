@@ -83,12 +83,18 @@ impl Described {
     }
 
     fn value_and_source(&self) -> (Option<String>, i8) {
-        self.synonyms.first().map_or((None, Source::Default as i8), |first| (first.value.as_deref().map(str::to_owned), first.source as i8))
+        self.synonyms.first().map_or((None, Source::Default as i8), |first| {
+            (first.value.as_deref().map(str::to_owned), first.source as i8)
+        })
     }
 
     fn into_result(self, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
         let (value, config_source) = self.value_and_source();
-        let synonym = |Synonym { name, value, source }| DescribeConfigsSynonym { name: name.into_owned(), value: value.map(Cow::into_owned), source: source as i8 };
+        let synonym = |Synonym { name, value, source }| DescribeConfigsSynonym {
+            name: name.into_owned(),
+            value: value.map(Cow::into_owned),
+            source: source as i8,
+        };
         // Kafka lists no synonym for the built-in default of a topic config that has no broker config.
         let listed = |synonym: &Synonym| request.include_synonyms && !synonym.name.is_empty();
         DescribeConfigsResourceResult {

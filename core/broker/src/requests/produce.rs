@@ -424,7 +424,9 @@ impl Produce {
                 let error = match slot {
                     Slot::Done(Err(error)) => error,
                     Slot::Rejected(rejected) => &rejected.error,
-                    Slot::Done(Ok(_)) | Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => return None,
+                    Slot::Done(Ok(_)) | Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
+                        return None;
+                    }
                 };
                 Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });

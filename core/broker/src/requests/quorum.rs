@@ -78,14 +78,7 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
         });
     let admission_requests = admission_requests.map(|(node, directory)| replica(node, directory, -1));
     let leader = cx.view.leader(RaftGroupId::CONTROLLER);
-    let nodes = image.brokers().iter().map(|(node, info)| DescribeQuorumNode {
-        node_id: i32::try_from(node.0).unwrap_or(-1),
-        listeners: vec![DescribeQuorumListener {
-            name: "PLAINTEXT".into(),
-            host: info.host.clone(),
-            port: i16::from_be_bytes(info.port.to_be_bytes()),
-        }],
-    });
+    let nodes = image.brokers().iter().map(|(node, info)| describe_node(*node, &info.host, info.port));
     let partition = DescribeQuorumPartitionState {
         leader_id: leader.map_or(-1, |leader| i32::try_from(leader.node.0).unwrap_or(-1)),
         leader_epoch: leader.map_or(-1, |leader| leader.epoch),
@@ -98,6 +91,14 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
     let response =
         DescribeQuorumResponse { topics: vec![topic], nodes: nodes.collect(), ..DescribeQuorumResponse::default() };
     cx.respond(caller, response);
+}
+
+fn describe_node(node: NodeId, host: &str, port: u16) -> DescribeQuorumNode {
+    let port = i16::from_be_bytes(port.to_be_bytes());
+    DescribeQuorumNode {
+        node_id: i32::try_from(node.0).unwrap_or(-1),
+        listeners: vec![DescribeQuorumListener { name: "PLAINTEXT".into(), host: host.into(), port }],
+    }
 }
 
 /// A pending AddRaftVoter request.

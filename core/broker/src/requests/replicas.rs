@@ -45,7 +45,8 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         partitions.sort_unstable_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_owned(), partitions }
     });
-    let space = |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
+    let space =
+        |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
     let directory = DescribeLogDirsResult {
         log_dir: cx.config.log_dir.clone(),
         topics: topics.collect(),

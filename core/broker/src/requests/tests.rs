@@ -230,7 +230,7 @@ impl Harness {
             view: &self.view,
             connections: &mut self.connections,
             ids: &mut self.ids,
-            traffic: &mut traffic::TrafficCounters::default(),
+            traffic: &mut super::traffic::TrafficCounters::default(),
             disk_space: None,
             actions: &mut actions,
             out: &mut out,

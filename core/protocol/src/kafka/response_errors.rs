@@ -50,6 +50,7 @@ impl Response {
             ResponseBody::DescribeQuorum(body) => describe_quorum_response(body, self.api_version, &mut visit),
             ResponseBody::UpdateFeatures(body) => update_features_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeCluster(body) => describe_cluster_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeClusterV2(body) => describe_cluster_v2_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeProducers(body) => describe_producers_response(body, self.api_version, &mut visit),
             ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
@@ -358,6 +359,10 @@ fn elect_leaders_topic_result(this: &ElectLeadersTopicResult, v: i16, visit: &mu
 
 fn elect_leaders_partition_result(this: &ElectLeadersPartitionResult, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
+}
+
+fn incremental_alter_configs_response(this: &IncrementalAlterConfigsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.responses.iter().for_each(|it| alter_configs_resource_response(it, v, visit));
 }
 
 fn alter_partition_reassignments_response(this: &AlterPartitionReassignmentsResponse, v: i16, visit: &mut impl FnMut(i16)) {

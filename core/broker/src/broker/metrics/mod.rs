@@ -110,9 +110,14 @@ pub struct MetricsScan {
 /// Where a scan continues. It holds keys, which stay meaningful if the state changes between two calls.
 #[derive(Debug)]
 enum Cursor {
-    Topics { after: Option<TopicId> },
+    Topics {
+        after: Option<TopicId>,
+    },
     /// The groups of one partition of `__consumer_offsets`.
-    Groups { partition: usize, after: Option<String> },
+    Groups {
+        partition: usize,
+        after: Option<String>,
+    },
     End,
 }
 
@@ -244,7 +249,8 @@ impl Broker {
             let topic = image.topic(entry.offset.topic)?;
             let end = self.high_watermark(topic.partitions.get(usize::try_from(partition).ok()?)?.group)?;
             // A negative offset means that the consumer has no position.
-            (entry.offset.offset >= 0).then(|| (topic, u64::try_from(end.0.saturating_sub(entry.offset.offset)).unwrap_or(0)))
+            (entry.offset.offset >= 0)
+                .then(|| (topic, u64::try_from(end.0.saturating_sub(entry.offset.offset)).unwrap_or(0)))
         });
         let mut lags = lags.peekable();
         while let Some((topic, mut lag)) = lags.next() {

@@ -55,7 +55,9 @@ impl Rule {
                 if number > 1.0 { Err(ABOVE_ONE.to_owned()) } else { Ok(()) }
             }
             Self::ListOf(allowed) => items(value, level).try_for_each(|item| one_of(item, allowed)),
-            Self::Replicas if is_legacy || items(value, level).eq(["*"]) || items(value, level).all(is_replica) => Ok(()),
+            Self::Replicas if is_legacy || items(value, level).eq(["*"]) || items(value, level).all(is_replica) => {
+                Ok(())
+            }
             Self::Replicas => Err("Value must be * or a list of PARTITION:BROKER pairs, such as 0:1,1:2".to_owned()),
         }
     }

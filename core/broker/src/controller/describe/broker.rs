@@ -37,11 +37,22 @@ pub(crate) struct StaticConfig {
 }
 
 impl StaticConfig {
-    pub(crate) fn new<T: ToString>(name: &'static str, kind: ConfigType, value: T, default: T, doc: &'static str) -> Self {
+    pub(crate) fn new<T: ToString>(
+        name: &'static str,
+        kind: ConfigType,
+        value: T,
+        default: T,
+        doc: &'static str,
+    ) -> Self {
         Self { name, type_code: kind.code(), value: Some(value.to_string()), default: Some(default.to_string()), doc }
     }
 
-    pub(crate) fn without_default(name: &'static str, kind: ConfigType, value: Option<String>, doc: &'static str) -> Self {
+    pub(crate) fn without_default(
+        name: &'static str,
+        kind: ConfigType,
+        value: Option<String>,
+        doc: &'static str,
+    ) -> Self {
         Self { name, type_code: kind.code(), value, default: None, doc }
     }
 
@@ -77,7 +88,8 @@ impl BrokerDetails<'_> {
     /// Returns the startup settings that set the default of `config` in a larger unit.
     pub(super) fn scaled_synonyms(&self, config: &Definition) -> impl Iterator<Item = Synonym> {
         let scaled = SCALED.iter().filter(|(_, name, _)| *name == config.name);
-        scaled.filter_map(|(name, ..)| Some(Synonym::new(*name, self.startup.get(*name)?.value.clone(), Source::Startup)))
+        scaled
+            .filter_map(|(name, ..)| Some(Synonym::new(*name, self.startup.get(*name)?.value.clone(), Source::Startup)))
     }
 
     /// Returns all configs of the broker, ascending by name. `more` has the settings that only the caller knows.
@@ -106,7 +118,8 @@ impl BrokerDetails<'_> {
             Some(Described::new(config.broker_name?, config.kind.code(), config.doc, synonyms))
         });
         // A later entry replaces an earlier one of the same name.
-        let all: BTreeMap<_, _> = unused.chain(own).chain(dynamic).map(|config| (config.name.clone(), config)).collect();
+        let all: BTreeMap<_, _> =
+            unused.chain(own).chain(dynamic).map(|config| (config.name.clone(), config)).collect();
         all.into_values().collect()
     }
 

@@ -159,7 +159,8 @@ impl Finds {
         self.creating = true;
         // The same configs as in Kafka: groups are removed by tombstones, never by time-based retention.
         let segment_bytes = cx.options.offsets_segment_bytes.max(SEGMENT_BYTES_MIN).to_string();
-        let configs = [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)];
+        let configs =
+            [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)];
         let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let command = Command::CreateTopic(CreateTopic {
             origin: cx.ids.next_origin(),

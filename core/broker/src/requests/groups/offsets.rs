@@ -50,7 +50,17 @@ struct CommitBudget<'a> {
     exceeded: Option<Limit>,
 }
 
-impl CommitBudget<'_> {
+impl<'a> CommitBudget<'a> {
+    fn new(group: &'a str, table: Option<&'a table::Groups>, requested: usize, metadata_bytes_max: u32) -> Self {
+        Self {
+            group,
+            metadata: metadata_bytes_max as usize,
+            full: table.filter(|table| table.count(group) + requested > GROUP_POSITIONS_MAX),
+            remaining: OFFSET_COMMIT_BYTES_MAX,
+            exceeded: None,
+        }
+    }
+
     fn take(&mut self, topic: &TopicInfo, partition: i32, metadata: &str) -> Result<(), ErrorCode> {
         let bytes = RECORD_BYTES + self.group.len() + topic.name.len() + metadata.len();
         let has_offset = |table: &table::Groups| table.offset_entry(self.group, &topic.name, partition).is_some();
@@ -109,14 +119,8 @@ impl GroupCoordinator {
         let first = partition.ok().filter(|_| cx.planted(Mutant::CommitNotBoundToGroup));
         let target_group = first.and_then(|it| cx.view.groups(it)?.names().next()).unwrap_or(&group);
         let table = partition.ok().and_then(|partition| cx.view.groups(partition));
-        let requested: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-        let mut budget = CommitBudget {
-            group: &group,
-            metadata: cx.config.settings.groups.metadata_bytes_max as usize,
-            full: table.filter(|table| table.count(&group) + requested > GROUP_POSITIONS_MAX),
-            remaining: OFFSET_COMMIT_BYTES_MAX,
-            exceeded: None,
-        };
+        let requested = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let mut budget = CommitBudget::new(&group, table, requested, cx.config.settings.groups.metadata_bytes_max);
         let (mut records, mut topics) = (Vec::new(), Vec::new());
         for topic in request.topics {
             let known = topic_of(cx.view.image(), &topic);
@@ -156,7 +160,8 @@ impl GroupCoordinator {
         let mut response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
             // There is no write whose guard would validate the sender.
-            if let Some(Err(error)) = table.map(|it| table::validate_commit(it.generation(&group), &identity, generation)) {
+            let validated = table.map(|it| table::validate_commit(it.generation(&group), &identity, generation));
+            if let Some(Err(error)) = validated {
                 fail_known_partitions(&mut response, error);
             }
             return cx.respond(&caller, response);

@@ -237,7 +237,8 @@ const ZSTD_WINDOW_MAX: u64 = 1 << 27;
 
 /// Decodes one frame (RFC 8878). Skippable frames are rejected.
 fn zstd(payload: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
-    let frame = payload.strip_prefix(&ZSTD_MAGIC).and_then(Frame::parse).ok_or_else(|| malformed("not a zstd frame"))?;
+    let frame =
+        payload.strip_prefix(&ZSTD_MAGIC).and_then(Frame::parse).ok_or_else(|| malformed("not a zstd frame"))?;
     if frame.window > ZSTD_WINDOW_MAX {
         return Err(malformed("the zstd window exceeds 128 MiB"));
     }

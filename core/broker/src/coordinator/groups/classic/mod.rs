@@ -175,7 +175,9 @@ enum Phase {
 #[derive(Debug)]
 enum PendingChange {
     /// The members still know only the `previous` generation.
-    Generation { previous: i32 },
+    Generation {
+        previous: i32,
+    },
     Assignment,
     /// A static member rejoined under a new member id, without a rebalance. Holds its request until that times out.
     Replacement(Option<Ticket>, Box<Joined>),
@@ -519,7 +521,8 @@ impl Group {
     }
 
     fn remove_if_unreachable(&mut self, now: Instant, id: &str, out: &mut Output) {
-        if self.members.get(id).is_some_and(Member::is_unreachable) && !self.config.mutants.planted(Mutant::GhostJoins) {
+        if self.members.get(id).is_some_and(Member::is_unreachable) && !self.config.mutants.planted(Mutant::GhostJoins)
+        {
             self.remove(now, id, out);
         }
     }

@@ -5,7 +5,8 @@ use crate::coordinator::groups::write::WriteId;
 use crate::id::Index;
 use crate::limits::CONSUMER_GROUP_BYTES_MAX;
 
-const CONFIG: GroupConfig = GroupConfig { delay: Duration(0), size_max: 4, write_timeout: WRITE, mutants: Mutants::NONE };
+const CONFIG: GroupConfig =
+    GroupConfig { delay: Duration(0), size_max: 4, write_timeout: WRITE, mutants: Mutants::NONE };
 const WRITE: Duration = Duration::from_secs(5);
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_secs(60);
@@ -387,7 +388,8 @@ fn sole_member_cannot_switch_to_an_unrelated_protocol() {
     let mut fixture = Fixture::new();
     fixture.join("", "a");
     fixture.apply();
-    let other = fixture.join_as(|join| (join.identity.member, join.protocols[0].0) = ("m1".into(), "sticky".into()), "a");
+    let other =
+        fixture.join_as(|join| (join.identity.member, join.protocols[0].0) = ("m1".into(), "sticky".into()), "a");
     assert_eq!(fixture.rejected(other), Some(ErrorCode::InconsistentGroupProtocol));
 }
 
