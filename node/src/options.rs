@@ -38,7 +38,7 @@ pub struct Options {
     pub cluster: Option<Cluster>,
     /// The inter-broker listen address, as `HOST:PORT`. Defaults to this broker's address in `cluster`.
     pub peer_listen: Option<String>,
-    /// The rack that the broker reports to clients (Kafka: `broker.rack`). Replica placement ignores it.
+    /// The rack of the broker (Kafka: `broker.rack`). The replicas of a new partition are spread over racks.
     pub rack: Option<String>,
     /// The default partition count and replication factor of new topics.
     pub defaults: Defaults,

@@ -45,7 +45,9 @@ fn stop(server: Server) {
 fn recorded(scratch: &Scratch) -> (Server, mpsc::Receiver<Input>) {
     let (sender, inputs) = mpsc::channel();
     let server = scripted(&options(scratch.path()), move |input, out| {
-        sender.send(input.clone()).expect("the test listens");
+        if !matches!(input, Input::DiskSpace(_)) {
+            sender.send(input.clone()).expect("the test listens");
+        }
         obliging(input, out);
     });
     (server, inputs)

@@ -51,10 +51,9 @@ fn fatal_error_is_json_even_if_the_log_is_off() {
 }
 
 #[test]
-fn unknown_log_level_is_a_usage_error() {
+fn unknown_log_level_gets_a_warning() {
     let scratch = Scratch::new();
     let output = node(&scratch, &["--listen", "0.0.0.0:0", "--log", "verbose"]).output().expect("tidelog starts");
     let message = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{message}");
-    assert!(message.contains("unknown log level \"verbose\": use off, error, warn, info"), "{message}");
+    assert!(message.starts_with("tidelog: \"verbose\" is not a log level"), "{message}");
 }

@@ -74,7 +74,7 @@ fn requests_errors_and_traffic_are_counted() {
             (r#"tidelog_requests_total{api="Produce"}"#, 3),
             (r#"tidelog_requests_total{api="Heartbeat"}"#, 0),
             (r#"tidelog_request_duration_seconds_count{api="Produce"}"#, 2),
-            (r#"tidelog_request_duration_seconds_bucket{le="+Inf",api="Fetch"}"#, 1),
+            (r#"tidelog_request_duration_seconds_bucket{api="Fetch",le="+Inf"}"#, 1),
             (r#"tidelog_request_errors_total{api="Produce",error="UNKNOWN_TOPIC_OR_PARTITION"}"#, 2),
             (r#"tidelog_topic_records_in_total{topic="tides"}"#, 4),
             (r#"tidelog_topic_records_out_total{topic="tides"}"#, 2),

@@ -177,6 +177,8 @@ pub struct ConsumerGroups {
     now: u64,
     /// Unless this is `Never`, an empty group may also expire as a whole.
     expiry: Expiry,
+    /// Whether a group with neither members nor offsets may be removed.
+    drops_empty_groups: bool,
     open: BTreeMap<(Connection, RequestId), PendingRequest>,
     groups: BTreeMap<String, Group>,
     /// Partitions of topics whose deletion was requested. Their committed offsets may disappear.
@@ -199,6 +201,12 @@ impl ConsumerGroups {
     /// [`ConsumerGroups::expired`]. [`OffsetExpiry`](crate::OffsetExpiry) checks that it was due.
     pub fn expiring_as_reported(self) -> Self {
         Self { expiry: Expiry::Reported, ..self }
+    }
+
+    /// Allows a group with neither members nor offsets to start again at generation 1, for brokers that check for
+    /// expired offsets during the run.
+    pub fn dropping_empty_groups(self) -> Self {
+        Self { drops_empty_groups: true, ..self }
     }
 
     /// Records that a group's committed offset for the partition `target` expired.
@@ -433,14 +441,14 @@ impl ConsumerGroups {
     }
 
     /// Forgets the generations of a group without offsets if a new member starts them again. The coordinator drops such
-    /// a group as soon as it is empty, whatever the retention.
+    /// a group in its next check for expired offsets after the group became empty, whatever the retention.
     fn restart_if_dropped(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
-        let Some(group) = self.groups.get_mut(name) else { return };
+        let Some(group) = self.groups.get_mut(name).filter(|_| self.drops_empty_groups) else { return };
         let mut live = group.commits.iter().filter(|(target, _)| !self.deleting.contains(target));
         let has_offsets = live.any(|(_, writes)| writes.iter().any(|write| write.ended.is_some()));
         let is_new = !group.members.contains_key(&response.member_id) && requested_at > group.newest_requested_at;
         let repeats = group.first_seen.last_key_value().is_some_and(|(last, _)| *last >= response.generation_id);
-        if !has_offsets && is_new && repeats {
+        if !has_offsets && is_new && repeats && !group.was_active(group.joined, self.now) {
             (group.generations, group.first_seen) = (BTreeMap::new(), BTreeMap::new());
         }
     }

@@ -24,22 +24,18 @@ pub enum LogFormat {
 /// The format of this process's log, once it has started.
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
+const EXPECTED: &str = "use off, error, warn, info, debug or trace, optionally per module: warn,tidelog::net=debug";
+
 /// Validates the value of `--log`.
 pub(super) fn parse_filter(text: &str) -> Result<String, String> {
-    const EXPECTED: &str = "use off, error, warn, info, debug or trace, optionally per module: warn,tidelog::net=debug";
-    // `EnvFilter` takes any bare word for a module name, so a misspelled level would disable the log.
-    let is_module = |word: &str| word.starts_with("tidelog") || word.contains("::");
-    let words = text.split(',').filter_map(|directive| match directive.rsplit_once('=') {
-        _ if directive.contains(['[', ']']) => None,
-        Some((_, level)) => Some(level),
-        None => Some(directive).filter(|word| !is_module(word)),
-    });
-    for word in words {
-        if word.parse::<LevelFilter>().is_err() {
-            return Err(format!("unknown log level \"{word}\": {EXPECTED}"));
-        }
-    }
     EnvFilter::try_new(text).map(|_| text.to_owned()).map_err(|error| format!("{error}: {EXPECTED}"))
+}
+
+/// Returns a word of the filter that is neither a level nor one of tidelog's modules. `EnvFilter` takes any bare word
+/// for a module name, so a misspelled level disables the log.
+fn unknown_word(filter: &str) -> Option<&str> {
+    let is_known = |word: &str| word.starts_with("tidelog") || word.contains(['=', ':', '[', ']']);
+    filter.split(',').find(|word| !is_known(word) && word.parse::<LevelFilter>().is_err())
 }
 
 /// Starts the log. If this process already has a `tracing` subscriber, that one stays in place.
@@ -60,6 +56,9 @@ pub(super) fn start(filter: &str, format: LogFormat) {
             report_error(&format!("thread {} {panic}\nbacktrace: {backtrace}", thread.name().unwrap_or("<unnamed>")));
         }));
     }
+    if let Some(word) = unknown_word(filter) {
+        report(Level::WARN, &format!("\"{word}\" is not a log level, so it selects a module of that name; {EXPECTED}"));
+    }
 }
 
 /// Whether every line on stderr must be a JSON object.
@@ -69,7 +68,11 @@ pub(super) fn is_json() -> bool {
 
 /// Prints an error to stderr in the format of the log, whatever the filter is.
 pub(super) fn report_error(message: &str) {
-    let line = if is_json() { json_line(Level::ERROR, message) } else { format!("tidelog: {message}\n") };
+    report(Level::ERROR, message);
+}
+
+fn report(level: Level, message: &str) {
+    let line = if is_json() { json_line(level, message) } else { format!("tidelog: {message}\n") };
     // If stderr cannot be written, the exit status still reports the failure.
     let _ = io::stderr().write_all(line.as_bytes());
 }
@@ -93,14 +96,13 @@ mod tests {
     fn filter_accepts_levels_and_modules() {
         for filter in ["off", "WARN", "3", "tidelog", "warn,tidelog::net", "info,ureq=debug", "[span]=debug", "info,"] {
             assert_eq!(parse_filter(filter).as_deref(), Ok(filter));
+            assert_eq!(unknown_word(filter), None);
         }
     }
 
     #[test]
-    fn filter_rejects_unknown_levels() {
-        for filter in ["verbose", "info,verbose", "tidelog::net=verbose"] {
-            let error = parse_filter(filter).expect_err(filter);
-            assert!(error.starts_with("unknown log level \"verbose\": use off, error"), "{error}");
-        }
+    fn unknown_levels_are_found() {
+        assert_eq!(["verbose", "info,verbose"].map(unknown_word), [Some("verbose"); 2]);
+        assert!(parse_filter("tidelog::net=verbose").is_err_and(|error| error.contains("use off, error")));
     }
 }

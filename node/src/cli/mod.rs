@@ -51,8 +51,9 @@ pub struct Cli {
     /// (warn,tidelog::net=debug)
     #[arg(long, global = true, value_name = "FILTER", default_value = "info", value_parser = log::parse_filter)]
     pub log: String,
-    /// Set the format of the log on stderr
+    /// Write the log on stderr as `text`, or as `json` with one object per line
     #[arg(long, global = true, value_name = "FORMAT", env = "TIDELOG_LOG_FORMAT", value_enum, default_value_t)]
+    #[arg(hide_possible_values = true)]
     pub log_format: LogFormat,
     /// The command to run.
     #[command(subcommand)]

@@ -54,7 +54,7 @@ pub struct NodeArgs {
     /// Listen for other brokers on this address [default: this broker's address in --cluster]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
-    /// Set the rack that this broker reports to clients; replica placement ignores it (Kafka: broker.rack) [default: none]
+    /// Set the rack of this broker; the replicas of a new partition are spread over racks (Kafka: broker.rack) [default: none]
     #[arg(long, value_name = "RACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub rack: Option<String>,
     /// Read broker settings from a Kafka `server.properties` file; flags override them [default: none]

@@ -59,7 +59,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "broker.rack",
         default: Described("none"),
-        doc: "The rack that this broker reports to clients. Replica placement ignores it. Same as `--rack`.",
+        doc: "The rack of this broker. The replicas of a new partition are spread over racks. Same as `--rack`.",
         parser: Parser::Custom(apply_rack),
     },
     Setting {

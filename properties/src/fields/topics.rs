@@ -73,7 +73,7 @@ impl Topics {
         let is_default = |value| value == setting.default || value == setting.default_at(FeatureLevel::FIRST);
         match source {
             FROM_TOPIC if self.upgraded && setting.name == "retention.ms" && value == Some("-1") => true,
-            FROM_TOPIC => altered.into_iter().any(|(_, wanted)| wanted.as_deref() == value),
+            FROM_TOPIC => altered.into_iter().any(|(_, wanted)| is_same(wanted.as_deref(), value)),
             FROM_BROKER | FROM_CLUSTER => self.brokers_altered,
             // Defaults depend on the feature level.
             _ => source == FROM_DEFAULT && value.is_some_and(is_default),
@@ -143,6 +143,12 @@ fn value_of<'a>(request: &'a CreatableTopic, setting: &Definition) -> (Option<&'
     set.map_or((Some(setting.default), FROM_DEFAULT), |config| (config.value.as_deref(), FROM_TOPIC))
 }
 
+/// Whether two config values are equal. A broker reports a fraction in its shortest spelling.
+fn is_same(left: Option<&str>, right: Option<&str>) -> bool {
+    let shortest = |value: &'_ str| if value.contains('.') { value.trim_end_matches('0').len() } else { value.len() };
+    left.map(|value| &value[..shortest(value)]) == right.map(|value| &value[..shortest(value)])
+}
+
 impl Fields {
     pub(super) fn created(
         &mut self,
@@ -187,7 +193,7 @@ impl Fields {
         for (setting, config) in DEFINITIONS.iter().zip(configs) {
             let expected = value_of(request, setting);
             let reported = (config.value.as_deref(), config.config_source);
-            let is_current = reported == expected
+            let is_current = (reported.1 == expected.1 && is_same(reported.0, expected.0))
                 || (expected.1 == FROM_DEFAULT && self.topics.may_have(&request.name, setting, reported));
             let fits = is_current && config.name == setting.name;
             if !fits || config.read_only || config.is_sensitive {
@@ -297,7 +303,7 @@ impl Fields {
             settings.iter().zip(described).all(|(setting, described)| {
                 let created = value_of(request, setting);
                 let altered = self.topics.altered.get(name).into_iter().flatten().any(|(key, _)| key == setting.name);
-                created == described
+                (created.1 == described.1 && is_same(created.0, described.0))
                     || ((altered || created.1 == FROM_DEFAULT) && self.topics.may_have(name, setting, described))
             })
         };

@@ -25,7 +25,7 @@ impl Oracle for GroupsOracle {
 
     fn new(scenario: &Scenario) -> Self {
         let offsets_expire = scenario.groups.iter().any(|group| group.kept > 0);
-        let checker = ConsumerGroups::new();
+        let checker = ConsumerGroups::new().dropping_empty_groups();
         let checker = if offsets_expire { checker.expiring_as_reported() } else { checker };
         Self { checker, offsets_log: offsets_expire.then(|| OffsetsLog::new(scenario)) }
     }

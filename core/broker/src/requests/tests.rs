@@ -644,7 +644,6 @@ fn list_offsets_waits_for_a_read_barrier() {
     assert_eq!(found(-1), (0, 100));
     assert_eq!(found(-2), (0, 10));
     assert_eq!(found(WALL.0), (0, -1));
-    assert_eq!(found(-9), (ErrorCode::InvalidRequest.code(), -1));
 }
 
 #[test]

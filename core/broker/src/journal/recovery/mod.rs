@@ -23,7 +23,7 @@ use super::block::{self, FILE_HEADER_BYTES, FileHeader, HeaderFound};
 use super::deferred::Deferred;
 use super::frame::{Body, Salt, Stamp};
 use super::table::Table;
-use super::writer::{InUse, Writer};
+use super::writer::{InUse, Writer, relocation_limit};
 use super::{Cut, Damage, Done, FORMAT_VERSION, Identity, Recovered, Settings};
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::id::FileId;
@@ -343,9 +343,11 @@ impl Recovery {
         }
     }
 
-    /// Limits the size of the entries that recovery keeps in memory.
+    /// Limits the size of the entries that recovery keeps in memory. The limit is raised to what a start may have to
+    /// relocate, because on a full disk only that frees a file for the next start.
     pub(super) fn limit_memory(&mut self, bytes: u64) {
-        self.entries = LiveEntries::new(bytes);
+        let relocatable = relocation_limit(self.files.values().copied().max().unwrap_or(0));
+        self.entries = LiveEntries::new(bytes.max(relocatable));
     }
 
     fn older(&self, file: FileId) -> Option<&UsedFile> {

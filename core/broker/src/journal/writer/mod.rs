@@ -20,7 +20,7 @@ use crate::mutants::{Mutant, Mutants};
 
 use files::Preparing;
 pub(super) use files::{InUse, Slot};
-pub(super) use rotate::{Relocatable, rewritten_bytes, sparse_files};
+pub(super) use rotate::{Relocatable, rewritten_bytes, relocation_limit, sparse_files};
 
 #[derive(Debug)]
 struct Item {

@@ -46,7 +46,7 @@ pub(in crate::journal) fn rewritten_bytes(entries: &[Entry]) -> u64 {
 }
 
 /// The number of bytes in a file that relocated entries may occupy.
-fn relocation_limit(file_bytes: u64) -> u64 {
+pub(in crate::journal) fn relocation_limit(file_bytes: u64) -> u64 {
     file_bytes / 8 * 5
 }
 
