@@ -269,6 +269,10 @@ impl ConsumerGroups {
         match (body, &response.body) {
             (RequestBody::JoinGroup(request), ResponseBody::JoinGroup(response)) if response.error_code == 0 => {
                 self.check_subscriptions(&request, response);
+                // A static member that replaces another has a new member id, but joins the same generation.
+                if request.group_instance_id.is_none() || !(response.members.is_empty() || response.skip_assignment) {
+                    self.restart_if_dropped(at, &request.group_id, response);
+                }
                 if let Some(name) = request.group_instance_id {
                     let (id, responded_at, broker) = (response.member_id.clone(), self.seq, connection.0);
                     let group = self.groups.entry(request.group_id.clone()).or_default();
@@ -342,7 +346,6 @@ impl ConsumerGroups {
     }
 
     fn joined(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
-        self.restart_if_dropped(requested_at, name, response);
         let (now, number) = (self.seq, response.generation_id);
         let group = self.groups.entry(name.to_owned()).or_default();
         let is_older = group.first_seen.last_key_value().is_some_and(|(last, _)| *last > number);

@@ -299,7 +299,8 @@ impl GroupCoordinator {
             (WriteWaiter::Commit(key), result) => self.finish_commit(cx, partition, key, result),
             (WriteWaiter::Removal(key, slot, tombstones), result) => {
                 // The pending member ids of a deleted group go with it.
-                if let Some(shard) = self.shards.get_mut(&partition)
+                if self.removals.get(&key).is_some_and(removals::Removal::deletes_groups)
+                    && let Some(shard) = self.shards.get_mut(&partition)
                     && shard.groups.get(name).is_some_and(Group::is_vacant)
                     && cx.view.groups(partition).is_some_and(|table| !table.contains(name))
                 {

@@ -45,6 +45,12 @@ pub(super) struct Removal {
     until: Instant,
 }
 
+impl Removal {
+    pub(super) fn deletes_groups(&self) -> bool {
+        matches!(self.target, Target::Groups)
+    }
+}
+
 impl GroupCoordinator {
     pub(super) fn delete_groups(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: DeleteGroupsRequest) {
         self.begin_removal(cx, key, caller, Target::Groups, request.groups_names);
