@@ -1,5 +1,5 @@
-//! Variations of the workloads: unusual records, the configs that decide when data is removed, and subscriptions that
-//! change.
+//! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed, and
+//! subscriptions that change.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
@@ -33,6 +33,8 @@ pub struct Variations {
     pub timestamp_spread_ms: u64,
     /// The time after which group members subscribe to other topics, in microseconds. 0 keeps them subscribed to all.
     pub resubscribe_after: u64,
+    /// The id of the codec that the topics have as their `compression.type`. 0 keeps the producer's codec.
+    pub topic_codec: u16,
 }
 
 impl Scenario {
@@ -54,6 +56,7 @@ impl Scenario {
             alters_retention_bytes: some(600, 1, 1) > 0,
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
+            topic_codec: 0,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
@@ -68,6 +71,10 @@ impl Scenario {
         let (kept, can_expire) = (some(300, 2 * SECOND, 8 * SECOND), self.glitch().is_none());
         if let Some(group) = self.groups.first_mut().filter(|_| kept > 0 && can_expire) {
             (group.kept, group.look) = (kept, SECOND / 2);
+        }
+        // A cluster that starts at an older feature level rejects the config.
+        if !self.older {
+            self.variations.topic_codec = some(200, 1, 4) as u16;
         }
     }
 }

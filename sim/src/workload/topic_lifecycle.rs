@@ -6,6 +6,7 @@ use tidelog_core::client::{CallId, Config, Failure, Operation, Outcome};
 use tidelog_core::controller::configs::TopicConfig;
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::ErrorCode;
+use tidelog_core::kafka::batch::Compression;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::history::{self, Op, OpId};
@@ -59,6 +60,8 @@ pub(super) struct TopicLifecycle {
     replication_failures: Option<u32>,
     /// Whether to leave the replication factor to the broker, whose default is capped by the cluster size.
     default_replication: bool,
+    /// The topics' `compression.type`, unless it is the default.
+    codec: Option<Compression>,
     /// From this time on, topics are deleted only by id.
     by_id_only_from: u64,
     /// From this time on, no abandoned request is still in flight, so topics that were deleted by name can be
@@ -85,6 +88,7 @@ impl TopicLifecycle {
             pending: BTreeMap::new(),
             replication_failures,
             default_replication: scenario.brokers == 1,
+            codec: Compression::of(scenario.variations.topic_codec).ok().filter(|codec| *codec != Compression::None),
             by_id_only_from: last,
             faults_end: scenario.chaos,
         }
@@ -129,6 +133,7 @@ impl TopicLifecycle {
         for (key, value) in [("retention.ms", kept_ms), ("retention.bytes", kept_bytes)] {
             configs.extend((value > 0).then(|| (key.to_owned(), value.to_string())));
         }
+        configs.extend(self.codec.map(|codec| ("compression.type".to_owned(), codec.name().to_owned())));
         let replication_factor = if self.default_replication { -1 } else { replication as i16 };
         self.call_client(at, op, Operation::CreateTopic { name, partitions, replication_factor, configs }, cx);
     }

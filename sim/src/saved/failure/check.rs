@@ -147,6 +147,7 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("compaction_lag_ms", variations.compaction_lag_ms, millis.clone()),
         ("table_alterations (per thousand)", variations.table_alterations, PER_MILLE),
         ("timestamp_spread_ms", variations.timestamp_spread_ms, millis),
+        ("topic_codec", variations.topic_codec.into(), 0..=4),
         ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
