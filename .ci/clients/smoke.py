@@ -216,7 +216,9 @@ def outliving(node, checks):
             send(200)
             expect_equal(0, client.flush(30))
             done(administrator.delete_topics(["outlived"]))
-            done(administrator.create_topics([NewTopic("outlived", 1)]))
+            # The producer's metadata refresh may have created the topic already.
+            error = administrator.create_topics([NewTopic("outlived", 1)])["outlived"].exception(timeout=20)
+            assert error is None or error.args[0].name() == "TOPIC_ALREADY_EXISTS", error
             reports.clear()
             send(200)
             expect_equal(0, client.flush(30))

@@ -123,9 +123,11 @@ impl Fields {
         *most = index.max(*most);
     }
 
-    /// Records a request whose response is checked elsewhere. It may add partitions that other responses then show.
+    /// Records a request whose response is checked elsewhere. It may add partitions or change the defaults for topic
+    /// configs, which other responses then show.
     pub fn overheard(&mut self, request: &Request) {
-        if matches!(request.body, RequestBody::CreatePartitions(_)) {
+        use RequestBody::{AlterConfigs, CreatePartitions, IncrementalAlterConfigs};
+        if matches!(request.body, CreatePartitions(_) | AlterConfigs(_) | IncrementalAlterConfigs(_)) {
             self.topics.on_request(&request.body);
         }
     }
