@@ -72,17 +72,17 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
 /// The README shows `run --seed 4 --mutant due-by-group-time-alone` as its first planted bug, because the report needs
 /// no knowledge of Raft: after a clock glitch, retention deletes an acknowledged record too early.
 #[test]
-fn readme_example_reports_a_lost_acknowledged_record() {
-    let scenario = Scenario::draw(4);
+fn readme_example_reports_a_record_that_a_consumer_lost() {
+    let scenario = Scenario::draw(5);
     let plan = Plan::draw(&scenario);
-    let mutants = Mutants::named("due-by-group-time-alone").expect("in the registry");
+    let mutants = Mutants::named("empty-value-deletes").expect("in the registry");
     let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });
     world.run();
     let outcome = world.outcome();
-    let lost = outcome.findings.first().filter(|finding| matches!(&*finding.property, "unseen" | "lost-write"));
+    let lost = outcome.findings.first().filter(|finding| finding.property == "lost-key");
     let Some(lost) = lost else {
         panic!("find another seed with `run --keep-going`, and use it here and in the README: {:?}", outcome.findings)
     };
     assert_eq!(outcome.verdict, Verdict::History);
-    assert!(lost.sentence.contains("was acknowledged"), "{lost:?}");
+    assert!(lost.sentence.contains("skipped the record"), "{lost:?}");
 }

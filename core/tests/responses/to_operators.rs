@@ -192,15 +192,15 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
 }
 
 #[test]
-fn the_quorum_is_described_with_its_leader_and_how_far_that_knows_each_voter_to_be() {
+fn every_broker_reports_the_quorum_leader_and_the_log_end_of_each_voter() {
     let mut client = Client::new(3, 1, |_| {});
+    client.house.pass(ms(1_000));
     client.turn_to_controller();
     let leader = client.node.0.cast_signed();
     for node in [client.node, client.other()] {
         client.node = node;
         let quorum = client.quorum();
-        let knows = |voter| [leader, voter].contains(&node.0.cast_signed());
-        let expected = [1, 2, 3].map(|voter| (voter, if knows(voter) { quorum.high_watermark } else { -1 }));
+        let expected = [1, 2, 3].map(|voter| (voter, quorum.high_watermark));
         let voters: Vec<_> = quorum.current_voters.iter().map(|it| (it.replica_id, it.log_end_offset)).collect();
         assert_eq!((quorum.leader_id, voters), (leader, expected.to_vec()));
     }

@@ -184,9 +184,10 @@ fn hint(error: ErrorCode) -> &'static str {
         ErrorCode::NetworkException | ErrorCode::RequestTimedOut => {
             "; check that the brokers are running and can reach each other, or raise --timeout"
         }
-        ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => {
-            "; check that enough brokers are running"
+        ErrorCode::NotEnoughReplicas => {
+            "; fewer replicas are in sync than the topic's min.insync.replicas, so start the missing brokers or lower it"
         }
+        ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => "; check that enough brokers are running",
         _ => "",
     }
 }

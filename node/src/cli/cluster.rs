@@ -222,10 +222,10 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         };
         let down = brokers.iter().find(|broker| broker.node == member.node && broker.state != "up");
         let behind = match (member.end.map(|end| committed - end), down) {
+            (_, Some(broker)) if !awaits_admission(member) => format!("  {}", broker.state),
             (None, _) => String::new(),
-            (Some(_), Some(broker)) => format!("  {}", broker.state),
-            (Some(..=0), None) => "  up to date".to_owned(),
-            (Some(behind), None) => format!("  {behind} entries behind"),
+            (Some(..=0), _) => "  up to date".to_owned(),
+            (Some(behind), _) => format!("  {behind} entries behind"),
         };
         writeln!(out, "  broker {} on directory {}  {role}{behind}", member.node, member.directory)?;
     }

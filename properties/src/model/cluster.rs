@@ -112,11 +112,12 @@ impl Cluster {
             DescribeQuorumReplica {
                 replica_id: *node,
                 replica_directory_id: same.map_or(TopicId::ZERO, |it| it.replica_directory_id),
-                // Kafka forwards this request to the leader. In tidelog, any broker responds from its own state.
+                // Kafka forwards this request to the leader. In tidelog, any broker responds with its own state and
+                // the leader's last report, which may be out of date.
                 log_end_offset: if [self.controller.leader, *node].contains(&cx.node) {
                     actual.high_watermark
                 } else {
-                    unknown
+                    same.map_or(unknown, |it| it.log_end_offset.max(unknown))
                 },
                 // The model does not know when the brokers last exchanged messages.
                 last_fetch_timestamp: same.map_or(-1, |it| it.last_fetch_timestamp),

@@ -15,7 +15,11 @@ use crate::time::Duration;
 
 impl Broker {
     fn own_status(&self) -> BrokerStatus {
+        let controller = self.replicas.get(RaftGroupId::CONTROLLER).filter(|replica| replica.raft.serving());
+        let members = self.replicas.image().into_iter().flat_map(|image| image.controllers().values());
+        let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
         BrokerStatus {
+            controller_log_ends: log_ends.collect(),
             disk_full: self.storage.full.is_some() || self.storage.has_full_journal(),
             stopping: self.stopping.map(|_| self.boot.counter),
             ..BrokerStatus::default()

@@ -148,7 +148,8 @@ impl View for BrokerView<'_> {
     }
 
     fn matched(&self, member: ReplicaId) -> Option<Index> {
-        self.replicas.get(RaftGroupId::CONTROLLER)?.raft.matched(member)
+        let reported = || self.cluster.peers.controller_log_end(self.leader(RaftGroupId::CONTROLLER)?.node, member);
+        self.replicas.get(RaftGroupId::CONTROLLER)?.raft.matched(member).or_else(reported)
     }
 
     fn newest_level(&self, node: NodeId) -> Option<FeatureLevel> {

@@ -326,6 +326,7 @@ impl Cluster {
                 (sent.disk_full, sent.stopping) = (status.disk_full, status.stopping);
                 sent.lists_all_leaders |= group.is_none() && !config.mutants.planted(Mutant::LeadsToldOnce);
                 sent.out_of_sync.extend(&out_of_sync);
+                sent.controller_log_ends.clone_from(&status.controller_log_ends);
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{NodeId, Offset, RaftGroupId};
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::peer::BrokerStatus;
 use crate::time::{Duration, Instant};
 
@@ -21,6 +21,8 @@ struct Peer {
     stopping: Option<u64>,
     /// Its latest [`BrokerStatus::high_watermarks`].
     high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
+    /// Its latest [`BrokerStatus::controller_log_ends`].
+    controller_log_ends: Vec<(ReplicaId, Index)>,
 }
 
 /// The observed state of the other brokers.
@@ -38,6 +40,7 @@ impl Peers {
         (peer.last_contact, peer.heard_at, peer.lost) = (Some(now), self.listening, false);
         if let Some(status) = status {
             (peer.disk_full, peer.stopping) = (status.disk_full, status.stopping);
+            peer.controller_log_ends.clone_from(&status.controller_log_ends);
             if status.high_watermarks.is_some() {
                 peer.high_watermarks.clone_from(&status.high_watermarks);
             }
@@ -89,6 +92,12 @@ impl Peers {
     pub(crate) fn high_watermark(&self, group: RaftGroupId) -> Option<Offset> {
         let lists = self.peers.values().filter_map(|peer| peer.high_watermarks.as_deref());
         lists.filter_map(|list| Some(list[list.binary_search_by_key(&group, |(of, _)| *of).ok()?].1)).max()
+    }
+
+    /// Returns the log end of a controller replica, as the broker `leader` last reported it.
+    pub(crate) fn controller_log_end(&self, leader: NodeId, member: ReplicaId) -> Option<Index> {
+        let log_ends = &self.peers.get(&leader)?.controller_log_ends;
+        log_ends.iter().find(|(replica, _)| *replica == member).map(|(_, end)| *end)
     }
 
     pub(crate) fn reports_high_watermarks(&self, node: NodeId) -> bool {

@@ -1,6 +1,8 @@
 //! The status that each broker sends to all others. It also serves as the broker's heartbeat for fencing.
 
-use crate::id::{NodeId, Offset, RaftGroupId};
+use std::collections::BTreeMap;
+
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -18,6 +20,9 @@ pub struct BrokerStatus {
     /// replica, in ascending order of Raft group. Coordinators need them for consumer lag. `None` leaves the previous
     /// list in effect.
     pub high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
+    /// The log end of each controller replica, if the sender is the controller leader. Any broker may have to respond
+    /// to DescribeQuorum.
+    pub controller_log_ends: Vec<(ReplicaId, Index)>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -32,6 +37,8 @@ pub(super) struct Wire {
     lists_all_leaders: bool,
     #[prost(message, optional, tag = "5")]
     high_watermarks: Option<WireOffsets>,
+    #[prost(btree_map = "uint64, uint64", tag = "6")]
+    controller_log_ends: BTreeMap<u64, u64>,
 }
 
 /// Two lists of equal length.
@@ -59,7 +66,9 @@ impl BrokerStatus {
             let (groups, offsets) = list.iter().map(|(group, offset)| (group.0, offset.0)).unzip();
             WireOffsets { groups, offsets }
         });
-        Wire { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect(), high_watermarks }
+        let controller_log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0)).collect();
+        let out_of_sync = out_of_sync.collect();
+        Wire { disk_full, stopping, lists_all_leaders, out_of_sync, high_watermarks, controller_log_ends }
     }
 
     pub(super) fn from_wire(wire: Wire) -> Self {
@@ -68,6 +77,8 @@ impl BrokerStatus {
         let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
             groups.into_iter().map(RaftGroupId).zip(offsets.into_iter().map(Offset)).collect()
         });
-        Self { disk_full, stopping, lists_all_leaders, out_of_sync: out_of_sync.collect(), high_watermarks }
+        let log_ends = wire.controller_log_ends.into_iter().map(|(replica, end)| (ReplicaId(replica), Index(end)));
+        let (out_of_sync, controller_log_ends) = (out_of_sync.collect(), log_ends.collect());
+        Self { disk_full, stopping, lists_all_leaders, out_of_sync, high_watermarks, controller_log_ends }
     }
 }

@@ -57,8 +57,8 @@ pub(super) fn describe_quorum(cx: &mut Cx<'_>, caller: &Caller, request: &Descri
     let members = |voter: bool| {
         let members = image.controllers().iter().filter(move |(_, member)| member.voter == voter);
         members.map(|(node, member): (&NodeId, &Controller)| {
-            // Only the leader knows a member's log end offset. Other brokers report 0 for an observer, so that clients
-            // can distinguish it from a broker awaiting admission (-1).
+            // A member's log end offset is unknown until the leader reports it. It is then given as 0 for an observer,
+            // so that clients can distinguish it from a broker awaiting admission (-1).
             let unknown = if member.voter { -1 } else { 0 };
             let committed = cx.planted(Mutant::MembersNeverBehind).then_some(controller.commit);
             let end = cx.view.matched(member.replica).map_or(unknown, |index| committed.unwrap_or(index).0 as i64);
