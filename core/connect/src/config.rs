@@ -294,8 +294,8 @@ impl ConnectorConfig {
         let builtin = (plugin.read)(settings).map_err(with_name)?;
         let topics = settings.get("topics").unwrap_or_default().split(',').map(str::trim);
         let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
-        let pattern = settings.get(PATTERN).filter(|_| plugin.is_sink);
-        match (plugin.is_sink, topics.is_empty(), pattern) {
+        let pattern = settings.get(PATTERN).filter(|_| plugin.descriptor.is_sink());
+        match (plugin.descriptor.is_sink(), topics.is_empty(), pattern) {
             (true, true, None) => return Err(with_name("a sink needs at least one topic: add topics=...".to_owned())),
             (true, false, Some(_)) => {
                 return Err(with_name(format!("topics and {PATTERN} are mutually exclusive: remove one of them")));
@@ -313,7 +313,7 @@ impl ConnectorConfig {
         }
         let errors = Errors::read(settings).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters
-            && (reads(topic) || builtin.topic() == Some(topic))
+            && (reads(topic) || builtin.topic().as_deref() == Some(topic))
         {
             return Err(with_name(format!(
                 "{DLQ_TOPIC}={topic} is also a topic that this connector reads or writes: use a separate \
@@ -333,7 +333,7 @@ impl ConnectorConfig {
             name: name.to_owned(),
             tasks_max: settings.number("tasks.max", 1, (1, 1_000)).map_err(with_name)? as u32,
             new_topics: NewTopics::read(settings).map_err(with_name)?,
-            topics: if plugin.is_sink { topics } else { Vec::new() },
+            topics: if plugin.descriptor.is_sink() { topics } else { Vec::new() },
             pattern: pattern.map(str::to_owned),
             builtin,
             errors,

@@ -223,8 +223,8 @@ const SOURCE_KEYS: [Key; 3] = [
 
 /// Returns all settings of a connector class.
 pub(super) fn of(plugin: &Plugin) -> Vec<Key> {
-    let kind: &[Key] = if plugin.is_sink { &SINK_KEYS } else { &SOURCE_KEYS };
-    [&COMMON_KEYS, kind, plugin.keys].concat()
+    let kind: &[Key] = if plugin.descriptor.is_sink() { &SINK_KEYS } else { &SOURCE_KEYS };
+    [&COMMON_KEYS, kind, plugin.descriptor.keys].concat()
 }
 
 /// Checks that a setting is present if it is required, and that its value has the declared type.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tidelog_spi::definition::Type;
 
-use super::builtin::PLUGINS;
+use super::builtin::REGISTRY;
 use super::settings::Settings;
 
 /// The placeholder for a secret.
@@ -40,7 +40,7 @@ impl Settings {
 /// Returns whether a setting is declared as a password, or has a name that suggests a secret.
 fn is_secret(key: &str, value: &str) -> bool {
     // Check all classes, because a connector can keep old settings after its class has changed.
-    let mut keys = PLUGINS.iter().flat_map(|plugin| plugin.keys);
+    let mut keys = REGISTRY.iter().flat_map(|plugin| plugin.descriptor.keys);
     let is_password = keys.any(|known| known.name == key && known.kind == Type::Password);
     let key = key.to_lowercase();
     let parts =

@@ -25,6 +25,7 @@
 //! # Ok::<(), String>(())
 //! ```
 
+pub mod connector;
 pub mod contract;
 pub mod data;
 pub mod decimal;

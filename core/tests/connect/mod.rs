@@ -5,6 +5,7 @@ mod files;
 mod http;
 mod offsets;
 mod plugins;
+mod registered;
 mod settings;
 mod sharing;
 mod task;

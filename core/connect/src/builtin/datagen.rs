@@ -6,19 +6,20 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use tidelog_spi::Outbox;
+use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 use tidelog_spi::data::{Datum, Field, Kind, Schema, Text, Value};
 use tidelog_spi::definition::{Importance, Key, Type};
 
-use super::{Builtin, Next, Plugin};
+use super::connector::{Connector, ConnectorTask, InvalidOffset};
+use super::{Builtin, ConnectorIo, Next, Plugin};
 use crate::rng::Rng;
 use crate::settings::Settings;
 use crate::time::Duration;
 
 pub(super) const SOURCE: Plugin = Plugin {
-    class: "io.confluent.kafka.connect.datagen.DatagenConnector",
-    is_sink: false,
-    keys: &KEYS,
+    descriptor: Descriptor::source("io.confluent.kafka.connect.datagen.DatagenConnector", &KEYS)
+        .with_aliases(&["DatagenSource"]),
     read: |settings| Datagen::read(settings).map(Builtin::Datagen),
 };
 
@@ -42,14 +43,6 @@ const KEYS: [Key; 5] = [
     Key::new("random.seed", Type::Long, Importance::Low, "The seed from which records are generated.").or("0"),
 ];
 
-/// Validates and normalizes an offset that was submitted through the REST API.
-pub(super) fn validate_offset(offset: &SourceOffset) -> Result<SourceOffset, String> {
-    let next = offset.get("next").filter(|next| next.is_u64());
-    let next =
-        next.ok_or("the offset must contain \"next\": the number of the next record, as a non-negative integer")?;
-    Ok(SourceOffset::from([("next".to_owned(), next.clone())]))
-}
-
 /// The maximum number of records per batch.
 const BATCH: u64 = 1_000;
 /// 2026-01-01 in milliseconds since the Unix epoch. Generated time fields count up from here.
@@ -66,7 +59,7 @@ enum Quickstart {
 /// The configuration of a Datagen source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Datagen {
-    pub(super) topic: Arc<str>,
+    topic: Arc<str>,
     quickstart: Quickstart,
     max_interval: Duration,
     iterations: u64,
@@ -74,7 +67,7 @@ pub struct Datagen {
 }
 
 impl Datagen {
-    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+    fn read(settings: &Settings) -> Result<Self, String> {
         let topic = settings.required("kafka.topic")?;
         let quickstart = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
             "users" => Quickstart::Users,
@@ -138,6 +131,33 @@ impl Datagen {
     }
 }
 
+impl Connector for Datagen {
+    fn descriptor(&self) -> &'static Descriptor {
+        &SOURCE.descriptor
+    }
+
+    fn tasks(&self, _max: u32) -> u32 {
+        1
+    }
+
+    fn start(&self) -> Box<dyn ConnectorTask> {
+        Box::new(Source::new(self))
+    }
+
+    fn topic(&self) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.topic))
+    }
+
+    fn check_offset(&self, _: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, InvalidOffset> {
+        let next = offset.get("next").filter(|next| next.is_u64()).ok_or_else(|| {
+            InvalidOffset::new(
+                "the offset must contain \"next\": the number of the next record, as a non-negative integer",
+            )
+        })?;
+        Ok(SourceOffset::from([("next".to_owned(), next.clone())]))
+    }
+}
+
 fn text(text: &str) -> Value {
     Value::String(Text::from(text))
 }
@@ -152,7 +172,7 @@ fn schema(value: &Value) -> Schema {
 
 /// One attempt of a Datagen task.
 #[derive(Debug)]
-pub(super) struct Source {
+struct Source {
     config: Datagen,
     partition: Arc<SourcePartition>,
     schema: Option<Arc<Schema>>,
@@ -162,7 +182,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(config: &Datagen) -> Self {
+    fn new(config: &Datagen) -> Self {
         let partition =
             SourcePartition::from([("quickstart".to_owned(), Json::from(format!("{:?}", config.quickstart)))]);
         Self {
@@ -172,32 +192,6 @@ impl Source {
             next: 0,
             outbox: Outbox::default(),
         }
-    }
-
-    pub(super) fn step(&mut self, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
-        let is_timer = messages.is_empty();
-        if let Some(offsets) = self.outbox.handle(messages, out) {
-            let stored = offsets.iter().find(|(partition, _)| *partition == *self.partition);
-            self.next = stored.and_then(|(_, offset)| offset.get("next")?.as_u64()).unwrap_or_default();
-            out.push(FromConnector::Opened);
-        }
-        if self.outbox.is_closing() {
-            self.outbox.close(out);
-            return Next::End;
-        }
-        let credit = self.outbox.credit().min(self.config.iterations.saturating_sub(self.next));
-        if credit == 0 {
-            return Next::Listen;
-        }
-        let paced = self.config.max_interval > Duration::ZERO;
-        if paced && !is_timer {
-            // A message triggered this step, so the interval has not elapsed yet.
-            return self.wait();
-        }
-        let count = if paced { 1 } else { BATCH.min(credit) };
-        let records: Vec<SourceRecord> = (0..count).map(|_| self.next_record()).collect();
-        out.push(self.outbox.send(records));
-        if paced { self.wait() } else { Next::Work }
     }
 
     /// Waits a random time, up to `max.interval`, before the next record.
@@ -225,5 +219,33 @@ impl Source {
             headers: Vec::new(),
             timestamp: None,
         }
+    }
+}
+
+impl ConnectorTask for Source {
+    fn step(&mut self, _: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        let is_timer = messages.is_empty();
+        if let Some(offsets) = self.outbox.handle(messages, out) {
+            let stored = offsets.iter().find(|(partition, _)| *partition == *self.partition);
+            self.next = stored.and_then(|(_, offset)| offset.get("next")?.as_u64()).unwrap_or_default();
+            out.push(FromConnector::Opened);
+        }
+        if self.outbox.is_closing() {
+            self.outbox.close(out);
+            return Next::End;
+        }
+        let credit = self.outbox.credit().min(self.config.iterations.saturating_sub(self.next));
+        if credit == 0 {
+            return Next::Listen;
+        }
+        let paced = self.config.max_interval > Duration::ZERO;
+        if paced && !is_timer {
+            // A message triggered this step, so the interval has not elapsed yet.
+            return self.wait();
+        }
+        let count = if paced { 1 } else { BATCH.min(credit) };
+        let records: Vec<SourceRecord> = (0..count).map(|_| self.next_record()).collect();
+        out.push(self.outbox.send(records));
+        if paced { self.wait() } else { Next::Work }
     }
 }

@@ -7,7 +7,7 @@ use tidelog_spi::definition::{Absent, Importance, Key, Type};
 
 use super::show::VERSION;
 use crate::api::RestResponse;
-use crate::builtin::{PLUGINS, Plugin};
+use crate::builtin::{Plugin, REGISTRY};
 use crate::config::ConnectorConfig;
 use crate::settings::Settings;
 use crate::settings::providers::Providers;
@@ -16,7 +16,7 @@ use crate::{convert, keys};
 /// Lists the plugin classes.
 pub(super) fn list(connectors_only: bool) -> Json {
     let shown = |class: &str, kind: &str| json!({ "class": class, "type": kind, "version": VERSION });
-    let connectors = PLUGINS.iter().map(|it| shown(it.class, if it.is_sink { "sink" } else { "source" }));
+    let connectors = REGISTRY.iter().map(|it| shown(it.descriptor.class, it.descriptor.kind.name()));
     let converters = convert::CLASSES.iter().filter(|_| !connectors_only).map(|(class, _)| shown(class, "converter"));
     let transforms = tidelog_transforms::CLASSES.iter().filter(|_| !connectors_only);
     let transforms =
@@ -142,7 +142,7 @@ pub(super) fn validate(
     let configured = settings.get("connector.class");
     let other = configured
         .ok_or_else(|| RestResponse::error(400, "connector.class is missing: add it to the configuration"))?;
-    if !Plugin::named(other).is_ok_and(|other| other.class == plugin.class) {
+    if !Plugin::named(other).is_ok_and(|other| other.descriptor == plugin.descriptor) {
         let message = format!("Included connector type {other} does not match request type {class}");
         return Err(RestResponse::error(400, message));
     }

@@ -48,7 +48,8 @@ pub(super) fn tasks(connector: &Connector) -> Json {
 }
 
 pub(super) fn topics(connector: &Connector) -> Json {
-    let topics = connector.config.builtin.topic().into_iter().chain(connector.config.topics.iter().map(String::as_str));
+    let written = connector.config.builtin.topic();
+    let topics = written.as_deref().into_iter().chain(connector.config.topics.iter().map(String::as_str));
     json!({ connector.config.name.clone(): { "topics": topics.collect::<Vec<_>>() } })
 }
 

@@ -3,34 +3,36 @@
 //! The source emits only complete lines, in order. It resumes from its stored offset, and detects a file that was
 //! truncated or replaced in the meantime. The sink never appends a record to a partial line left by a crash.
 
-pub(super) mod sink;
+mod sink;
 mod source;
-
-pub(super) use source::Source;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition};
+use tidelog_spi::connector::Descriptor;
+use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, ToConnector};
 use tidelog_spi::definition::Importance::{High, Low};
 use tidelog_spi::definition::{Key, Type};
 
-use super::{Builtin, Plugin};
+use super::connector::{Connector, ConnectorTask, InvalidOffset};
+use super::{Builtin, ConnectorIo, Next, Plugin};
+use source::Source;
 
 pub(super) const SOURCE: Plugin = Plugin {
-    class: "org.apache.kafka.connect.file.FileStreamSourceConnector",
-    is_sink: false,
-    keys: &[
-        Key::new("file", Type::String, High, "The file to read. Each line becomes a record.").required(),
-        Key::new("topic", Type::String, High, "The topic to write records to.").required(),
-        Key::new(
-            "batch.size",
-            Type::Int,
-            Low,
-            "Accepted for compatibility and ignored. Lines are sent as soon as they are read.",
-        )
-        .or("2000"),
-    ],
+    descriptor: Descriptor::source(
+        "org.apache.kafka.connect.file.FileStreamSourceConnector",
+        &[
+            Key::new("file", Type::String, High, "The file to read. Each line becomes a record.").required(),
+            Key::new("topic", Type::String, High, "The topic to write records to.").required(),
+            Key::new(
+                "batch.size",
+                Type::Int,
+                Low,
+                "Accepted for compatibility and ignored. Lines are sent as soon as they are read.",
+            )
+            .or("2000"),
+        ],
+    ),
     read: |settings| {
         let (file, topic) = (settings.required("file")?.to_owned(), Arc::from(settings.required("topic")?));
         Ok(Builtin::FileSource { file, topic })
@@ -38,22 +40,91 @@ pub(super) const SOURCE: Plugin = Plugin {
 };
 
 pub(super) const SINK: Plugin = Plugin {
-    class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
-    is_sink: true,
-    keys: &[Key::new("file", Type::String, High, "The file to write records to. Standard output is used if not set.")],
+    descriptor: Descriptor::sink(
+        "org.apache.kafka.connect.file.FileStreamSinkConnector",
+        &[Key::new("file", Type::String, High, "The file to write records to. Standard output is used if not set.")],
+    ),
     read: |settings| Ok(Builtin::FileSink { file: settings.get("file").map(str::to_owned) }),
 };
 
-/// Validates and normalizes an offset that was submitted through the REST API. The result has no `mark` checksum,
-/// because the file's contents are not known here.
-pub(super) fn validate_offset(partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, String> {
-    if !partition.contains_key("filename") {
-        return Err("the source partition must contain \"filename\"".to_owned());
+/// A configured file source.
+#[derive(Debug)]
+pub(super) struct SourceConnector {
+    pub(super) file: String,
+    pub(super) topic: Arc<str>,
+}
+
+impl Connector for SourceConnector {
+    fn descriptor(&self) -> &'static Descriptor {
+        &SOURCE.descriptor
     }
-    let position = offset.get("position").filter(|position| position.is_u64());
-    let position =
-        position.ok_or("the offset must contain \"position\": the byte to read from, as a non-negative integer")?;
-    Ok(SourceOffset::from([("position".to_owned(), position.clone())]))
+
+    fn tasks(&self, _max: u32) -> u32 {
+        1
+    }
+
+    fn start(&self) -> Box<dyn ConnectorTask> {
+        Box::new(Source::new(&self.file, &self.topic))
+    }
+
+    fn topic(&self) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.topic))
+    }
+
+    /// The result has no `mark` checksum, because the file's contents are not known here.
+    fn check_offset(&self, partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, InvalidOffset> {
+        if !partition.contains_key("filename") {
+            return Err(InvalidOffset::new("the source partition must contain \"filename\""));
+        }
+        let position = offset.get("position").filter(|position| position.is_u64()).ok_or_else(|| {
+            InvalidOffset::new("the offset must contain \"position\": the byte to read from, as a non-negative integer")
+        })?;
+        Ok(SourceOffset::from([("position".to_owned(), position.clone())]))
+    }
+
+    fn file(&self) -> Option<&str> {
+        Some(&self.file)
+    }
+}
+
+impl ConnectorTask for Source {
+    fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        Self::step(self, io.file(), messages, out)
+    }
+}
+
+/// A configured file sink.
+#[derive(Debug)]
+pub(super) struct SinkConnector {
+    pub(super) file: Option<String>,
+}
+
+impl Connector for SinkConnector {
+    fn descriptor(&self) -> &'static Descriptor {
+        &SINK.descriptor
+    }
+
+    fn tasks(&self, max: u32) -> u32 {
+        max
+    }
+
+    fn start(&self) -> Box<dyn ConnectorTask> {
+        Box::new(Sink)
+    }
+
+    fn file(&self) -> Option<&str> {
+        self.file.as_deref()
+    }
+}
+
+/// One attempt of a file sink task.
+#[derive(Debug)]
+struct Sink;
+
+impl ConnectorTask for Sink {
+    fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        sink::step(io.file(), messages, out)
+    }
 }
 
 /// The result of a file operation. An error holds the failure class and a one-line message.

@@ -9,38 +9,69 @@ mod sink;
 
 pub(super) use elasticsearch::Elasticsearch;
 pub(super) use plain::Plain;
-pub(super) use sink::Sink;
 
 use std::fmt;
 
 use bytes::Bytes;
+use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::SinkRecord;
 use tidelog_spi::json::base64;
 
+use super::connector::{Connector, ConnectorTask};
 use super::{Builtin, Plugin};
 use crate::settings::Settings;
 use crate::settings::providers::SECRET_BYTES_MIN;
 use crate::time::Duration;
 
 pub(super) const SINK: Plugin = Plugin {
-    class: "io.aiven.kafka.connect.http.HttpSinkConnector",
-    is_sink: true,
-    keys: &plain::KEYS,
+    descriptor: Descriptor::sink("io.aiven.kafka.connect.http.HttpSinkConnector", &plain::KEYS),
     read: |settings| Plain::read(settings).map(sink),
 };
 
 pub(super) const ELASTICSEARCH: Plugin = Plugin {
-    class: "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
-    is_sink: true,
-    keys: &elasticsearch::KEYS,
+    descriptor: Descriptor::sink("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", &elasticsearch::KEYS),
     read: |settings| Elasticsearch::read(settings).map(sink),
 };
 
-pub(super) const OPENSEARCH: Plugin =
-    Plugin { class: "io.aiven.kafka.connect.opensearch.OpensearchSinkConnector", ..ELASTICSEARCH };
+pub(super) const OPENSEARCH: Plugin = Plugin {
+    descriptor: Descriptor::sink("io.aiven.kafka.connect.opensearch.OpensearchSinkConnector", &elasticsearch::KEYS),
+    ..ELASTICSEARCH
+};
 
 fn sink((target, patience): (Target, RetryPolicy)) -> Builtin {
     Builtin::HttpSink { target, patience }
+}
+
+/// A configured HTTP, Elasticsearch or OpenSearch sink.
+#[derive(Debug)]
+pub(super) struct SinkConnector {
+    pub(super) target: Target,
+    pub(super) policy: RetryPolicy,
+}
+
+impl Connector for SinkConnector {
+    fn descriptor(&self) -> &'static Descriptor {
+        match self.target {
+            Target::Plain(_) => &SINK.descriptor,
+            Target::Elasticsearch(_) => &ELASTICSEARCH.descriptor,
+        }
+    }
+
+    fn tasks(&self, max: u32) -> u32 {
+        max
+    }
+
+    fn start(&self) -> Box<dyn ConnectorTask> {
+        Box::new(sink::Sink::new(self.target.clone(), self.policy))
+    }
+
+    fn max_put_records(&self) -> usize {
+        self.target.max_put_records()
+    }
+
+    fn retry_policy(&self) -> Option<RetryPolicy> {
+        Some(self.policy)
+    }
 }
 
 /// An HTTP request from a sink.

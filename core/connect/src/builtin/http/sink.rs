@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector};
 
-use super::{BatchStatus, HttpClient, PreparedRequest, RetryPolicy, Status, Target};
-use crate::builtin::Next;
+use super::{BatchStatus, PreparedRequest, RetryPolicy, Status, Target};
+use crate::builtin::connector::{ConnectorIo, ConnectorTask, Next};
 use crate::time::Duration;
 
 /// The maximum delay between retries.
@@ -51,15 +51,12 @@ impl Sink {
             server: 0,
         }
     }
+}
 
+impl ConnectorTask for Sink {
     /// Handles messages and sends at most one request. A message that arrives during a backoff triggers the retry
     /// immediately.
-    pub(in crate::builtin) fn step(
-        &mut self,
-        web: &mut dyn HttpClient,
-        messages: Vec<ToConnector>,
-        out: &mut Vec<FromConnector>,
-    ) -> Next {
+    fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
         for message in messages {
             match message {
                 ToConnector::Open { .. } => out.push(FromConnector::Opened),
@@ -91,7 +88,7 @@ impl Sink {
         let prepared = self.target.prepare(&put.records, self.max_records, self.server);
         let (result, pause) = match &prepared.request {
             None => (BatchStatus::Each(Vec::new()), None),
-            Some(request) => match web.ask(request) {
+            Some(request) => match io.web().ask(request) {
                 Ok(response) => {
                     let response = response.redact(request);
                     (self.target.classify(&response), response.pause)
@@ -105,7 +102,9 @@ impl Sink {
         };
         self.apply_result(&prepared, result, pause, out)
     }
+}
 
+impl Sink {
     /// Applies the result of a request to the pending records.
     fn apply_result(
         &mut self,

@@ -1,0 +1,96 @@
+//! The traits that every connector implements.
+//!
+//! A [`Connector`] is a validated configuration. It starts one [`ConnectorTask`] for each attempt of each task, and the
+//! task exchanges the messages of [`tidelog_spi::contract`] with the runtime.
+
+use std::fmt::Debug;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
+
+use tidelog_spi::connector::Descriptor;
+use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, ToConnector};
+
+use super::{File, HttpClient, RetryPolicy};
+use crate::time::Duration;
+
+/// A configured connector. No method performs I/O.
+pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
+    /// Describes the connector's class, including whether it is a source or a sink.
+    fn descriptor(&self) -> &'static Descriptor;
+
+    /// Returns the number of tasks to run for the given `tasks.max`.
+    fn tasks(&self, max: u32) -> u32;
+
+    /// Creates the state for a new task attempt.
+    fn start(&self) -> Box<dyn ConnectorTask>;
+
+    /// Returns the topic that a source is configured to write to, before transforms.
+    fn topic(&self) -> Option<Arc<str>> {
+        None
+    }
+
+    /// Validates and normalizes a source offset that was submitted through the REST API.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the source could not resume from the offset.
+    fn check_offset(&self, _partition: &SourcePartition, offset: &SourceOffset) -> Result<SourceOffset, InvalidOffset> {
+        Ok(offset.clone())
+    }
+
+    /// Returns the maximum number of records per `Put`. A sink accepts a `Put` as a whole, or receives all of it again.
+    fn max_put_records(&self) -> usize {
+        100_000
+    }
+
+    /// Returns the path that [`ConnectorIo::file`] refers to. `None` means a standard stream.
+    fn file(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns the timeouts of [`ConnectorIo::web`]. A connector that sends HTTP requests must provide them.
+    fn retry_policy(&self) -> Option<RetryPolicy> {
+        None
+    }
+}
+
+/// One attempt of a connector's task.
+pub trait ConnectorTask: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
+    /// Handles messages from the runtime, performs some I/O, and appends the replies to `out`.
+    ///
+    /// This call may block, so the host must make it where it does not delay other tasks.
+    fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next;
+}
+
+/// A source offset that the source cannot resume from.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidOffset(String);
+
+impl InvalidOffset {
+    /// Creates the error. The message says what a valid offset looks like.
+    pub fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
+    }
+}
+
+/// A connector's access to external systems, provided by the host.
+pub trait ConnectorIo {
+    /// Returns the connector's file.
+    fn file(&mut self) -> &mut dyn File;
+    /// Returns the connector's HTTP client.
+    fn web(&mut self) -> &mut dyn HttpClient;
+}
+
+/// When the host must call [`ConnectorTask::step`] next. It also calls it whenever a message arrives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Next {
+    /// Immediately.
+    Work,
+    /// After this delay.
+    Look(Duration),
+    /// Only when a message arrives.
+    Listen,
+    /// Never: the attempt has ended.
+    End,
+}
